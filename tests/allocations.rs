@@ -10,13 +10,13 @@ use rollcall_core::data::journal::Journal;
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Member, RegisterId, Scope};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, RegisterId, Scope};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::Protocol;
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::ReplyTo;
-use rollcall_core::session::request::{Declared, Request};
-use rollcall_core::session::{Event, Place, Session};
+use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::{Event, Session, SessionIdentity};
 use rollcall_core::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
@@ -28,7 +28,7 @@ const ALLOCATIONS_PER_CHANGE_MAX: u64 = 40;
 const SERVICE_BYTES_MAX: i64 = 400;
 
 /// The system allocator, with counters.
-struct Counting;
+struct CountingAllocator;
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -43,7 +43,7 @@ fn count_bytes(layout: Layout, sign: i64) {
 #[expect(unsafe_code, reason = "only a global allocator sees every allocation")]
 // SAFETY: every call is forwarded to the system allocator. Counting uses thread-local cells, which
 // do not allocate.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.with(|count| count.set(count.get() + 1));
         count_bytes(layout, 1);
@@ -60,24 +60,24 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 fn allocations() -> u64 {
     ALLOCATIONS.with(Cell::get)
 }
 
 /// One engine and a driver that reuses its buffers, as the production worker does.
-struct Node {
+struct CountedNode {
     engine: Engine,
     bytes: Vec<u8>,
     pushed: Vec<(ConnectId, u32)>,
 }
 
-impl Node {
+impl CountedNode {
     fn new() -> Self {
-        let (me, seed) = (Member::default(), Seed(1));
-        let session = Session::new(Place::alone(me, 1, 1), seed);
-        let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let (me, seed) = (NodeCore::default(), Seed(1));
+        let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
+        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
         let now = Now {
             monotonic: Instant(1),
             wall_ms: 1_800_000_000_000,
@@ -134,7 +134,7 @@ impl Node {
                 self.engine.enqueue(Event::Acknowledged {
                     connect_id,
                     request_id,
-                    delivered: true,
+                    is_delivered: true,
                 });
             }
             if self.pushed.is_empty() {
@@ -160,14 +160,14 @@ impl Node {
         connect_id
     }
 
-    fn ask(&mut self, connect_id: ConnectId, request: Request) {
+    fn send_request(&mut self, connect_id: ConnectId, request: ClientRequest) {
         let reply_to = ReplyTo {
             protocol: Protocol::V1,
             codec: 1,
             request_id: 1,
             one_way: false,
         };
-        self.engine.enqueue(Event::Asked {
+        self.engine.enqueue(Event::Request {
             connect_id,
             reply_to,
             request,
@@ -175,32 +175,32 @@ impl Node {
         self.run();
     }
 
-    fn declare(&mut self, on: ConnectId, data_info_id: &DataInfoId, text: Option<&str>) {
-        let request = Request::Publisher {
-            declared: Declared {
+    fn set_publisher(&mut self, on: ConnectId, data_info_id: &DataInfoId, text: Option<&str>) {
+        let request = ClientRequest::Publisher {
+            info: RegistrationInfo {
                 data_info_id: data_info_id.clone(),
                 ..declared("6ed653d2-e57c-4947-a14d-f8d1319bf4d4", 1)
             },
             boxes: text.map(|text| [text].into_iter().collect()),
         };
-        self.ask(on, request);
+        self.send_request(on, request);
     }
 
     fn publish(&mut self, on: ConnectId, version: i64) {
         let text: Vec<u16> = vec![u16::from(b'x'); 1024];
-        let request = Request::Publisher {
-            declared: declared("6ed653d2-e57c-4947-a14d-f8d1319bf4d4", version),
+        let request = ClientRequest::Publisher {
+            info: declared("6ed653d2-e57c-4947-a14d-f8d1319bf4d4", version),
             boxes: Some(Boxes::from_utf16([
                 text.as_slice(),
                 &[u16::try_from(version).expect("few")],
             ])),
         };
-        self.ask(on, request);
+        self.send_request(on, request);
     }
 }
 
-fn declared(register_id: &str, version: i64) -> Declared {
-    Declared {
+fn declared(register_id: &str, version: i64) -> RegistrationInfo {
+    RegistrationInfo {
         data_info_id: DataInfoId::new("service", "", ""),
         register_id: RegisterId::new(register_id),
         version,
@@ -212,25 +212,25 @@ fn declared(register_id: &str, version: i64) -> Declared {
 
 #[test]
 fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
-    let mut node = Node::new();
+    let mut node = CountedNode::new();
     let publisher = node.open(0);
     for slot in 1..=SUBSCRIBERS {
         let subscriber = node.open(slot);
         let register_id = format!("6ed653d2-e57c-4947-a14d-{slot:012x}");
-        let request = Request::Subscriber {
-            declared: declared(&register_id, 1),
+        let request = ClientRequest::Subscriber {
+            info: declared(&register_id, 1),
             scope: Scope::DataCenter,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: true,
         };
-        node.ask(subscriber, request);
+        node.send_request(subscriber, request);
     }
     node.deliver();
     for version in 1..=3 {
         node.publish(publisher, version);
         node.deliver();
     }
-    let encoded = node.engine.session().gauge().bodies_encoded;
+    let encoded = node.engine.session().refresh_stats().bodies_encoded;
 
     let before = allocations();
     node.publish(publisher, 4);
@@ -240,7 +240,10 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
 
     println!("allocations: {pushed} to push, {acknowledged} to take the acknowledgements");
     assert_eq!(delivered, SUBSCRIBERS as usize);
-    assert_eq!(node.engine.session().gauge().bodies_encoded, encoded + 1);
+    assert_eq!(
+        node.engine.session().refresh_stats().bodies_encoded,
+        encoded + 1
+    );
     assert!(pushed <= ALLOCATIONS_PER_CHANGE_MAX, "{pushed} allocations");
     assert_eq!(acknowledged, 0);
 }
@@ -249,7 +252,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
 #[test]
 fn a_service_without_publishers_takes_little_memory() {
     const SERVICES: usize = 20_000;
-    let mut node = Node::new();
+    let mut node = CountedNode::new();
     let client = node.open(0);
     let service = |number: usize| {
         let name = format!("com.example.orders.OrderService{number:06}:1.0@DEFAULT");
@@ -258,16 +261,19 @@ fn a_service_without_publishers_takes_little_memory() {
 
     let before = BYTES.with(Cell::get);
     for service in (0..SERVICES).map(service) {
-        node.declare(client, &service, Some("10.0.0.1:12200?weight=100"));
-        node.declare(client, &service, None);
+        node.set_publisher(client, &service, Some("10.0.0.1:12200?weight=100"));
+        node.set_publisher(client, &service, None);
     }
     let mut now = node.engine.now();
-    now.monotonic = now.monotonic + 2 * limits::TOMBSTONE_KEPT;
+    now.monotonic = now.monotonic + 2 * limits::TOMBSTONE_TTL;
     node.engine.set_time(now);
     node.run();
     let bytes = (BYTES.with(Cell::get) - before) / i64::try_from(SERVICES).expect("few");
 
     println!("bytes of a service without publishers: {bytes}");
-    assert_eq!(node.engine.data_mut().gauge().datums, SERVICES as u64);
+    assert_eq!(
+        node.engine.data_mut().refresh_stats().datums,
+        SERVICES as u64
+    );
     assert!(bytes <= SERVICE_BYTES_MAX, "{bytes} bytes");
 }

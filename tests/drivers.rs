@@ -2,16 +2,16 @@
 
 use std::time::Instant;
 
-use rollcall_tests::Published;
+use rollcall_tests::ClientKind;
 
 /// One client of each build.
-const BUILDS: [(&str, Published); 6] = [
-    ("java", Published::Rpc),
-    ("node", Published::Node),
-    ("python", Published::NacosPython),
-    ("go", Published::NacosGo),
-    ("rust", Published::NacosRust),
-    ("rust", Published::NacosRustTls),
+const BUILDS: [(&str, ClientKind); 6] = [
+    ("java", ClientKind::Rpc),
+    ("node", ClientKind::Node),
+    ("python", ClientKind::NacosPython),
+    ("go", ClientKind::NacosGo),
+    ("rust", ClientKind::NacosRust),
+    ("rust", ClientKind::NacosRustTls),
 ];
 
 fn main() {

@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::auth::{Key, Keys, Pattern, Power, Right};
+use rollcall_core::auth::{AccessKey, AccessKeys, AdminRole, Pattern, Permission};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::encoding::hessian::Writer;
 use rollcall_core::meta::{MetaCommand, MetaState};
@@ -42,8 +42,8 @@ fn registration() -> Vec<u8> {
     content
 }
 
-fn judging(c: &mut Criterion) {
-    let mut operators = MetaState::default();
+fn authorize(c: &mut Criterion) {
+    let mut meta_state = MetaState::default();
     for number in 0..1_000 {
         let name = format!(
             "orders{}",
@@ -54,17 +54,17 @@ fn judging(c: &mut Criterion) {
             }
         );
         let publish = vec![Pattern::from("com.example.orders.*")];
-        let key = Key::new(publish, Vec::new(), Power::Nothing, 0);
+        let key = AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 0);
         let put = MetaCommand::Put {
-            data_info_id: Key::id(&name),
+            data_info_id: AccessKey::id(&name),
             version: 1,
             value: key.value(),
         };
-        operators.apply(put).expect("there is room");
+        meta_state.apply(put).expect("there is room");
     }
     let root = Secret::new(b"what only the nodes know").expect("long enough");
-    let mut keys = Keys::new(Some(root));
-    keys.read(&operators);
+    let mut keys = AccessKeys::new(Some(root));
+    keys.reload(&meta_state);
     let content = registration();
     let frame = Frame {
         protocol: Protocol::V1,
@@ -78,12 +78,12 @@ fn judging(c: &mut Criterion) {
     let service = DataInfoId::new("com.example.orders.Pay:1.0@DEFAULT", "", "");
     c.bench_function("a signed registration, 1,000 keys", |b| {
         b.iter(|| {
-            let shown = Credentials::of(black_box(&frame)).expect("it shows some");
-            let who = keys.who(&shown, NOW_MS);
-            keys.may(who.or(Some("orders")), Right::Publish, &service)
+            let credentials = Credentials::of(black_box(&frame)).expect("it shows some");
+            let identity = keys.authenticate(&credentials, NOW_MS);
+            keys.allows(identity.or(Some("orders")), Permission::Publish, &service)
         });
     });
 }
 
-criterion_group!(benches, judging);
+criterion_group!(benches, authorize);
 criterion_main!(benches);

@@ -4,7 +4,9 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::client::{Change, Client, Heard, Identity, Lists, Registration};
+use rollcall_core::client::{
+    Change, ClientIdentity, ClientMachine, ProviderLists, RegistrationKey, ServerEvent,
+};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
@@ -13,29 +15,29 @@ use rollcall_core::protocol::sofa::received_data::{self, Prefix};
 
 /// The number of separate clients. With this many, a client's memory has left the CPU cache before
 /// its next push.
-const PROGRAMS: usize = 1_000;
+const CLIENTS: usize = 1_000;
 
-struct Program {
-    client: Client,
-    lists: Lists,
+struct BenchClient {
+    client: ClientMachine,
+    lists: ProviderLists,
 }
 
-impl Program {
+impl BenchClient {
     fn new(id: u64, service: &DataInfoId) -> Self {
-        let who = Identity {
+        let identity = ClientIdentity {
             id,
             app: "bench".into(),
             zone: "DEFAULT_ZONE".into(),
             key: None,
         };
-        let mut client = Client::new(who, Duration::from_secs(15));
-        let registration = Registration::Subscriber(service.clone(), Scope::DataCenter);
+        let mut client = ClientMachine::new(identity, Duration::from_secs(15));
+        let registration = RegistrationKey::Subscriber(service.clone(), Scope::DataCenter);
         client.register(Instant(0), registration, Boxes::default());
-        let lists = Lists::default();
+        let lists = ProviderLists::default();
         Self { client, lists }
     }
 
-    fn hear(&mut self, push: &[u8], out: &mut Vec<u8>) -> Change {
+    fn on_push(&mut self, push: &[u8], out: &mut Vec<u8>) -> Change {
         let frame = Frame {
             protocol: Protocol::V1,
             kind: Kind::Request { timeout_ms: 10_000 },
@@ -45,18 +47,18 @@ impl Program {
             header: &[],
             content: push,
         };
-        let heard = self.client.hear(Instant(1), &frame, out);
-        let Ok(Some(Heard::List {
+        let received = self.client.on_frame(Instant(1), &frame, out);
+        let Ok(Some(ServerEvent::List {
             data_center,
             version,
             zones,
             ..
-        })) = heard
+        })) = received
         else {
-            panic!("a list: {heard:?}");
+            panic!("a list: {received:?}");
         };
         let before = self.lists.all().cloned().unwrap_or_default();
-        let now = self.lists.take(&data_center, version, &zones);
+        let now = self.lists.apply(&data_center, version, &zones);
         Change::between(&before, now.expect("news").clone())
     }
 }
@@ -84,32 +86,32 @@ fn push(service: &DataInfoId, providers: usize, version: i64) -> Vec<u8> {
     out
 }
 
-fn hearing(c: &mut Criterion) {
+fn receive_changes(c: &mut Criterion) {
     let service = DataInfoId::new("com.example.Echo", "", "");
-    for (name, providers, programs) in [
-        ("a change of one provider", 1, PROGRAMS),
+    for (name, providers, clients) in [
+        ("a change of one provider", 1, CLIENTS),
         ("a change in a list of 10,000", 10_000, 1),
     ] {
-        let ids = 0..programs as u64;
-        let mut programs: Vec<_> = ids.map(|id| Program::new(id, &service)).collect();
+        let ids = 0..clients as u64;
+        let mut clients: Vec<_> = ids.map(|id| BenchClient::new(id, &service)).collect();
         let mut version = 1;
         let mut next = 0;
         let mut change = push(&service, providers, version);
         let mut out = Vec::new();
         c.bench_function(name, |b| {
             b.iter(|| {
-                if next == programs.len() {
+                if next == clients.len() {
                     next = 0;
                     version += 1;
                     change = push(&service, providers, version);
                 }
                 out.clear();
                 next += 1;
-                black_box(programs[next - 1].hear(&change, &mut out))
+                black_box(clients[next - 1].on_push(&change, &mut out))
             });
         });
     }
 }
 
-criterion_group!(benches, hearing);
+criterion_group!(benches, receive_changes);
 criterion_main!(benches);

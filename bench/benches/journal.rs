@@ -8,13 +8,13 @@ use std::hint::black_box;
 use std::net::SocketAddr;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::data::journal::record::{Entry, Record, Told};
+use rollcall_core::data::journal::record::{BatchEncoder, JournalEntry, Record};
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
-    BLOCK_BYTES, Expected, Header, Scanned, Scanner, SegmentWriter,
+    BLOCK_BYTES, ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
 };
 use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
 
@@ -22,13 +22,13 @@ use rollcall_core::support::tables::Seed;
 const CLIENTS: usize = 2;
 const RUN: usize = 32;
 /// The size of one journal write.
-const GATHERED_BYTES: usize = 256 << 10;
+const WRITE_BYTES: usize = 256 << 10;
 
 const SEED: Seed = Seed(7);
 const SERVICES: usize = 1_000;
 const PUBLISHERS: usize = 100_000;
 /// The size of one read by the I/O layer.
-const PIECE_BYTES: usize = 32 * BLOCK_BYTES;
+const READ_BYTES: usize = 32 * BLOCK_BYTES;
 
 fn service(number: usize) -> DataInfoId {
     DataInfoId::new(
@@ -45,8 +45,8 @@ fn publisher(number: usize, names: &mut Interner) -> Publisher {
     text.extend(std::iter::repeat_n('x', 200 - text.len()));
     Publisher {
         register_id: RegisterId::new(&format!("6ed653d2-e57c-4947-a14d-{number:012x}")),
-        holder: Holder::NOBODY,
-        order: Order {
+        holder: Holder::RESTORED,
+        precedence: Precedence {
             version: 1,
             stamp: 0,
             timestamp: 1_795_322_736_982,
@@ -63,12 +63,16 @@ fn version(number: usize) -> DatumVersion {
     DatumVersion::new((1 << 53) + number as u64 * 8)
 }
 
-fn put<'a>(data_info_id: &'a DataInfoId, publisher: &'a Publisher, number: usize) -> Entry<'a> {
-    Entry::put(data_info_id, publisher, version(number))
+fn put<'a>(
+    data_info_id: &'a DataInfoId,
+    publisher: &'a Publisher,
+    number: usize,
+) -> JournalEntry<'a> {
+    JournalEntry::put(data_info_id, publisher, version(number))
 }
 
 fn writer(out: &mut Vec<u8>) -> SegmentWriter {
-    let header = Header {
+    let header = SegmentHeader {
         cluster: 1,
         shard: 0,
         segment: 1,
@@ -98,13 +102,13 @@ fn segment(services: &[DataInfoId], is_snapshot: bool) -> Vec<u8> {
 }
 
 fn scan(segment: &[u8], mut take: impl FnMut(&Record<'_>)) {
-    let expected = Expected {
+    let expected = ExpectedSegment {
         segment: 1,
-        ..Expected::default()
+        ..ExpectedSegment::default()
     };
     let mut scanner = Scanner::new(expected);
-    for piece in segment.chunks(PIECE_BYTES) {
-        let read = scanner.scan(piece, |found| match found {
+    for chunk in segment.chunks(READ_BYTES) {
+        let read = scanner.scan(chunk, |found| match found {
             Scanned::Record { record, .. } => take(&record),
             damage @ Scanned::Damage { .. } => panic!("{damage:?}"),
         });
@@ -115,7 +119,7 @@ fn scan(segment: &[u8], mut take: impl FnMut(&Record<'_>)) {
 fn replay(segment: &[u8]) -> Replayed {
     let mut names = Interner::new(SEED);
     let mut replay = Replay::new(SEED);
-    scan(segment, |record| replay.take(record, &mut names, |_| true));
+    scan(segment, |record| replay.add(record, &mut names, |_| true));
     replay.finish()
 }
 
@@ -133,7 +137,7 @@ fn append(c: &mut Criterion) {
     let mut number = 0;
     group.bench_function("append", |b| {
         b.iter(|| {
-            if out.len() > GATHERED_BYTES {
+            if out.len() > WRITE_BYTES {
                 writer.close(&mut out);
                 out.clear();
             }
@@ -146,7 +150,7 @@ fn append(c: &mut Criterion) {
     group.bench_function("encode", |b| {
         b.iter(|| {
             out.clear();
-            black_box(entry).encode(&mut Told::default(), &mut out);
+            black_box(entry).encode(&mut BatchEncoder::default(), &mut out);
         });
     });
     group.finish();

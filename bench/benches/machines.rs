@@ -14,25 +14,25 @@ use rollcall_core::data::{self, Data};
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::machine::{Instant, Machine, Now};
 use rollcall_core::model::names::{
-    ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope,
+    ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
 };
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Protocol};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::ReplyTo;
-use rollcall_core::session::request::{Declared, Request};
-use rollcall_core::session::{self, Place, Session};
+use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::{self, Session, SessionIdentity};
 use rollcall_core::support::tables::Seed;
 
 const NODE: NodeId = NodeId(1);
-const ME: Member = Member {
+const ME: NodeCore = NodeCore {
     node: NODE,
     core: CoreId(0),
 };
 const SEED: Seed = Seed(7);
 /// The number of registrations or deliveries that are counted together.
-const LOT: usize = 1_000;
+const BATCH: usize = 1_000;
 
 fn now(ms: u64) -> Now {
     Now {
@@ -75,7 +75,7 @@ fn boxes(change: u64) -> Boxes {
 fn datum_put(c: &mut Criterion) {
     let mut group = c.benchmark_group("datum_put");
     for publishers in [10, 1_000, 10_000] {
-        let mut data = Data::new(SEED, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let mut data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
         let mut out = Vec::new();
         let mut put = |data: &mut Data, (version, event): (u64, data::Event)| {
             data.handle(now(version), event, &mut out);
@@ -110,7 +110,7 @@ fn event(number: usize, version: u64) -> data::Event {
             incarnation: 1,
             connect_id: connection(number),
         },
-        order: Order {
+        precedence: Precedence {
             version: i64::try_from(version).expect("a run ends"),
             stamp: 1,
             timestamp: 1,
@@ -137,7 +137,7 @@ fn address() -> SocketAddr {
 }
 
 /// One engine and its simulated clients.
-struct Core {
+struct BenchCore {
     engine: Engine,
     /// Swapped with the engine's client effects, so that both keep their capacity.
     effects: Vec<ClientEffect>,
@@ -145,10 +145,10 @@ struct Core {
     changes: u64,
 }
 
-impl Core {
+impl BenchCore {
     fn with_subscribers(count: usize) -> Self {
-        let session = Session::new(Place::alone(ME, 1, 1), SEED);
-        let data = Data::new(SEED, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let session = Session::new(SessionIdentity::new(ME, 1, 1), SEED);
+        let data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
         let options = EngineOptions {
             me: ME,
             cores: 1,
@@ -162,7 +162,7 @@ impl Core {
         };
         (0..=count).for_each(|slot| core.open(slot));
         for slot in 1..=count {
-            core.ask(slot, subscription(declared(2, slot, 1)));
+            core.send_request(slot, subscription(declared(2, slot, 1)));
         }
         let pushes = core.turns();
         assert_eq!(pushes, count, "everyone gets a first push");
@@ -180,14 +180,18 @@ impl Core {
 
     /// Opens connections for background publishers and returns their registrations: ten per
     /// connection, fifty per service.
-    fn others(&mut self, numbers: Range<usize>, version: u8) -> Vec<(usize, Declared, Boxes)> {
+    fn background_publishers(
+        &mut self,
+        numbers: Range<usize>,
+        version: u8,
+    ) -> Vec<(usize, RegistrationInfo, Boxes)> {
         let (like, boxes) = (declared(3, 0, version.into()), boxes(version.into()));
         let other = |number: usize| {
-            let slot = 2 * LOT + number / 10;
+            let slot = 2 * BATCH + number / 10;
             if version == 1 && number.is_multiple_of(10) {
                 self.open(slot);
             }
-            let declared = Declared {
+            let declared = RegistrationInfo {
                 data_info_id: service(1 + number / 50),
                 register_id: register_id(3, number),
                 ..like.clone()
@@ -197,22 +201,22 @@ impl Core {
         numbers.map(other).collect()
     }
 
-    fn publish(&mut self, others: Vec<(usize, Declared, Boxes)>) {
-        for (slot, declared, boxes) in others {
+    fn publish(&mut self, others: Vec<(usize, RegistrationInfo, Boxes)>) {
+        for (slot, info, boxes) in others {
             let boxes = Some(boxes);
-            self.ask(slot, Request::Publisher { declared, boxes });
+            self.send_request(slot, ClientRequest::Publisher { info, boxes });
         }
         self.turns();
     }
 
-    fn ask(&mut self, slot: usize, request: Request) {
+    fn send_request(&mut self, slot: usize, request: ClientRequest) {
         let reply_to = ReplyTo {
             protocol: Protocol::V1,
             codec: CODEC_HESSIAN,
             request_id: 1,
             one_way: false,
         };
-        self.engine.enqueue(session::Event::Asked {
+        self.engine.enqueue(session::Event::Request {
             connect_id: connection(slot),
             reply_to,
             request,
@@ -224,11 +228,11 @@ impl Core {
     fn change(&mut self) -> usize {
         self.changes += 1;
         self.engine.set_time(now(1 + self.changes));
-        let request = Request::Publisher {
-            declared: declared(1, 0, i64::try_from(self.changes).expect("a run ends")),
+        let request = ClientRequest::Publisher {
+            info: declared(1, 0, i64::try_from(self.changes).expect("a run ends")),
             boxes: Some(boxes(self.changes)),
         };
-        self.ask(0, request);
+        self.send_request(0, request);
         self.turns()
     }
 
@@ -281,7 +285,7 @@ impl Core {
                 self.engine.enqueue(session::Event::Acknowledged {
                     connect_id,
                     request_id,
-                    delivered: true,
+                    is_delivered: true,
                 });
             }
         }
@@ -290,17 +294,17 @@ impl Core {
     }
 }
 
-fn subscription(declared: Declared) -> Request {
-    Request::Subscriber {
-        declared,
+fn subscription(info: RegistrationInfo) -> ClientRequest {
+    ClientRequest::Subscriber {
+        info,
         scope: Scope::DataCenter,
-        takes_packed: false,
+        accepts_compressed: false,
         registers: true,
     }
 }
 
-fn declared(kind: u16, number: usize, version: i64) -> Declared {
-    Declared {
+fn declared(kind: u16, number: usize, version: i64) -> RegistrationInfo {
+    RegistrationInfo {
         data_info_id: service(0),
         register_id: register_id(kind, number),
         version,
@@ -315,7 +319,7 @@ fn declared(kind: u16, number: usize, version: i64) -> Declared {
 fn fan_out(c: &mut Criterion) {
     let mut group = c.benchmark_group("change_for_subscribers");
     for subscribers in [1, 1_000] {
-        let mut core = Core::with_subscribers(subscribers);
+        let mut core = BenchCore::with_subscribers(subscribers);
         group.throughput(Throughput::Elements(subscribers as u64));
         group.bench_function(subscribers.to_string(), |b| {
             b.iter(|| assert_eq!(core.change(), subscribers));
@@ -331,34 +335,36 @@ fn among_others(c: &mut Criterion) {
     let count = |switch: &str| {
         if counted_at.is_some() {
             let this = format!("--pid={}", std::process::id());
-            let told = Command::new("vgdb")
+            let status = Command::new("vgdb")
                 .args([&this, "instrumentation", switch])
                 .status();
-            assert!(told.is_ok_and(|it| it.success()), "valgrind runs this");
+            assert!(status.is_ok_and(|it| it.success()), "valgrind runs this");
         }
     };
-    let mut core = Core::with_subscribers(LOT);
-    let mut lots = (0..).map(|lot| lot * LOT..(lot + 1) * LOT).peekable();
+    let mut core = BenchCore::with_subscribers(BATCH);
+    let mut batches = (0..)
+        .map(|batch| batch * BATCH..(batch + 1) * BATCH)
+        .peekable();
     for held in counted_at.as_deref().unwrap_or("1000,100000").split(',') {
         let held: usize = held.parse().expect("numbers of publishers");
-        while let Some(lot) = lots.next_if(|lot| lot.start < held) {
-            let others = core.others(lot, 1);
+        while let Some(batch) = batches.next_if(|batch| batch.start < held) {
+            let others = core.background_publishers(batch, 1);
             core.publish(others.clone());
             for (slot, declared, _) in others {
-                core.ask(slot, subscription(declared));
+                core.send_request(slot, subscription(declared));
             }
             core.turns();
         }
         c.bench_function(&format!("among_others/{held}"), |b| {
-            b.iter(|| assert_eq!(core.change(), LOT))
+            b.iter(|| assert_eq!(core.change(), BATCH))
         });
-        let lot = lots.next().expect("there is no last");
+        let batch = batches.next().expect("there is no last");
         count("on");
         for version in [1, 2] {
-            let others = core.others(lot.clone(), version);
+            let others = core.background_publishers(batch.clone(), version);
             counted(Box::new(|| core.publish(others)));
         }
-        counted(Box::new(|| assert_eq!(core.change(), LOT)));
+        counted(Box::new(|| assert_eq!(core.change(), BATCH)));
         count("off");
     }
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
-use rollcall_core::cluster::peer_message::{Content, Heard, Parcel, Told};
-use rollcall_core::cluster::slots::{Counter, Epoch, Slot};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage, PeerPayload};
+use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
 const PUBLISHERS: u64 = 10_000;
@@ -35,7 +35,7 @@ fn publisher(number: u64) -> Arc<Publisher> {
                 generation: 1,
             },
         },
-        order: Order {
+        precedence: Precedence {
             version: 1,
             timestamp: 1_800_000_000_000 + number as i64,
             stamp: (1_800_000_000_000 + number) << 16,
@@ -48,69 +48,71 @@ fn publisher(number: u64) -> Arc<Publisher> {
     })
 }
 
-fn parcel(content: Content) -> Parcel {
-    Parcel {
+fn peer_message(content: PeerPayload) -> PeerMessage {
+    PeerMessage {
         incarnation: Incarnation(0x9e37_79b9_7f4a_7c15),
-        epoch: Epoch::default(),
-        counter: Counter(3),
+        table_version: TableVersion::default(),
+        epoch: Epoch(3),
         slot: Slot(7),
         content,
     }
 }
 
-fn puts() -> Vec<Parcel> {
+fn puts() -> Vec<PeerMessage> {
     let put = |number| ToData::Put {
         data_info_id: service(number),
         token: Token(number),
         publisher: publisher(number),
     };
-    let puts = (0..PUBLISHERS).map(|number| parcel(Content::ToData(put(number))));
+    let puts = (0..PUBLISHERS).map(|number| peer_message(PeerPayload::ToData(put(number))));
     puts.collect()
 }
 
-fn list() -> Vec<Parcel> {
+fn list() -> Vec<PeerMessage> {
     let snapshot = ToSession::Snapshot {
         data_info_id: service(0),
-        version: DatumVersion::NOTHING_KNOWN,
+        version: DatumVersion::UNKNOWN,
         publishers: (0..PUBLISHERS).map(publisher).collect(),
     };
-    vec![parcel(Content::ToSession(snapshot))]
+    vec![peer_message(PeerPayload::ToSession(snapshot))]
 }
 
-fn frames(parcels: &[Parcel]) -> Vec<Vec<u8>> {
-    let mut told = Told::default();
-    let frame = |parcels: &[Parcel]| {
+fn frames(messages: &[PeerMessage]) -> Vec<Vec<u8>> {
+    let mut encoder = PeerEncoder::default();
+    let frame = |messages: &[PeerMessage]| {
         let mut frame = Vec::new();
-        parcels.iter().for_each(|it| told.put(it, &mut frame));
-        told.end(&mut frame);
+        messages
+            .iter()
+            .for_each(|it| encoder.encode(it, &mut frame));
+        encoder.end(&mut frame);
         frame
     };
-    parcels.chunks(PER_FRAME).map(frame).collect()
+    messages.chunks(PER_FRAME).map(frame).collect()
 }
 
-fn parcels(c: &mut Criterion) {
-    for (name, parcels) in [("registrations", puts()), ("list", list())] {
-        let frames = frames(&parcels);
+fn encode_and_decode(c: &mut Criterion) {
+    for (name, messages) in [("registrations", puts()), ("list", list())] {
+        let frames = frames(&messages);
         let bytes: usize = frames.iter().map(Vec::len).sum();
         println!("{name}: {} bytes each", bytes / PUBLISHERS as usize);
         let mut group = c.benchmark_group(name);
         group.throughput(Throughput::Elements(PUBLISHERS));
         group.bench_function("say", |b| {
-            let (mut told, mut out) = (Told::default(), Vec::new());
+            let (mut encoder, mut out) = (PeerEncoder::default(), Vec::new());
             b.iter(|| {
-                for parcels in parcels.chunks(PER_FRAME) {
+                for messages in messages.chunks(PER_FRAME) {
                     out.clear();
-                    parcels.iter().for_each(|it| told.put(it, &mut out));
-                    told.end(&mut out);
+                    messages.iter().for_each(|it| encoder.encode(it, &mut out));
+                    encoder.end(&mut out);
                     black_box(&out);
                 }
             });
         });
         group.bench_function("hear", |b| {
             b.iter(|| {
-                let mut heard = Heard::default();
+                let mut decoder = PeerDecoder::default();
                 for frame in &frames {
-                    let read = heard.read(frame, |parcel| drop(black_box(parcel)));
+                    let read = decoder.decode(frame, |message| drop(black_box(message)));
                     read.expect("they were just said");
                 }
             });
@@ -119,5 +121,5 @@ fn parcels(c: &mut Criterion) {
     }
 }
 
-criterion_group!(benches, parcels);
+criterion_group!(benches, encode_and_decode);
 criterion_main!(benches);

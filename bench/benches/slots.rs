@@ -4,15 +4,17 @@ use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::assigner::{assign, found};
-use rollcall_core::cluster::slots::{Epoch, Node, NodeState, Row, SlotCount, Table};
+use rollcall_core::cluster::slots::assigner::{assign, assign_initial};
+use rollcall_core::cluster::slots::{
+    NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode, TableVersion,
+};
 use rollcall_core::model::names::{DataInfoId, Incarnation, NodeId};
 
 /// Replicas per slot, including the owner.
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 
-fn nodes(count: u64, weight: u16) -> Vec<Node> {
-    let nodes = (1..=count).map(|id| Node {
+fn nodes(count: u64, weight: u16) -> Vec<SlotTableNode> {
+    let nodes = (1..=count).map(|id| SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(id),
         roles: Roles {
@@ -22,14 +24,14 @@ fn nodes(count: u64, weight: u16) -> Vec<Node> {
         },
         weight,
         state: NodeState::Working,
-        remembers: true,
+        has_previous_data: true,
     });
     nodes.collect()
 }
 
-fn table(nodes: Vec<Node>) -> Table {
-    let wanted = found(&nodes, SlotCount::DEFAULT, COPIES);
-    Table::founded(nodes, Vec::new(), &wanted)
+fn table(nodes: Vec<SlotTableNode>) -> SlotTable {
+    let assigned = assign_initial(&nodes, SlotCount::DEFAULT, REPLICAS);
+    SlotTable::from_targets(nodes, Vec::new(), &assigned)
 }
 
 fn services() -> Vec<DataInfoId> {
@@ -66,38 +68,38 @@ fn look_up(c: &mut Criterion) {
 
 /// Computes the full assignment: at founding, without a change, when a node joins and when one
 /// leaves.
-fn assigning(c: &mut Criterion) {
+fn assignment(c: &mut Criterion) {
     let mut group = c.benchmark_group("assigner");
     group.sample_size(20);
     for (count, weight) in [(3, 2), (8, 16), (50, 32)] {
         let nodes = nodes(count, weight);
         group.bench_function(format!("found_{count}"), |b| {
-            b.iter(|| found(black_box(&nodes), SlotCount::DEFAULT, COPIES))
+            b.iter(|| assign_initial(black_box(&nodes), SlotCount::DEFAULT, REPLICAS))
         });
-        let as_wanted = table(nodes.clone());
+        let balanced = table(nodes.clone());
         group.bench_function(format!("nothing_changed_{count}"), |b| {
-            b.iter(|| assign(black_box(&as_wanted), COPIES))
+            b.iter(|| assign(black_box(&balanced), REPLICAS))
         });
-        let rows: Vec<Row> = as_wanted.rows().map(|(_, row)| row.clone()).collect();
+        let rows: Vec<SlotRow> = balanced.rows().map(|(_, row)| row.clone()).collect();
         let mut more = nodes.clone();
-        more.push(Node {
+        more.push(SlotTableNode {
             id: NodeId(1_000),
             state: NodeState::Join,
             ..nodes[0].clone()
         });
-        let joined = Table::new(Epoch::default(), more, Vec::new(), rows.clone());
+        let joined = SlotTable::new(TableVersion::default(), more, Vec::new(), rows.clone());
         group.bench_function(format!("one_joins_{count}"), |b| {
-            b.iter(|| assign(black_box(&joined), COPIES))
+            b.iter(|| assign(black_box(&joined), REPLICAS))
         });
         let mut fewer = nodes;
         fewer[0].state = NodeState::Leaving;
-        let left = Table::new(Epoch::default(), fewer, Vec::new(), rows);
+        let left = SlotTable::new(TableVersion::default(), fewer, Vec::new(), rows);
         group.bench_function(format!("one_leaves_{count}"), |b| {
-            b.iter(|| assign(black_box(&left), COPIES))
+            b.iter(|| assign(black_box(&left), REPLICAS))
         });
     }
     group.finish();
 }
 
-criterion_group!(benches, look_up, assigning);
+criterion_group!(benches, look_up, assignment);
 criterion_main!(benches);

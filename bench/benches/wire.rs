@@ -181,7 +181,7 @@ fn requests(c: &mut Criterion) {
     group.finish();
 }
 
-fn answers(c: &mut Criterion) {
+fn responses(c: &mut Criterion) {
     let mut out = Vec::with_capacity(4 << 10);
     let mut group = c.benchmark_group("answer_encode");
     group.bench_function("register_response_in_its_frame", |b| {
@@ -246,9 +246,10 @@ fn pushes(c: &mut Criterion) {
         group.bench_function(name, |b| {
             b.iter(|| {
                 out.clear();
-                let begun = Head::request(protocol, 7, 4_000, received_data::CLASS).begin(&mut out);
+                let open_frame =
+                    Head::request(protocol, 7, 4_000, received_data::CLASS).begin(&mut out);
                 write_prefix(&mut out, black_box(&prefix), std::iter::once(&register_id));
-                begun.finish_with_shared(&mut out, shared)
+                open_frame.finish_with_shared(&mut out, shared)
             });
         });
     }
@@ -297,5 +298,5 @@ fn push_bodies(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, frames, requests, answers, pushes, push_bodies);
+criterion_group!(benches, frames, requests, responses, pushes, push_bodies);
 criterion_main!(benches);

@@ -5,7 +5,7 @@ pub(crate) mod roster;
 use clap::{Args as Group, Parser, Subcommand};
 
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 
 /// Default size of a published value.
 pub(crate) const TEXT_BYTES: usize = 64;
@@ -17,7 +17,7 @@ pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) scenario: Scenario,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonOptions,
 }
 
 /// The scenario to run.

@@ -16,11 +16,11 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use args::roster::Roster;
+use args::roster::ServerSelection;
 use args::{Args, Scenario};
-use harness::host::Seats;
-use harness::options::Common;
-use harness::steal::Steal;
+use harness::host::CpuLayout;
+use harness::options::CommonOptions;
+use harness::steal::StealTime;
 use report::Report;
 
 fn main() -> ExitCode {
@@ -37,24 +37,24 @@ fn main() -> ExitCode {
 /// Runs a scenario and writes the report. Returns whether the result is valid.
 fn measure(args: &Args) -> io::Result<bool> {
     harness::interrupt::listen()?;
-    let roster = Roster::of(args)?;
+    let roster = ServerSelection::new(args)?;
     let common = &roster.common;
-    let seats = Seats::of_this_host()?;
+    let layout = CpuLayout::of_this_host()?;
     let priority = harness::host::raise_priority();
     let descriptors = harness::host::raise_descriptors();
-    let environment = harness::host::environment(seats, &priority, descriptors);
-    harness::host::pin(seats.client)?;
+    let environment = harness::host::environment(layout, &priority, descriptors);
+    harness::host::pin(layout.client)?;
     let mut report = Report::new(environment, common.check);
-    harness::host::warn(seats, &mut report);
-    let steal = Steal::now();
-    if let Err(error) = run(&args.scenario, common, seats, &mut report) {
+    harness::host::warn(layout, &mut report);
+    let steal = StealTime::now();
+    if let Err(error) = run(&args.scenario, common, layout, &mut report) {
         // Partial measurements are still reported, but marked invalid.
         report.problem(format!("the run ended early: {error}"));
     }
-    roster.tell(&mut report);
-    report.fact("load_average_after", harness::host::load_average());
-    report.fact("stolen_percent", steal.percent_since().into());
-    steal.tell("the whole run", &mut report);
+    roster.report_peers(&mut report);
+    report.set_environment("load_average_after", harness::host::load_average());
+    report.set_environment("stolen_percent", steal.percent_since().into());
+    steal.note_if_high("the whole run", &mut report);
     report.print();
     if let Some(path) = &common.json {
         report.write_json(path)?;
@@ -65,27 +65,34 @@ fn measure(args: &Args) -> io::Result<bool> {
     Ok(report.is_valid())
 }
 
-fn run(scenario: &Scenario, common: &Common, seats: Seats, report: &mut Report) -> io::Result<()> {
+fn run(
+    scenario: &Scenario,
+    common: &CommonOptions,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
     match scenario {
-        Scenario::Fanout(options) => scenarios::fanout::run(common, options, seats, report),
-        Scenario::Publish(options) => scenarios::publish::run(common, options, seats, report),
-        Scenario::Burst(options) => scenarios::burst::run(common, options, seats, report),
-        Scenario::Storm(options) => scenarios::storm::run(common, options, seats, report),
-        Scenario::Churn(options) => scenarios::churn::run(common, options, seats, report),
-        Scenario::Mixed(options) => scenarios::mixed::run(common, options, seats, report),
-        Scenario::Idle(options) => scenarios::idle::run(common, options, seats, report),
-        Scenario::Nacos(options) => scenarios::nacos::run(common, options, seats, report),
-        Scenario::Followers(options) => scenarios::followers::run(common, options, seats, report),
-        Scenario::Full(options) => scenarios::full::run(common, options, seats, report),
-        Scenario::Neighbours(options) => scenarios::neighbours::run(common, options, seats, report),
-        Scenario::Curious(options) => scenarios::curious::run(common, options, seats, report),
-        Scenario::Dns(options) => scenarios::dns::run(common, options, seats, report),
-        Scenario::Deaf(options) => scenarios::deaf::run(common, options, seats, report),
-        Scenario::Cores(options) => scenarios::cores::run(common, options, seats, report),
-        Scenario::Apart(options) => scenarios::apart::run(common, options, seats, report),
-        Scenario::Journal(options) => scenarios::journal::run(common, options, seats, report),
-        Scenario::Cluster(options) => scenarios::cluster::run(common, options, seats, report),
-        Scenario::Goals(options) => scenarios::goals::run(common, options, seats, report),
+        Scenario::Fanout(options) => scenarios::fanout::run(common, options, layout, report),
+        Scenario::Publish(options) => scenarios::publish::run(common, options, layout, report),
+        Scenario::Burst(options) => scenarios::burst::run(common, options, layout, report),
+        Scenario::Storm(options) => scenarios::storm::run(common, options, layout, report),
+        Scenario::Churn(options) => scenarios::churn::run(common, options, layout, report),
+        Scenario::Mixed(options) => scenarios::mixed::run(common, options, layout, report),
+        Scenario::Idle(options) => scenarios::idle::run(common, options, layout, report),
+        Scenario::Nacos(options) => scenarios::nacos::run(common, options, layout, report),
+        Scenario::Followers(options) => scenarios::followers::run(common, options, layout, report),
+        Scenario::Full(options) => scenarios::full::run(common, options, layout, report),
+        Scenario::Neighbours(options) => {
+            scenarios::neighbours::run(common, options, layout, report)
+        }
+        Scenario::Curious(options) => scenarios::curious::run(common, options, layout, report),
+        Scenario::Dns(options) => scenarios::dns::run(common, options, layout, report),
+        Scenario::Deaf(options) => scenarios::deaf::run(common, options, layout, report),
+        Scenario::Cores(options) => scenarios::cores::run(common, options, layout, report),
+        Scenario::Apart(options) => scenarios::apart::run(common, options, layout, report),
+        Scenario::Journal(options) => scenarios::journal::run(common, options, layout, report),
+        Scenario::Cluster(options) => scenarios::cluster::run(common, options, layout, report),
+        Scenario::Goals(options) => scenarios::goals::run(common, options, layout, report),
         Scenario::Yardstick { .. } => unreachable!("it measures nothing"),
     }
 }

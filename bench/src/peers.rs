@@ -20,9 +20,9 @@ pub(crate) const PUBLISHER: usize = 0;
 
 /// The client protocol of one server, for a publisher and its subscribers, each on its own
 /// connection.
-pub(crate) trait Dialect {
+pub(crate) trait PubSubProtocol {
     /// Appends the publisher's handshake.
-    fn greet(&mut self, _out: &mut Vec<u8>) {}
+    fn write_handshake(&mut self, _out: &mut Vec<u8>) {}
 
     /// Appends a subscriber's handshake and subscription.
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>);
@@ -42,17 +42,17 @@ pub(crate) trait Dialect {
 
     /// Parses the first message in `bytes`, if it is complete, and returns its meaning and length.
     /// Bytes appended to `out` are sent on the same connection.
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>>;
+    ) -> io::Result<Option<(Received, usize)>>;
 }
 
 /// The meaning of a received message for the measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Received {
     /// Nothing to count.
     Nothing,
     /// The subscription is active, with this initial version, or zero if there is no value yet.
@@ -69,7 +69,7 @@ pub(crate) enum Heard {
 const INSTANCES: usize = 10;
 
 /// Returns the client protocol for a server.
-pub(crate) fn dialect(kind: Kind, subscribers: usize) -> Box<dyn Dialect> {
+pub(crate) fn protocol_for(kind: Kind, subscribers: usize) -> Box<dyn PubSubProtocol> {
     match kind {
         Kind::Redis => Box::new(redis::Redis::default()),
         Kind::Etcd => Box::new(etcd::Etcd::default()),
@@ -84,23 +84,23 @@ pub(crate) fn dialect(kind: Kind, subscribers: usize) -> Box<dyn Dialect> {
 
 /// The latest published value, for protocols that carry it verbatim.
 #[derive(Debug, Default)]
-struct Newest {
+struct LatestValue {
     change: i64,
     text: Vec<u8>,
 }
 
-impl Newest {
+impl LatestValue {
     fn set(&mut self, change: u64, text: &str) {
         self.change = i64::try_from(change).expect("a run ends");
         self.text.clear();
         self.text.extend_from_slice(text.as_bytes());
     }
 
-    fn heard(&self, text: &[u8]) -> Heard {
+    fn check(&self, text: &[u8]) -> Received {
         if text == self.text {
-            Heard::Value(self.change)
+            Received::Value(self.change)
         } else {
-            Heard::Wrong
+            Received::Wrong
         }
     }
 }
@@ -123,6 +123,6 @@ fn number(digits: &[u8]) -> io::Result<usize> {
     })
 }
 
-fn invalid(why: impl Into<String>) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, why.into())
+fn invalid(reason: impl Into<String>) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, reason.into())
 }

@@ -14,9 +14,9 @@ use std::path::Path;
 
 use serde_json::{Map, Value as Json, json};
 
-pub(crate) use figures::{bytes, median, ms, quantile_ms, rounded, shown};
+pub(crate) use figures::{bytes, format_number, median, ms, quantile_ms, rounded};
 pub(crate) use goal::{Bound, Goal, Measured};
-pub(crate) use plot::{Moments, Plot, Series};
+pub(crate) use plot::{Plot, Series, TimeSeries};
 use table::Table;
 
 /// All results of a run.
@@ -39,7 +39,7 @@ pub(crate) struct Report {
 struct Headline {
     figure: String,
     what: String,
-    beside: String,
+    comparison: String,
 }
 
 /// One table with its plots.
@@ -80,11 +80,11 @@ impl Report {
     }
 
     /// Adds a key figure with its description and a comparison.
-    pub(crate) fn headline(&mut self, figure: String, what: String, beside: String) {
+    pub(crate) fn headline(&mut self, figure: String, what: String, comparison: String) {
         self.headlines.push(Headline {
             figure,
             what,
-            beside,
+            comparison,
         });
     }
 
@@ -118,7 +118,7 @@ impl Report {
     }
 
     /// Adds an environment entry that is known only at the end of the run.
-    pub(crate) fn fact(&mut self, name: &str, fact: Json) {
+    pub(crate) fn set_environment(&mut self, name: &str, fact: Json) {
         self.environment[name] = fact;
     }
 
@@ -146,11 +146,11 @@ impl Report {
     }
 
     fn chapter(&mut self, title: &str) -> &mut Chapter {
-        let place = self
+        let index = self
             .chapters
             .iter()
             .position(|chapter| chapter.title == title);
-        let place = place.unwrap_or_else(|| {
+        let index = index.unwrap_or_else(|| {
             self.chapters.push(Chapter {
                 title: title.to_owned(),
                 table: Table::default(),
@@ -158,7 +158,7 @@ impl Report {
             });
             self.chapters.len() - 1
         });
-        &mut self.chapters[place]
+        &mut self.chapters[index]
     }
 
     /// Prints the report as text.
@@ -166,7 +166,7 @@ impl Report {
         if let Json::Object(facts) = &self.environment {
             facts
                 .iter()
-                .for_each(|(name, fact)| println!("{name}: {}", table::shown(fact)));
+                .for_each(|(name, fact)| println!("{name}: {}", table::format_cell(fact)));
         }
         for chapter in &self.chapters {
             println!("\n{}", chapter.title);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubt_spoils_figures_but_not_a_check() {
+    fn a_doubt_invalidates_a_measurement_but_not_a_check() {
         let (mut figures, mut check) =
             (Report::new(json!({}), false), Report::new(json!({}), true));
 

@@ -52,11 +52,11 @@ fn a_scenario_names_the_servers_it_can_measure() {
     let output = bench().args(["publish", "--vs", "redis"]).output();
     let output = output.expect("the bench runs");
 
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success(), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{stderr}");
     assert!(
-        told.contains("redis speaks another protocol") && told.contains("sofaregistry"),
-        "{told}"
+        stderr.contains("redis speaks another protocol") && stderr.contains("sofaregistry"),
+        "{stderr}"
     );
 }
 
@@ -79,8 +79,8 @@ fn result(command: &mut Command) -> Json {
     let json = folder.path().join("result.json");
     let output = command.arg("--json").arg(&json).output();
     let output = output.expect("the bench runs");
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
     serde_json::from_slice(&std::fs::read(&json).expect("a result file")).expect("JSON")
 }
 

@@ -52,7 +52,7 @@ fn the_yardsticks_of_a_fan_out_are_measured_like_the_server() {
 }
 
 #[test]
-fn questions_are_answered_beside_an_echo() {
+fn dns_queries_are_compared_with_an_echo_server() {
     let rows = run(&[
         "dns",
         "--outstanding",
@@ -96,7 +96,7 @@ fn registrations_are_answered_one_at_a_time_and_pipelined() {
 }
 
 #[test]
-fn a_full_server_tells_what_its_memory_is_for_and_loses_nobody_by_a_kill() {
+fn a_full_server_accounts_for_its_memory_and_keeps_its_publishers_after_a_kill() {
     let result = result(&["box", "--part", "2000", "--rest-ms", "10", "--rounds", "1"]);
 
     let tables = &result["results"];
@@ -130,7 +130,7 @@ fn a_burst_is_answered_without_a_refusal() {
 }
 
 #[test]
-fn clients_that_come_at_once_are_all_served() {
+fn clients_that_connect_at_once_are_all_served() {
     let rows = run(&[
         "storm",
         "--clients",
@@ -238,7 +238,7 @@ fn pushes_go_out_while_others_list_everything() {
 }
 
 #[test]
-fn those_who_read_are_served_beside_those_who_never_do() {
+fn subscribers_are_served_while_others_never_read() {
     let rows = run(&[
         "deaf",
         "--subscribers",
@@ -256,7 +256,7 @@ fn those_who_read_are_served_beside_those_who_never_do() {
 }
 
 #[test]
-fn two_cores_say_how_much_crosses() {
+fn two_cores_report_cross_core_messages() {
     let rows = run(&[
         "cores",
         "--connections",
@@ -294,10 +294,10 @@ fn two_cores_on_two_cpus_are_measured_where_there_are_four() {
             .args(arguments)
             .output()
             .expect("the bench runs");
-        let told = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(
-            !output.status.success() && told.contains("need 4 CPUs"),
-            "{told}"
+            !output.status.success() && stderr.contains("need 4 CPUs"),
+            "{stderr}"
         );
     } else {
         let rows = run(&arguments);
@@ -338,7 +338,7 @@ fn the_journal_is_measured_and_a_killed_server_finds_all_publishers() {
 }
 
 #[test]
-fn every_number_to_reach_is_measured_or_said_to_be_missing() {
+fn every_goal_is_measured_or_reported_as_missing() {
     let result = result(&["goals", "--short", "--rounds", "1", "--vs", "redis"]);
 
     let goals = result["goals"].as_array().expect("the numbers");
@@ -362,13 +362,13 @@ fn every_number_to_reach_is_measured_or_said_to_be_missing() {
     assert!(
         unmeasured
             .iter()
-            .all(|why| excused.iter().any(|excuse| why.starts_with(excuse))),
+            .all(|reason| excused.iter().any(|excuse| reason.starts_with(excuse))),
         "{goals:#?}"
     );
 }
 
 #[test]
-fn every_number_of_several_nodes_is_measured_and_no_client_sees_them_die() {
+fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
     let result = result(&["cluster", "--short", "--rounds", "1"]);
 
     let goals = result["goals"].as_array().expect("the numbers");
@@ -390,7 +390,7 @@ fn every_number_of_several_nodes_is_measured_and_no_client_sees_them_die() {
 }
 
 #[test]
-fn a_run_that_cannot_be_finished_is_no_result() {
+fn an_unfinished_run_is_invalid() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let page = folder.path().join("page.html");
 
@@ -438,9 +438,9 @@ fn result(arguments: &[&str]) -> Json {
         .output()
         .expect("the bench runs");
 
-    let told = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{told}\n{printed}");
+    assert!(output.status.success(), "{stderr}\n{printed}");
     let page = std::fs::read_to_string(&html).expect("a page");
     assert!(
         page.contains("<polyline") && page.ends_with("</html>"),

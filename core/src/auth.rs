@@ -29,24 +29,24 @@ use crate::meta::MetaState;
 use crate::model::names::{DataInfoId, Owner};
 use crate::protocol::sofa::Credentials;
 
-pub use admin_role::Power;
+pub use admin_role::AdminRole;
 pub use pattern::Pattern;
 pub use signer::Signer;
 
 /// The key name for clients without credentials. It can have permissions like any other key.
 pub const ANONYMOUS: &str = "anonymous";
 /// The group under which keys are stored in the admin settings.
-const STORED: &str = "ACCESS_KEY";
+const STORE_GROUP: &str = "ACCESS_KEY";
 /// The derivation label for key secrets. It separates them from other values derived from the root
 /// secret.
-const PURPOSE: &str = "rollcall access key";
+const SECRET_LABEL: &str = "rollcall access key";
 /// The derivation label for registration owners.
-const OWNER: &str = "rollcall owner of registrations";
+const OWNER_LABEL: &str = "rollcall owner of registrations";
 const TOKEN: &str = "token";
 
 /// An action on a service that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Right {
+pub enum Permission {
     /// Register as a publisher.
     Publish,
     /// Receive the list of publishers.
@@ -55,7 +55,7 @@ pub enum Right {
 
 /// The permissions of an access key, as stored in the admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Key {
+pub struct AccessKey {
     /// The services that the key may publish.
     pub publish: Vec<Pattern>,
     /// The services that the key may subscribe to.
@@ -63,45 +63,50 @@ pub struct Key {
     /// The role on the admin ports. Older builds store only `operates`, which means the highest
     /// role.
     #[serde(default)]
-    power: Option<Power>,
+    power: Option<AdminRole>,
     #[serde(default)]
     operates: bool,
     /// The creation time in Unix milliseconds. A recreated key therefore has a different secret.
     pub born_ms: u64,
 }
 
-impl Key {
+impl AccessKey {
     /// Creates a key with these permissions and this creation time in Unix milliseconds.
-    pub fn new(publish: Vec<Pattern>, subscribe: Vec<Pattern>, power: Power, born_ms: u64) -> Self {
+    pub fn new(
+        publish: Vec<Pattern>,
+        subscribe: Vec<Pattern>,
+        power: AdminRole,
+        born_ms: u64,
+    ) -> Self {
         Self {
             publish,
             subscribe,
             power: Some(power),
-            operates: power == Power::Administer,
+            operates: power == AdminRole::Administer,
             born_ms,
         }
     }
 
     /// Returns the key's role on the admin ports.
-    pub fn power(&self) -> Power {
-        let of_old = || {
+    pub fn power(&self) -> AdminRole {
+        let legacy_role = || {
             if self.operates {
-                Power::Administer
+                AdminRole::Administer
             } else {
-                Power::Nothing
+                AdminRole::Nothing
             }
         };
-        self.power.unwrap_or_else(of_old)
+        self.power.unwrap_or_else(legacy_role)
     }
 
     /// Returns the id under which the key with this name is stored.
     pub fn id(name: &str) -> DataInfoId {
-        DataInfoId::new(name, "", STORED)
+        DataInfoId::new(name, "", STORE_GROUP)
     }
 
     /// Returns whether a stored value's id is that of a key.
-    pub fn is_stored_as(id: &DataInfoId) -> bool {
-        id.group() == STORED
+    pub fn is_key_id(id: &DataInfoId) -> bool {
+        id.group() == STORE_GROUP
     }
 
     /// Returns the key as a stored JSON value.
@@ -110,21 +115,21 @@ impl Key {
     }
 
     /// Returns the key with this name.
-    pub fn find(operators: &MetaState, name: &str) -> Option<Self> {
-        let stored = operators.provided(&Self::id(name))?;
+    pub fn find(settings: &MetaState, name: &str) -> Option<Self> {
+        let stored = settings.provided(&Self::id(name))?;
         serde_json::from_str(stored.value.as_deref()?).ok()
     }
 
     /// Returns whether any key exists.
-    pub fn is_any(operators: &MetaState) -> bool {
-        let mut stored = operators.all_provided();
-        stored.any(|(id, provided)| Self::is_stored_as(id) && provided.value.is_some())
+    pub fn any_exists(settings: &MetaState) -> bool {
+        let mut stored = settings.all_provided();
+        stored.any(|(id, provided)| Self::is_key_id(id) && provided.value.is_some())
     }
 
     /// Returns all keys by name.
-    pub fn all(operators: &MetaState) -> BTreeMap<Box<str>, Self> {
-        let stored = operators.all_provided();
-        let stored = stored.filter(|(id, _)| Self::is_stored_as(id));
+    pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
+        let stored = settings.all_provided();
+        let stored = stored.filter(|(id, _)| Self::is_key_id(id));
         let keys = stored.filter_map(|(id, provided)| {
             let key = serde_json::from_str(provided.value.as_deref()?).ok()?;
             Some((id.data_id().into(), key))
@@ -135,13 +140,13 @@ impl Key {
     /// Derives the key's secret.
     pub fn secret(&self, root: &Secret, name: &str) -> String {
         let birth = self.born_ms.to_le_bytes().to_vec();
-        URL_SAFE_NO_PAD.encode(root.derive(PURPOSE, &[name.as_bytes().to_vec(), birth]))
+        URL_SAFE_NO_PAD.encode(root.derive(SECRET_LABEL, &[name.as_bytes().to_vec(), birth]))
     }
 
-    fn has(&self, right: Right, service: &DataInfoId) -> bool {
-        let patterns = match right {
-            Right::Publish => &self.publish,
-            Right::Subscribe => &self.subscribe,
+    fn allows(&self, permission: Permission, service: &DataInfoId) -> bool {
+        let patterns = match permission {
+            Permission::Publish => &self.publish,
+            Permission::Subscribe => &self.subscribe,
         };
         patterns.iter().any(|pattern| pattern.covers(service))
     }
@@ -161,170 +166,181 @@ impl Key {
 
 /// The permissions that a client lost when the keys changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
+pub enum PermissionLoss {
     /// The client has the same permissions, or more.
     Nothing,
     /// The client lost some permissions.
-    Something,
+    Partial,
     /// The client lost some permissions, and may not publish at all.
     Publishing,
 }
 
 /// All access keys, prepared for authentication and authorization.
 #[derive(Default)]
-pub struct Keys {
+pub struct AccessKeys {
     root: Option<Secret>,
     /// Whether a key is required even while none exists.
-    are_demanded: bool,
-    held: BTreeMap<Box<str>, Held>,
+    is_required: bool,
+    by_name: BTreeMap<Box<str>, LoadedKey>,
 }
 
-struct Held {
-    key: Key,
+struct LoadedKey {
+    key: AccessKey,
     /// The MAC keyed with the key's secret, for verifying signatures.
     mac: Option<Hmac<Sha256>>,
 }
 
-impl Keys {
+impl AccessKeys {
     /// Creates an empty set. Without `root`, no key can be verified.
     pub fn new(root: Option<Secret>) -> Self {
         Self {
             root,
-            are_demanded: false,
-            held: BTreeMap::new(),
+            is_required: false,
+            by_name: BTreeMap::new(),
         }
     }
 
     /// Creates an empty set that allows nothing without a key.
-    pub fn demanded(root: Option<Secret>) -> Self {
+    pub fn required(root: Option<Secret>) -> Self {
         Self {
-            are_demanded: true,
+            is_required: true,
             ..Self::new(root)
         }
     }
 
     /// Replaces the keys with those in the admin settings, and returns the previous keys.
-    pub fn read(&mut self, operators: &MetaState) -> Self {
-        let keys = Key::all(operators).into_iter();
+    pub fn reload(&mut self, settings: &MetaState) -> Self {
+        let keys = AccessKey::all(settings).into_iter();
         let root = self.root.as_ref();
-        let held = keys.map(|(name, key)| {
+        let loaded = keys.map(|(name, key)| {
             let secret = root.map(|root| key.secret(root, &name));
-            let mac = secret.map(|secret| signer(&secret));
-            (name, Held { key, mac })
+            let mac = secret.map(|secret| keyed_mac(&secret));
+            (name, LoadedKey { key, mac })
         });
-        let former = std::mem::replace(&mut self.held, held.collect());
+        let former = std::mem::replace(&mut self.by_name, loaded.collect());
         Self {
             root: None,
-            are_demanded: self.are_demanded,
-            held: former,
+            is_required: self.is_required,
+            by_name: former,
         }
     }
 
     /// Returns the registration owner for the key or certificate with this name, or `None` if the
     /// nodes share no secret.
     pub fn owner(&self, name: &str) -> Option<Owner> {
-        let known_by = self.root.as_ref()?.derive(OWNER, &[name.into()]);
-        let (first, _) = known_by.split_first_chunk()?;
+        let derived = self.root.as_ref()?.derive(OWNER_LABEL, &[name.into()]);
+        let (first, _) = derived.split_first_chunk()?;
         Some(Owner(u128::from_le_bytes(*first)))
     }
 
     /// Returns the permissions of a key, combined with the anonymous permissions.
-    fn rights_of(&self, who: Option<&str>) -> Key {
-        if self.are_none() {
-            return Key {
+    fn permissions_of(&self, key_name: Option<&str>) -> AccessKey {
+        if self.is_disabled() {
+            return AccessKey {
                 publish: vec![Pattern::from("*")],
                 subscribe: vec![Pattern::from("*")],
-                ..Key::default()
+                ..AccessKey::default()
             };
         }
-        let held = who.into_iter().chain([ANONYMOUS]);
-        let held = held.filter_map(|name| self.held.get(name));
-        held.fold(Key::default(), |mut all, held| {
-            all.publish.extend_from_slice(&held.key.publish);
-            all.subscribe.extend_from_slice(&held.key.subscribe);
+        let loaded = key_name.into_iter().chain([ANONYMOUS]);
+        let loaded = loaded.filter_map(|name| self.by_name.get(name));
+        loaded.fold(AccessKey::default(), |mut all, loaded| {
+            all.publish.extend_from_slice(&loaded.key.publish);
+            all.subscribe.extend_from_slice(&loaded.key.subscribe);
             all
         })
     }
 
     /// Returns what a key has lost compared with the `former` keys.
-    pub fn loss(&self, former: &Self, who: Option<&str>) -> Loss {
-        let (now, before) = (self.rights_of(who), former.rights_of(who));
+    pub fn loss(&self, former: &Self, key_name: Option<&str>) -> PermissionLoss {
+        let (now, before) = (
+            self.permissions_of(key_name),
+            former.permissions_of(key_name),
+        );
         if now.allows_all_of(&before) {
-            Loss::Nothing
+            PermissionLoss::Nothing
         } else if now.publish.is_empty() {
-            Loss::Publishing
+            PermissionLoss::Publishing
         } else {
-            Loss::Something
+            PermissionLoss::Partial
         }
     }
 
     /// Returns whether access control is off.
-    pub fn are_none(&self) -> bool {
-        self.held.is_empty() && !self.are_demanded
+    pub fn is_disabled(&self) -> bool {
+        self.by_name.is_empty() && !self.is_required
     }
 
     /// Returns whether this key, or the anonymous key, has the permission on the service.
-    pub fn may(&self, who: Option<&str>, right: Right, service: &DataInfoId) -> bool {
+    pub fn allows(
+        &self,
+        key_name: Option<&str>,
+        permission: Permission,
+        service: &DataInfoId,
+    ) -> bool {
         let has = |name| {
-            let held = self.held.get(name);
-            held.is_some_and(|held| held.key.has(right, service))
+            let loaded = self.by_name.get(name);
+            loaded.is_some_and(|loaded| loaded.key.allows(permission, service))
         };
-        self.are_none() || who.is_some_and(has) || has(ANONYMOUS)
+        self.is_disabled() || key_name.is_some_and(has) || has(ANONYMOUS)
     }
 
     /// Verifies a registration's credentials, and returns the name of the key that signed them.
-    pub fn who(&self, shown: &Credentials<'_>, now_ms: u64) -> Option<&str> {
-        let signed_ms: u64 = shown.timestamp.parse().ok()?;
-        let is_near = now_ms.saturating_add(limits::SIGNATURE_AHEAD_MS) >= signed_ms
-            && now_ms < signed_ms.saturating_add(limits::SIGNATURE_LASTS_MS);
+    pub fn authenticate(&self, credentials: &Credentials<'_>, now_ms: u64) -> Option<&str> {
+        let signed_ms: u64 = credentials.timestamp.parse().ok()?;
+        let is_near = now_ms.saturating_add(limits::SIGNATURE_SKEW_MS) >= signed_ms
+            && now_ms < signed_ms.saturating_add(limits::SIGNATURE_TTL_MS);
         if !is_near {
             return None;
         }
-        let text = [shown.instance_id.as_bytes(), shown.timestamp.as_bytes()];
-        let signature = STANDARD.decode(shown.signature.as_bytes()).ok()?;
-        self.signed(&shown.access_key, &text, &signature)
+        let text = [
+            credentials.instance_id.as_bytes(),
+            credentials.timestamp.as_bytes(),
+        ];
+        let signature = STANDARD.decode(credentials.signature.as_bytes()).ok()?;
+        self.verify_signature(&credentials.access_key, &text, &signature)
     }
 
     /// Issues a temporary bearer token if `password` is the secret of the named key.
     pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
-        let (name, held) = self.held.get_key_value(name)?;
+        let (name, loaded) = self.by_name.get_key_value(name)?;
         // Compare MACs keyed with each secret, so that the comparison takes constant time.
-        let proof = signer(password).chain_update(name.as_bytes()).finalize();
-        self.signed(name, &[name.as_bytes()], &proof.into_bytes())?;
-        let ends_ms = now_ms.saturating_add(limits::TOKEN_LASTS_MS).to_string();
-        let mac = held.mac.clone()?;
+        let proof = keyed_mac(password).chain_update(name.as_bytes()).finalize();
+        self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes())?;
+        let ends_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS).to_string();
+        let mac = loaded.mac.clone()?;
         let mac = mac.chain_update(TOKEN).chain_update(&ends_ms);
         let proof = URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes());
         Some(format!("{name}:{ends_ms}:{proof}"))
     }
 
     /// Verifies a bearer token, and returns the name of its key.
-    pub fn bearer(&self, token: &str, now_ms: u64) -> Option<&str> {
+    pub fn verify_token(&self, token: &str, now_ms: u64) -> Option<&str> {
         let (rest, proof) = token.rsplit_once(':')?;
         let (name, ends_ms) = rest.rsplit_once(':')?;
         if ends_ms.parse::<u64>().ok()? <= now_ms {
             return None;
         }
         let proof = URL_SAFE_NO_PAD.decode(proof).ok()?;
-        self.signed(name, &[TOKEN.as_bytes(), ends_ms.as_bytes()], &proof)
+        self.verify_signature(name, &[TOKEN.as_bytes(), ends_ms.as_bytes()], &proof)
     }
 
-    fn signed(&self, name: &str, text: &[&[u8]], signature: &[u8]) -> Option<&str> {
-        let (name, held) = self.held.get_key_value(name)?;
-        let mut mac = held.mac.clone()?;
+    fn verify_signature(&self, name: &str, text: &[&[u8]], signature: &[u8]) -> Option<&str> {
+        let (name, loaded) = self.by_name.get_key_value(name)?;
+        let mut mac = loaded.mac.clone()?;
         text.iter().for_each(|part| mac.update(part));
         mac.verify_slice(signature).is_ok().then_some(name)
     }
 }
 
-fn signer(secret: &str) -> Hmac<Sha256> {
+fn keyed_mac(secret: &str) -> Hmac<Sha256> {
     <Hmac<Sha256> as KeyInit>::new_from_slice(secret.as_bytes())
         .expect("a key of any length will do")
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for AccessKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.held.keys()).finish()
+        f.debug_list().entries(self.by_name.keys()).finish()
     }
 }
 
@@ -341,25 +357,25 @@ mod tests {
         Secret::new(b"what only the nodes know").expect("long enough")
     }
 
-    fn key(publish: &[&str], subscribe: &[&str], born_ms: u64) -> Key {
+    fn key(publish: &[&str], subscribe: &[&str], born_ms: u64) -> AccessKey {
         let patterns = |texts: &[&str]| texts.iter().map(|&text| Pattern::from(text)).collect();
         let [publish, subscribe] = [publish, subscribe].map(patterns);
-        Key::new(publish, subscribe, Power::Nothing, born_ms)
+        AccessKey::new(publish, subscribe, AdminRole::Nothing, born_ms)
     }
 
-    fn keys(all: &[(&str, &Key)]) -> Keys {
-        let mut operators = MetaState::default();
+    fn keys(all: &[(&str, &AccessKey)]) -> AccessKeys {
+        let mut settings = MetaState::default();
         for (name, key) in all {
             let put = MetaCommand::Put {
-                data_info_id: Key::id(name),
+                data_info_id: AccessKey::id(name),
                 version: 1,
                 value: key.value(),
             };
-            operators.apply(put).expect("there is room");
-            assert_eq!(Key::find(&operators, name).as_ref(), Some(*key));
+            settings.apply(put).expect("there is room");
+            assert_eq!(AccessKey::find(&settings, name).as_ref(), Some(*key));
         }
-        let mut keys = Keys::new(Some(root()));
-        keys.read(&operators);
+        let mut keys = AccessKeys::new(Some(root()));
+        keys.reload(&settings);
         keys
     }
 
@@ -369,88 +385,100 @@ mod tests {
 
     fn signed(name: &str, secret: &str, at_ms: u64) -> Credentials<'static> {
         let signer = Signer::new(name, secret);
-        let shown = signer.sign("instance", at_ms);
+        let credentials = signer.sign("instance", at_ms);
         Credentials {
-            access_key: shown.access_key.into_owned().into(),
+            access_key: credentials.access_key.into_owned().into(),
             instance_id: "instance".into(),
-            signature: shown.signature.into_owned().into(),
-            timestamp: shown.timestamp.into_owned().into(),
+            signature: credentials.signature.into_owned().into(),
+            timestamp: credentials.timestamp.into_owned().into(),
         }
     }
 
     #[test]
-    fn without_a_key_everybody_may_and_with_one_only_whom_it_covers() {
+    fn everything_is_allowed_until_a_key_exists() {
         let (orders, shop) = (service("com.example.orders.Pay"), service("shop"));
-        assert!(Keys::new(None).may(None, Right::Publish, &shop));
-        assert!(!Keys::demanded(None).may(None, Right::Publish, &shop));
+        assert!(AccessKeys::new(None).allows(None, Permission::Publish, &shop));
+        assert!(!AccessKeys::required(None).allows(None, Permission::Publish, &shop));
         let of_orders = key(&["com.example.orders.*"], &["*"], 1);
 
         let keys = keys(&[("orders", &of_orders)]);
 
-        let may = |who, right, service| keys.may(who, right, service);
-        assert!(may(Some("orders"), Right::Publish, &orders));
-        assert!(!may(Some("orders"), Right::Publish, &shop));
-        assert!(may(Some("orders"), Right::Subscribe, &shop));
-        for stranger in [None, Some("others"), Some("")] {
-            assert!(!may(stranger, Right::Publish, &orders));
-            assert!(!may(stranger, Right::Subscribe, &orders));
+        let may = |key_name, permission, service| keys.allows(key_name, permission, service);
+        assert!(may(Some("orders"), Permission::Publish, &orders));
+        assert!(!may(Some("orders"), Permission::Publish, &shop));
+        assert!(may(Some("orders"), Permission::Subscribe, &shop));
+        for unknown in [None, Some("others"), Some("")] {
+            assert!(!may(unknown, Permission::Publish, &orders));
+            assert!(!may(unknown, Permission::Subscribe, &orders));
         }
     }
 
     #[test]
-    fn what_anybody_may_so_may_whoever_has_a_key() {
-        let (nobodys, one) = (key(&[], &["shop"], 1), key(&["shop"], &[], 1));
-        let keys = keys(&[(ANONYMOUS, &nobodys), ("one", &one)]);
+    fn keys_include_the_anonymous_permissions() {
+        let (anonymous, one) = (key(&[], &["shop"], 1), key(&["shop"], &[], 1));
+        let keys = keys(&[(ANONYMOUS, &anonymous), ("one", &one)]);
 
-        assert!(keys.may(None, Right::Subscribe, &service("shop")));
-        assert!(!keys.may(None, Right::Publish, &service("shop")));
-        assert!(keys.may(Some("one"), Right::Subscribe, &service("shop")));
+        assert!(keys.allows(None, Permission::Subscribe, &service("shop")));
+        assert!(!keys.allows(None, Permission::Publish, &service("shop")));
+        assert!(keys.allows(Some("one"), Permission::Subscribe, &service("shop")));
     }
 
     #[test]
-    fn a_key_that_gave_orders_before_there_were_powers_has_the_highest() {
-        let read = |json: &str| serde_json::from_str::<Key>(json).expect("a key");
+    fn a_legacy_operator_key_has_the_highest_role() {
+        let read = |json: &str| serde_json::from_str::<AccessKey>(json).expect("a key");
         let old = r#"{"publish":[],"subscribe":[],"operates":true,"born_ms":1}"#;
 
-        assert_eq!(read(old).power(), Power::Administer);
-        assert_eq!(read(&old.replace("true", "false")).power(), Power::Nothing);
-        for power in Power::ALL {
-            let key = Key::new(Vec::new(), Vec::new(), power, 1);
+        assert_eq!(read(old).power(), AdminRole::Administer);
+        assert_eq!(
+            read(&old.replace("true", "false")).power(),
+            AdminRole::Nothing
+        );
+        for power in AdminRole::ALL {
+            let key = AccessKey::new(Vec::new(), Vec::new(), power, 1);
             assert_eq!(read(&key.value()).power(), power);
         }
     }
 
     #[test]
-    fn only_who_loses_a_right_is_told_to_lose_it() {
-        let (all, none) = (key(&["*"], &["*"], 1), Keys::new(None));
+    fn only_lost_permissions_are_reported() {
+        let (all, none) = (key(&["*"], &["*"], 1), AccessKeys::new(None));
         let (sees, orders) = (key(&[], &["*"], 1), key(&["orders"], &["*"], 1));
         let open = keys(&[(ANONYMOUS, &all)]);
         let closed = keys(&[(ANONYMOUS, &sees), ("orders", &orders)]);
         let without = keys(&[(ANONYMOUS, &sees)]);
 
-        for (from, to, who, loss) in [
+        for (from, to, key_name, loss) in [
             // Adding a first key that allows everything loses nothing, and neither does removing
             // the last key.
-            (&none, &open, None, Loss::Nothing),
-            (&open, &none, Some("orders"), Loss::Nothing),
-            (&open, &closed, None, Loss::Publishing),
-            (&open, &closed, Some("orders"), Loss::Something),
-            (&closed, &closed, Some("orders"), Loss::Nothing),
-            (&closed, &without, Some("orders"), Loss::Publishing),
-            (&closed, &without, None, Loss::Nothing),
-            (&without, &closed, Some("orders"), Loss::Nothing),
+            (&none, &open, None, PermissionLoss::Nothing),
+            (&open, &none, Some("orders"), PermissionLoss::Nothing),
+            (&open, &closed, None, PermissionLoss::Publishing),
+            (&open, &closed, Some("orders"), PermissionLoss::Partial),
+            (&closed, &closed, Some("orders"), PermissionLoss::Nothing),
+            (
+                &closed,
+                &without,
+                Some("orders"),
+                PermissionLoss::Publishing,
+            ),
+            (&closed, &without, None, PermissionLoss::Nothing),
+            (&without, &closed, Some("orders"), PermissionLoss::Nothing),
         ] {
-            assert_eq!(to.loss(from, who), loss, "{from:?} to {to:?}: {who:?}");
+            assert_eq!(
+                to.loss(from, key_name),
+                loss,
+                "{from:?} to {to:?}: {key_name:?}"
+            );
         }
     }
 
     #[test]
-    fn a_signature_counts_for_its_key_and_its_time_alone() {
+    fn a_signature_is_valid_only_for_its_key_and_time() {
         let (one, other) = (key(&["*"], &[], 1), key(&["*"], &[], 2));
         let keys = keys(&[("one", &one), ("other", &other)]);
         let secret = one.secret(&root(), "one");
         let good = signed("one", &secret, NOW);
-        assert_eq!(keys.who(&good, NOW), Some("one"));
+        assert_eq!(keys.authenticate(&good, NOW), Some("one"));
 
         // Clients sign for the current five-minute window, and clocks differ.
         for (now, is_good) in [
@@ -459,12 +487,12 @@ mod tests {
             (NOW - 5 * 60_000, true),
             (NOW - 5 * 60_000 - 1, false),
         ] {
-            assert_eq!(keys.who(&good, now).is_some(), is_good, "{now}");
+            assert_eq!(keys.authenticate(&good, now).is_some(), is_good, "{now}");
         }
         let changed = |change: fn(&mut Credentials<'_>)| {
-            let mut shown = good.clone();
-            change(&mut shown);
-            keys.who(&shown, NOW)
+            let mut credentials = good.clone();
+            change(&mut credentials);
+            keys.authenticate(&credentials, NOW)
         };
         assert_eq!(changed(|it| it.access_key = "other".into()), None);
         assert_eq!(changed(|it| it.instance_id = "another".into()), None);
@@ -479,11 +507,11 @@ mod tests {
         );
         // A recreated key has a different secret.
         let stale = other.secret(&root(), "one");
-        assert_eq!(keys.who(&signed("one", &stale, NOW), NOW), None);
+        assert_eq!(keys.authenticate(&signed("one", &stale, NOW), NOW), None);
     }
 
     #[test]
-    fn a_password_gives_a_token_that_ends() {
+    fn a_password_yields_a_token_that_expires() {
         let one = key(&["*"], &[], 1);
         let keys = keys(&[("one", &one), (ANONYMOUS, &key(&[], &["*"], 1))]);
         let secret = one.secret(&root(), "one");
@@ -492,8 +520,8 @@ mod tests {
 
         let token = keys.log_in("one", &secret, NOW).expect("the right one");
 
-        assert_eq!(keys.bearer(&token, NOW), Some("one"));
-        assert_eq!(keys.bearer(&token, NOW + limits::TOKEN_LASTS_MS), None);
+        assert_eq!(keys.verify_token(&token, NOW), Some("one"));
+        assert_eq!(keys.verify_token(&token, NOW + limits::TOKEN_TTL_MS), None);
         for forged in [
             token.replace("one", ANONYMOUS),
             token.replace(":1800", ":1900"),
@@ -501,7 +529,7 @@ mod tests {
             "one".to_owned(),
             String::new(),
         ] {
-            assert_eq!(keys.bearer(&forged, NOW), None, "{forged}");
+            assert_eq!(keys.verify_token(&forged, NOW), None, "{forged}");
         }
         assert!(!format!("{keys:?}").contains(&secret));
     }

@@ -29,38 +29,38 @@ use crate::protocol::sofa::{
     received_config_data, received_data, register_response, result,
 };
 
-pub use line::Silent;
-pub use list::{Change, List, Lists, Provider};
-pub use registration::Registration;
-pub use servers::Servers;
+pub use line::HeartbeatTimeout;
+pub use list::{Change, List, Provider, ProviderLists};
+pub use registration::RegistrationKey;
+pub use servers::ServerList;
 
-use line::{Asked, Line};
-use registration::{Phase, Standing};
+use line::{PendingRegistration, ServerConnection};
+use registration::{RegistrationPhase, RegistrationState};
 
 /// The maximum size of a frame from a server: the largest list plus its prefix.
-pub const PUSH_BYTES_MAX: usize = limits::LIST_BYTES_MOST + limits::FRAME_BYTES_MAX;
+pub const PUSH_BYTES_MAX: usize = limits::LIST_BYTES_CONFIGURABLE_MAX + limits::FRAME_BYTES_MAX;
 
 /// The protocol state of one client.
 #[derive(Debug)]
-pub struct Client {
-    who: Identity,
+pub struct ClientMachine {
+    identity: ClientIdentity,
     /// How long a server may be silent before it is sent a heartbeat.
-    silence: Duration,
+    heartbeat_interval: Duration,
     /// The desired registrations, and those being unregistered.
-    registrations: BTreeMap<Registration, Standing>,
+    registrations: BTreeMap<RegistrationKey, RegistrationState>,
     /// The number of registrations that are not being unregistered.
-    wanted: usize,
+    active_count: usize,
     /// The current connection, if any.
-    line: Option<Line>,
+    connection: Option<ServerConnection>,
     /// The last registration number, connection number and request id issued.
-    registered: u64,
-    connections: u32,
-    requests: u32,
+    last_registration: u64,
+    last_connection: u32,
+    last_request: u32,
 }
 
 /// How a client identifies itself to servers.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct ClientIdentity {
     /// A random number that keeps the registration ids of different clients apart.
     pub id: u64,
     /// The application name shown to operators.
@@ -73,7 +73,7 @@ pub struct Identity {
 
 /// A push or registration result received from a server.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum ServerEvent {
     /// The publishers of a service in one data center.
     List {
         /// The service.
@@ -97,21 +97,21 @@ pub enum Heard {
         value: Option<String>,
     },
     /// The server accepted a registration or its removal.
-    Taken(Registration),
+    Accepted(RegistrationKey),
     /// The server rejected a registration.
     Refused {
         /// The rejected registration.
-        registration: Registration,
+        registration: RegistrationKey,
         /// The server's message.
-        why: String,
+        reason: String,
         /// Whether the registration can never succeed unchanged. It is then not retried.
-        is_for_good: bool,
+        is_permanent: bool,
     },
 }
 
 /// An invalid message from a server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Nonsense {
+pub enum InvalidServerMessage {
     /// The message cannot be decoded.
     #[error(transparent)]
     Message(#[from] MessageError),
@@ -120,148 +120,157 @@ pub enum Nonsense {
     NoVersion,
 }
 
-impl Client {
+impl ClientMachine {
     /// Creates a client without registrations. It sends a heartbeat when its server has been silent
     /// for the given time.
-    pub fn new(who: Identity, silence: Duration) -> Self {
+    pub fn new(identity: ClientIdentity, heartbeat_interval: Duration) -> Self {
         Self {
-            who,
-            silence,
+            identity,
+            heartbeat_interval,
             registrations: BTreeMap::new(),
-            wanted: 0,
-            line: None,
-            registered: 0,
-            connections: 0,
-            requests: 0,
+            active_count: 0,
+            connection: None,
+            last_registration: 0,
+            last_connection: 0,
+            last_request: 0,
         }
     }
 
     /// Returns the number of registrations that are not being unregistered.
-    pub fn wants(&self) -> usize {
-        self.wanted
+    pub fn registration_count(&self) -> usize {
+        self.active_count
     }
 
     /// Returns whether the removal of this registration still has to reach a server.
-    pub fn takes_back(&self, registration: &Registration) -> bool {
-        let standing = self.registrations.get(registration);
-        standing.is_some_and(|standing| standing.boxes.is_none())
+    pub fn is_unregistering(&self, registration: &RegistrationKey) -> bool {
+        let state = self.registrations.get(registration);
+        state.is_some_and(|state| state.boxes.is_none())
     }
 
     /// Returns whether any removal still has to reach a server.
-    pub fn takes_anything_back(&self) -> bool {
-        self.registrations.len() > self.wanted
+    pub fn has_pending_removals(&self) -> bool {
+        self.registrations.len() > self.active_count
     }
 
     /// Adds a registration, or updates a publisher's strings. Returns whether anything changed.
-    pub fn register(&mut self, now: Instant, registration: Registration, boxes: Boxes) -> bool {
-        let standing = match self.registrations.entry(registration.clone()) {
+    pub fn register(&mut self, now: Instant, registration: RegistrationKey, boxes: Boxes) -> bool {
+        let state = match self.registrations.entry(registration.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                self.registered += 1;
-                entry.insert(Standing::new(self.registered))
+                self.last_registration += 1;
+                entry.insert(RegistrationState::new(self.last_registration))
             }
         };
-        if standing.boxes.as_ref() == Some(&boxes) || standing.returns {
+        if state.boxes.as_ref() == Some(&boxes) || state.reregister {
             return false;
         }
-        self.wanted += usize::from(standing.boxes.is_none());
-        if standing.is_being_taken_back() && registration.listens() {
-            standing.returns = true;
+        self.active_count += usize::from(state.boxes.is_none());
+        if state.is_unregistering() && registration.is_subscription() {
+            state.reregister = true;
             return true;
         }
-        standing.change(Some(boxes));
-        if let Some(line) = &mut self.line {
-            line.change(now, registration, standing);
+        state.change(Some(boxes));
+        if let Some(connection) = &mut self.connection {
+            connection.on_change(now, registration, state);
         }
         true
     }
 
     /// Removes a registration.
-    pub fn unregister(&mut self, now: Instant, registration: &Registration) {
-        let Some(standing) = self.registrations.get_mut(registration) else {
+    pub fn unregister(&mut self, now: Instant, registration: &RegistrationKey) {
+        let Some(state) = self.registrations.get_mut(registration) else {
             return;
         };
-        if standing.boxes.is_none() && !standing.returns {
+        if state.boxes.is_none() && !state.reregister {
             return;
         }
-        self.wanted -= 1;
-        if std::mem::take(&mut standing.returns) {
+        self.active_count -= 1;
+        if std::mem::take(&mut state.reregister) {
             return;
         }
-        standing.change(None);
-        if standing.is_unheard_of() {
+        state.change(None);
+        if state.is_unsent() {
             self.registrations.remove(registration);
-        } else if let Some(line) = &mut self.line {
-            line.change(now, registration.clone(), standing);
+        } else if let Some(connection) = &mut self.connection {
+            connection.on_change(now, registration.clone(), state);
         }
     }
 
     /// Starts a new connection, on which all registrations will be sent.
-    pub fn connected(&mut self, now: Instant) {
-        self.connections += 1;
-        self.line = Some(Line::new(self.connections, now + self.silence));
+    pub fn on_connected(&mut self, now: Instant) {
+        self.last_connection += 1;
+        self.connection = Some(ServerConnection::new(
+            self.last_connection,
+            now + self.heartbeat_interval,
+        ));
     }
 
     /// Ends the current connection.
-    pub fn disconnected(&mut self) {
-        self.line = None;
+    pub fn on_disconnected(&mut self) {
+        self.connection = None;
     }
 
     /// Returns when to call [`Self::poll_transmit`] if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.line.as_ref().map(Line::next_timeout)
+        self.connection.as_ref().map(ServerConnection::next_timeout)
     }
 
     /// Appends the next registrations that this server has not seen, and a heartbeat if it has been
     /// silent. Appends nothing if nothing is due.
-    pub fn go_on(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), Silent> {
-        let Some(line) = &mut self.line else {
+    pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), HeartbeatTimeout> {
+        let Some(connection) = &mut self.connection else {
             return Ok(());
         };
-        if line.is_to_be_asked(now.monotonic, self.silence)? {
-            self.requests = self.requests.wrapping_add(1);
-            Head::heartbeat(Protocol::V1, self.requests).write(out, |_| {});
+        if connection.poll_heartbeat(now.monotonic, self.heartbeat_interval)? {
+            self.last_request = self.last_request.wrapping_add(1);
+            Head::heartbeat(Protocol::V1, self.last_request).write(out, |_| {});
         }
-        line.give_up_waiting(now.monotonic, &mut self.registrations);
-        while let Some(registration) = line.next(now.monotonic, &mut self.registrations) {
-            let Some(standing) = self.registrations.get_mut(&registration) else {
+        connection.retry_timed_out(now.monotonic, &mut self.registrations);
+        while let Some(registration) = connection.next(now.monotonic, &mut self.registrations) {
+            let Some(state) = self.registrations.get_mut(&registration) else {
                 continue;
             };
-            self.requests = self.requests.wrapping_add(1);
-            standing.write(&self.who, &registration, now.wall_ms, self.requests, out);
-            line.has_asked(now.monotonic, self.requests, registration, standing);
+            self.last_request = self.last_request.wrapping_add(1);
+            state.write(
+                &self.identity,
+                &registration,
+                now.wall_ms,
+                self.last_request,
+                out,
+            );
+            connection.on_sent(now.monotonic, self.last_request, registration, state);
         }
         Ok(())
     }
 
     /// Handles a frame from the server, and appends a response if the frame needs one.
-    pub fn hear(
+    pub fn on_frame(
         &mut self,
         now: Instant,
         frame: &Frame<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<Heard>, Nonsense> {
-        if let Some(line) = &mut self.line {
-            line.is_heard(now + self.silence);
+    ) -> Result<Option<ServerEvent>, InvalidServerMessage> {
+        if let Some(connection) = &mut self.connection {
+            connection.on_received(now + self.heartbeat_interval);
         }
         match frame.kind {
             Kind::Heartbeat { .. } => {
                 write_heartbeat_ack(out, frame);
                 Ok(None)
             }
-            Kind::Response { status } => Ok(self.on_answer(now, status, frame)?),
+            Kind::Response { status } => Ok(self.on_response(now, status, frame)?),
             Kind::Request { .. } | Kind::OneWay { .. } => {
-                let heard = if frame.class == received_data::CLASS.as_bytes() {
-                    self.list(ReceivedData::decode(frame.content)?)?
+                let event = if frame.class == received_data::CLASS.as_bytes() {
+                    self.on_list(ReceivedData::decode(frame.content)?)?
                 } else if frame.class == received_config_data::CLASS.as_bytes() {
-                    self.value(ReceivedConfigData::decode(frame.content)?)
+                    self.on_value(ReceivedConfigData::decode(frame.content)?)
                 } else {
                     return Ok(None);
                 };
                 if matches!(frame.kind, Kind::Request { .. }) {
-                    write_taken(frame, out);
+                    write_push_ack(frame, out);
                 }
-                Ok(heard)
+                Ok(event)
             }
             Kind::HeartbeatAck { .. } => Ok(None),
         }
@@ -269,73 +278,73 @@ impl Client {
 
     /// Handles the response to a registration. A registration that has changed since is resent at
     /// once, and a rejected one after a backoff.
-    fn on_answer(
+    fn on_response(
         &mut self,
         now: Instant,
         status: Status,
         frame: &Frame<'_>,
-    ) -> Result<Option<Heard>, MessageError> {
-        let Some(line) = &mut self.line else {
+    ) -> Result<Option<ServerEvent>, MessageError> {
+        let Some(connection) = &mut self.connection else {
             return Ok(None);
         };
-        let Some(asked) = line.answered(frame.request_id) else {
+        let Some(pending) = connection.take_pending(frame.request_id) else {
             return Ok(None);
         };
-        let Asked {
+        let PendingRegistration {
             registration,
             version,
             ..
-        } = asked;
-        let answer = Answer::read(status, frame, version)?;
-        let Some(standing) = self.registrations.get_mut(&registration) else {
+        } = pending;
+        let outcome = RegistrationOutcome::read(status, frame, version)?;
+        let Some(state) = self.registrations.get_mut(&registration) else {
             return Ok(None);
         };
-        if standing.version != version {
-            line.say_at(now, registration, standing);
+        if state.version != version {
+            connection.schedule(now, registration, state);
             return Ok(None);
         }
-        Ok(Some(match answer {
-            Answer::NotTaken(why) => {
-                let pause = standing.pause(self.who.id ^ u64::from(frame.request_id));
-                line.say_at(now + pause, registration.clone(), standing);
-                Heard::Refused {
+        Ok(Some(match outcome {
+            RegistrationOutcome::Retry(reason) => {
+                let delay = state.retry_delay(self.identity.id ^ u64::from(frame.request_id));
+                connection.schedule(now + delay, registration.clone(), state);
+                ServerEvent::Refused {
                     registration,
-                    why,
-                    is_for_good: false,
+                    reason,
+                    is_permanent: false,
                 }
             }
             // The removal is complete, whether the server accepted or permanently refused it.
-            _ if standing.returns => {
-                standing.come_back();
-                line.say_at(now, registration, standing);
+            _ if state.reregister => {
+                state.register_again();
+                connection.schedule(now, registration, state);
                 return Ok(None);
             }
-            _ if standing.boxes.is_none() => {
+            _ if state.boxes.is_none() => {
                 self.registrations.remove(&registration);
-                Heard::Taken(registration)
+                ServerEvent::Accepted(registration)
             }
-            Answer::Taken => {
-                standing.be_taken();
-                Heard::Taken(registration)
+            RegistrationOutcome::Accepted => {
+                state.mark_accepted();
+                ServerEvent::Accepted(registration)
             }
-            Answer::Refused(why) => {
-                standing.phase = Phase::Refused;
-                Heard::Refused {
+            RegistrationOutcome::Refused(reason) => {
+                state.phase = RegistrationPhase::Refused;
+                ServerEvent::Refused {
                     registration,
-                    why,
-                    is_for_good: true,
+                    reason,
+                    is_permanent: true,
                 }
             }
         }))
     }
 
     /// Converts a pushed list to an event, unless the subscription has ended.
-    fn list(&self, push: ReceivedData<'_>) -> Result<Option<Heard>, Nonsense> {
-        let version = push.version.ok_or(Nonsense::NoVersion)?;
+    fn on_list(&self, push: ReceivedData<'_>) -> Result<Option<ServerEvent>, InvalidServerMessage> {
+        let version = push.version.ok_or(InvalidServerMessage::NoVersion)?;
         let data_info_id = DataInfoId::new(&push.data_id, &push.instance_id, &push.group);
         let scope = Scope::from_wire(Some(&push.scope));
-        let subscriber = self.as_made(&Registration::Subscriber(data_info_id, scope));
-        Ok(subscriber.map(|subscriber| Heard::List {
+        let subscriber = self.find_active(&RegistrationKey::Subscriber(data_info_id, scope));
+        Ok(subscriber.map(|subscriber| ServerEvent::List {
             data_info_id: subscriber.service().clone(),
             scope,
             data_center: push.segment.into_owned(),
@@ -344,10 +353,10 @@ impl Client {
         }))
     }
 
-    fn value(&self, push: ReceivedConfigData) -> Option<Heard> {
+    fn on_value(&self, push: ReceivedConfigData) -> Option<ServerEvent> {
         let data_info_id = DataInfoId::new(&push.data_id, &push.instance_id, &push.group);
-        let configurator = self.as_made(&Registration::Configurator(data_info_id))?;
-        Some(Heard::Value {
+        let configurator = self.find_active(&RegistrationKey::Configurator(data_info_id))?;
+        Some(ServerEvent::Value {
             data_info_id: configurator.service().clone(),
             // Some servers send no version when there is no value.
             version: push.version.unwrap_or_default(),
@@ -357,47 +366,47 @@ impl Client {
 
     /// Returns the stored key of an active registration. It shares its allocation with the caller's
     /// key, which makes the caller's lookup fast.
-    fn as_made(&self, registration: &Registration) -> Option<&Registration> {
-        let (made, standing) = self.registrations.get_key_value(registration)?;
-        standing.boxes.as_ref().map(|_| made)
+    fn find_active(&self, registration: &RegistrationKey) -> Option<&RegistrationKey> {
+        let (key, state) = self.registrations.get_key_value(registration)?;
+        state.boxes.as_ref().map(|_| key)
     }
 }
 
 /// The server's decision on a registration.
-enum Answer {
-    Taken,
+enum RegistrationOutcome {
+    Accepted,
     /// Rejected temporarily, with the reason.
-    NotTaken(String),
+    Retry(String),
     /// Rejected permanently, with the reason.
     Refused(String),
 }
 
-impl Answer {
+impl RegistrationOutcome {
     /// Decodes the response to a registration with this version.
     fn read(status: Status, frame: &Frame<'_>, version: i64) -> Result<Self, MessageError> {
         if frame.class != register_response::CLASS.as_bytes() {
-            return Ok(Self::NotTaken(status.name().to_owned()));
+            return Ok(Self::Retry(status.name().to_owned()));
         }
         let response = RegisterResponse::decode(frame.content)?;
-        let why = response.message.unwrap_or_default().into_owned();
+        let reason = response.message.unwrap_or_default().into_owned();
         Ok(if response.success && response.refused {
-            Self::Refused(why)
+            Self::Refused(reason)
         } else if response.success && response.version == version {
-            Self::Taken
+            Self::Accepted
         } else {
-            Self::NotTaken(why)
+            Self::Retry(reason)
         })
     }
 }
 
 /// Acknowledges a push, whether or not it is new.
-fn write_taken(push: &Frame<'_>, out: &mut Vec<u8>) {
-    let taken = PushResult {
+fn write_push_ack(push: &Frame<'_>, out: &mut Vec<u8>) {
+    let ack = PushResult {
         success: true,
         message: None,
     };
     let head = Head::answer(push, Status::Success, result::CLASS);
-    head.write(out, |out| taken.encode(out));
+    head.write(out, |out| ack.encode(out));
 }
 
 #[cfg(test)]

@@ -32,37 +32,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
-use crate::cluster::peer_message::Parcel;
+use crate::cluster::peer_message::PeerMessage;
 pub use crate::cluster::slots::OwnerReport;
-use crate::cluster::slots::Table;
+use crate::cluster::slots::SlotTable;
 use crate::machine::{Instant, Machine, Now};
-use crate::model::clients::Clients;
-use crate::model::memory::Stock;
-use crate::model::names::{DataInfoId, Incarnation, Member, NodeId, RegisterId};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::clients::ClientSelector;
+use crate::model::memory::PublisherTotals;
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::{DatumVersion, VersionClock};
 use crate::stats::Stats;
-use crate::support::budget::Budget;
+use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
 
-use datum::{Datum, Shift};
+use datum::{Datum, ListChange};
 use datums::DatumStore;
 pub use event::Event;
 use interests::InterestHandler;
 use journal::replay::ReplayedService;
-use journal::{Journal, Lane, Operation};
-use lately::Lately;
+use journal::{DiskOperation, DiskQueue, Journal};
+use lately::RecentChanges;
 use outbox::{PendingInterest, SessionOutbox};
 use replication::Replicator;
-pub use replication::cluster::Place;
 use replication::cluster::ShardCluster;
-pub use report::Report;
+pub use replication::cluster::ShardIdentity;
+pub use report::DataReport;
 use retention::Retention;
-use retention::emptied::Emptied;
+use retention::emptied::EmptyDatums;
 use retention::protection::{self, ListProtection};
 use retention::returning::{self, RestartHandler};
-use room::Room;
+use room::ShardCapacity;
 use topology::{Standalone, Topology};
 
 /// An output of a data shard.
@@ -71,7 +71,7 @@ pub enum Effect {
     /// Send a message to a session core.
     ToSession {
         /// The receiving session core.
-        session: Member,
+        session: NodeCore,
         /// The message.
         message: ToSession,
     },
@@ -80,19 +80,19 @@ pub enum Effect {
         /// The receiving node.
         node: NodeId,
         /// The message.
-        parcel: Box<Parcel>,
+        message: Box<PeerMessage>,
     },
     /// Report the progress of a slot owner to meta.
     ToMeta(OwnerReport),
     /// Start a disk operation. Its completion arrives as [`Event::Disk`].
     Disk {
         /// The disk queue. Its previous operation has completed.
-        lane: Lane,
+        queue: DiskQueue,
         /// The operation.
-        operation: Operation,
+        operation: DiskOperation,
     },
     /// Inform the operator.
-    Report(Report),
+    Report(DataReport),
 }
 
 /// The state machine of one data shard.
@@ -108,15 +108,15 @@ pub struct Data {
 struct ShardState {
     datums: DatumStore,
     versions: VersionClock,
-    recent_changes: Lately,
+    recent_changes: RecentChanges,
     outbox: SessionOutbox,
     tombstones: Tombstones,
-    empty_datums: Emptied,
+    empty_datums: EmptyDatums,
     protection: ListProtection,
     retention: Retention,
     /// The number and size of the listed publishers.
-    stored: Stock,
-    capacity: Room,
+    stored: PublisherTotals,
+    capacity: ShardCapacity,
     journal: Journal,
     stats: Stats,
 }
@@ -127,14 +127,14 @@ impl Data {
         let state = ShardState {
             datums: DatumStore::new(seed),
             versions: VersionClock::new(floor, 0),
-            recent_changes: Lately::default(),
+            recent_changes: RecentChanges::default(),
             outbox: SessionOutbox::default(),
             tombstones: Tombstones::new(seed),
-            empty_datums: Emptied::default(),
+            empty_datums: EmptyDatums::default(),
             protection: ListProtection::default(),
             retention: Retention::default(),
-            stored: Stock::default(),
-            capacity: Room::default(),
+            stored: PublisherTotals::default(),
+            capacity: ShardCapacity::default(),
             journal,
             stats: Stats::default(),
         };
@@ -144,22 +144,22 @@ impl Data {
 
     /// Sets the size limit of a pushed list, and the node's memory budget for registrations.
     #[must_use]
-    pub fn within(mut self, list_bytes_max: usize, memory: Arc<Budget>) -> Self {
-        self.state.capacity = Room::new(list_bytes_max, memory);
+    pub fn with_limits(mut self, list_bytes_max: usize, memory: Arc<MemoryBudget>) -> Self {
+        self.state.capacity = ShardCapacity::new(list_bytes_max, memory);
         self
     }
 
     /// Sets how long removals are delayed when closed connections would remove more than half of
     /// a list. Zero turns the protection off.
     #[must_use]
-    pub fn protecting(mut self, interval: Duration) -> Self {
+    pub fn with_protection(mut self, interval: Duration) -> Self {
         self.state.protection.set_interval(interval);
         self
     }
 
     /// Sets whether grace periods are paused. While they are, none of them removes a publisher.
     #[must_use]
-    pub fn holding_graces(mut self, is_paused: bool) -> Self {
+    pub fn with_graces_paused(mut self, is_paused: bool) -> Self {
         self.state.retention.set_paused(is_paused);
         self
     }
@@ -180,8 +180,14 @@ impl Data {
     }
 
     /// Switches to cluster mode, and takes the roles that `table` assigns to this shard.
-    pub fn join(&mut self, now: Now, identity: Place, table: Arc<Table>, out: &mut Vec<Effect>) {
-        self.state.datums.divide(table.count());
+    pub fn join(
+        &mut self,
+        now: Now,
+        identity: ShardIdentity,
+        table: Arc<SlotTable>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.state.datums.index_by_slot(table.count());
         self.state.retention.enter_cluster();
         let cluster = Box::new(ShardCluster::new(identity, table));
         Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
@@ -189,7 +195,7 @@ impl Data {
 
     /// Takes a new incarnation after this running node was declared dead. The next table removes
     /// the slots of the old one.
-    pub fn live_anew(&mut self, incarnation: Incarnation) {
+    pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         if let Some(cluster) = &mut self.cluster {
             cluster.set_incarnation(incarnation);
         }
@@ -212,18 +218,18 @@ impl Data {
     }
 
     /// Why this shard is degraded, for health checks.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn degraded_reason(&self) -> Option<String> {
         let missing = self.state.retention.degraded_reason();
-        self.state.journal.trouble().or(missing)
+        self.state.journal.degraded_reason().or(missing)
     }
 
     /// The number of publishers from before the restart that await their client.
-    pub fn awaiting(&self) -> usize {
+    pub fn awaited_count(&self) -> usize {
         self.state.retention.awaited_count()
     }
 
     /// The number of publishers from before the restart that await one of `clients`.
-    pub fn awaits(&self, clients: &Clients) -> u64 {
+    pub fn count_awaited_of(&self, clients: &ClientSelector) -> u64 {
         let awaited = match self.cluster.as_deref() {
             Some(cluster) => returning::find_awaited(&self.state, cluster, clients),
             None => returning::find_awaited(&self.state, &Standalone, clients),
@@ -270,7 +276,7 @@ impl Machine for Data {
             None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),
         }
         let now = now.monotonic;
-        state.empty_datums.forget_due(now, &mut state.datums);
+        state.empty_datums.drop_expired(now, &mut state.datums);
         state.tombstones.expire(now);
     }
 }
@@ -304,15 +310,15 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         match event {
             Event::FromSession { session, message } => self.on_request(now, session, message, out),
             Event::Disk {
-                lane,
+                queue,
                 result,
                 buffer,
             } => {
-                self.state.journal.on_done(now, lane, result, buffer, out);
+                self.state.journal.on_done(now, queue, result, buffer, out);
                 self.release_written(out);
             }
             Event::Expel(clients) => self.restart().expel(now, &clients),
-            Event::HoldGraces(is_paused) => self.state.retention.set_paused(is_paused),
+            Event::PauseGraces(is_paused) => self.state.retention.set_paused(is_paused),
             Event::Renew(data_info_id) => {
                 // An incomplete owner renews every list when it completes.
                 let exists = self.state.datums.get(&data_info_id).is_some();
@@ -322,15 +328,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             Event::Seal => self.state.journal.seal(),
             // `Replicator` handles these, and a single node ignores them.
-            Event::Declared { .. }
-            | Event::FromNode { .. }
-            | Event::Table(_)
-            | Event::Linked(_) => {}
+            Event::Resync { .. } | Event::FromNode { .. } | Event::Table(_) | Event::Linked(_) => {}
         }
     }
 
     /// Handles a request from a session. Writes are acknowledged without waiting for the disk.
-    fn on_request(&mut self, now: Now, session: Member, request: ToData, out: &mut Vec<Effect>) {
+    fn on_request(&mut self, now: Now, session: NodeCore, request: ToData, out: &mut Vec<Effect>) {
         let slot = self.topology.slot_of(request.data_info_id());
         let (token, refused) = match request {
             ToData::Put {
@@ -378,18 +381,19 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.topology.mark_dirty(&data_info_id, Some(register_id));
         let tombstone = self.state.tombstones.find(&data_info_id, register_id);
         let datum = self.state.datums.get_or_insert(&data_info_id);
-        if check_capacity && let Err(bound) = datum.check_room(&publisher, &self.state.capacity) {
+        if check_capacity && let Err(bound) = datum.check_capacity(&publisher, &self.state.capacity)
+        {
             self.state.release_if_unused(now.monotonic, &data_info_id);
             return Some(Denial::NoRoom(bound));
         }
         let (change, refused) = datum.put(Arc::clone(&publisher), tombstone);
         let predecessor = match change {
-            Shift::Shown { was: None, .. } if datum.awaiting > 0 => {
-                datum.take_former_life(&publisher)
+            ListChange::Put { old: None, .. } if datum.awaited_count > 0 => {
+                datum.remove_predecessor(&publisher)
             }
-            _ => Shift::Unseen,
+            _ => ListChange::Unchanged,
         };
-        self.state.stats.registrations_stale += u64::from(matches!(change, Shift::Unseen));
+        self.state.stats.registrations_stale += u64::from(matches!(change, ListChange::Unchanged));
         self.commit(now, &data_info_id, change);
         self.commit(now, &data_info_id, predecessor);
         refused.map(Denial::Removed)
@@ -403,7 +407,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     ) -> Option<Denial> {
         let successor = removal.successor.as_ref()?;
         let datum = self.state.datums.get_mut(data_info_id)?;
-        let bound = datum.check_room(successor, &self.state.capacity).err()?;
+        let bound = datum
+            .check_capacity(successor, &self.state.capacity)
+            .err()?;
         removal.successor = None;
         Some(Denial::NoRoom(bound))
     }
@@ -415,15 +421,17 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         data_info_id: DataInfoId,
         register_id: RegisterId,
         removal: &Removal,
-    ) -> Option<Order> {
+    ) -> Option<Precedence> {
         let (at, id, state) = (now.monotonic, &data_info_id, &mut *self.state);
         self.topology.mark_dirty(id, Some(&register_id));
-        let tombstone = state.tombstones.bury(at, id, &register_id, removal.order);
+        let tombstone = state
+            .tombstones
+            .insert(at, id, &register_id, removal.precedence);
         let datum = state.datums.get_mut(id)?;
         let (protection, stats) = (&mut state.protection, &mut state.stats);
         let is_held = protection.try_hold(at, id, datum, &register_id, removal, stats);
         let (change, refused) = datum.remove(&register_id, removal, tombstone, is_held);
-        let is_unchanged = matches!(change, Shift::Unseen);
+        let is_unchanged = matches!(change, ListChange::Unchanged);
         self.commit(now, id, change);
         if is_unchanged && !is_held {
             self.state.release_if_unused(at, id);
@@ -433,17 +441,17 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
 
     /// Completes a change to a list: updates the counts, issues a version, appends to the journal
     /// and queues the notice.
-    fn commit(&mut self, now: Now, data_info_id: &DataInfoId, change: Shift) {
+    fn commit(&mut self, now: Now, data_info_id: &DataInfoId, change: ListChange) {
         let id = data_info_id;
         let old = match change {
-            Shift::Unseen => return,
-            Shift::HolderMoved { was: old, is: new } => {
+            ListChange::Unchanged => return,
+            ListChange::HolderMoved { old, new } => {
                 self.restart().count_if_awaited(id, &new);
                 self.topology.mark_dirty(id, Some(&new.register_id));
-                self.state.journal.put_unseen(id, &new, Some(&old));
+                self.state.journal.count_unlogged(id, &new, Some(&old));
                 Some(old)
             }
-            Shift::Shown { was: old, is: new } => {
+            ListChange::Put { old, new } => {
                 self.restart().count_if_awaited(id, &new);
                 self.state.stored.replace(old.as_deref(), Some(&new));
                 if old.is_none() {
@@ -454,11 +462,11 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 self.state.journal.put(id, &new, old.as_deref(), version);
                 old
             }
-            Shift::Gone { was: old } => {
+            ListChange::Removed { old } => {
                 self.state.stored.replace(Some(&old), None);
                 let version = self.mark_changed(now, id);
                 self.topology.mark_dirty(id, Some(&old.register_id));
-                self.state.journal.removed(id, &old, version);
+                self.state.journal.remove(id, &old, version);
                 self.state.schedule_expiry(now.monotonic, id);
                 Some(old)
             }
@@ -496,7 +504,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             Some(epoch) => versions.next_of(epoch, now, renew_at),
             None => versions.next(now, renew_at),
         };
-        if versions.is_at(now, renew_at) {
+        if versions.has_reached(now, renew_at) {
             journal.reserve(versions.reserve(now));
         }
         version
@@ -505,10 +513,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     fn set_version(&mut self, now: Now, data_info_id: &DataInfoId, version: DatumVersion) {
         let state = &mut *self.state;
         state.stats.datum_versions += 1;
-        let found = state.datums.find_mut(data_info_id);
+        let found = state.datums.get_indexed_mut(data_info_id);
         let (index, datum) = found.expect("the caller has just changed it");
         let recent_changes = &mut state.recent_changes;
-        recent_changes.note(now.monotonic, index, data_info_id);
+        recent_changes.record(now.monotonic, index, data_info_id);
         if datum.advance(version) {
             // Bounded by the datums: each is queued once until its notice is sent.
             state.outbox.changed.push_back(data_info_id.clone());
@@ -520,7 +528,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let version = self.next_version(now, data_info_id);
         self.set_version(now, data_info_id, version);
         self.topology.mark_dirty(data_info_id, None);
-        self.state.journal.renewed(data_info_id, version);
+        self.state.journal.append_version(data_info_id, version);
         self.state.schedule_expiry(now.monotonic, data_info_id);
     }
 
@@ -543,7 +551,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let state = &mut *self.state;
         let has_waiters = !state.outbox.gated.is_empty();
         let (datums, versions) = (&state.datums, &state.versions);
-        state.journal.work(now, datums, versions, has_waiters, out);
+        state.journal.poll(now, datums, versions, has_waiters, out);
         self.release_written(out);
     }
 
@@ -582,7 +590,7 @@ impl ShardState {
         };
         if datum.was_never_published() && datum.is_unused() {
             self.datums.remove(data_info_id);
-        } else if datum.kept_until.is_none() {
+        } else if datum.expires_at.is_none() {
             self.schedule_expiry(now, data_info_id);
         }
     }

@@ -16,12 +16,12 @@ mod output;
 
 use std::sync::Arc;
 
-use crate::cluster::peer_message::Parcel;
-use crate::cluster::slots::Table;
+use crate::cluster::peer_message::PeerMessage;
+use crate::cluster::slots::SlotTable;
 use crate::data::{self, Data};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::model::names::{ConnectId, DataInfoId, Incarnation, Member, NodeId};
+use crate::model::names::{ConnectId, DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::session::{self, Session};
 use crate::support::tables::Seed;
 
@@ -39,7 +39,7 @@ const EFFECT_BATCH: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct EngineOptions {
     /// The node and core that the engine runs on.
-    pub me: Member,
+    pub me: NodeCore,
     /// The number of data cores of the node.
     pub cores: u16,
     /// Seeds the hash tables that the session creates when it joins.
@@ -138,7 +138,7 @@ impl<O: Observer> Engine<O> {
 
     /// Has the session handle all queued events. Its effects wait for [`Self::settle`].
     pub fn handle_queued(&mut self) {
-        self.session.look_ahead(&self.queued);
+        self.session.prefetch(&self.queued);
         for event in self.queued.drain(..) {
             self.observer
                 .on_session_event(self.now, &mut self.session, &event);
@@ -166,25 +166,29 @@ impl<O: Observer> Engine<O> {
     }
 
     /// Installs a slot table; the first one joins the cluster. The shard gets it before the session, which may send to the shard in response.
-    pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<Table>) {
+    pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<SlotTable>) {
         self.settle();
         if let Some(previous) = self.incarnation.replace(incarnation) {
             if previous != incarnation {
-                self.data.live_anew(incarnation);
-                self.session.live_anew(incarnation);
+                self.data.set_incarnation(incarnation);
+                self.session.set_incarnation(incarnation);
             }
             self.handle_data_event(data::Event::Table(Arc::clone(table)));
             self.route_data_effects();
             self.enqueue(session::Event::Table(Arc::clone(table)));
         } else {
             let EngineOptions { me, cores, seed } = self.options;
-            let place = data::Place {
+            let identity = data::ShardIdentity {
                 me,
                 incarnation,
                 cores,
             };
-            self.data
-                .join(self.now, place, Arc::clone(table), &mut self.data_effects);
+            self.data.join(
+                self.now,
+                identity,
+                Arc::clone(table),
+                &mut self.data_effects,
+            );
             self.route_data_effects();
             self.session
                 .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
@@ -193,11 +197,11 @@ impl<O: Observer> Engine<O> {
     }
 
     /// Takes a message from a peer about a slot of this core.
-    pub fn on_peer_message(&mut self, node: NodeId, parcel: Box<Parcel>) {
-        if parcel.content.is_for_session() {
-            self.enqueue(session::Event::FromNode { node, parcel });
+    pub fn on_peer_message(&mut self, node: NodeId, message: Box<PeerMessage>) {
+        if message.content.is_for_session() {
+            self.enqueue(session::Event::FromNode { node, message });
         } else {
-            self.handle_data_event(data::Event::FromNode { node, parcel });
+            self.handle_data_event(data::Event::FromNode { node, message });
         }
     }
 
@@ -221,9 +225,14 @@ impl<O: Observer> Engine<O> {
                     self.session
                         .handle(self.now, event, &mut self.session_effects);
                 }
-                data::Effect::Disk { lane, operation } => self.output.disk.push((lane, operation)),
+                data::Effect::Disk { queue, operation } => {
+                    self.output.disk.push((queue, operation))
+                }
                 data::Effect::Report(report) => self.output.reports.push(report),
-                data::Effect::ToNode { node, parcel } => self.output.peers.push((node, parcel)),
+                data::Effect::ToNode {
+                    node,
+                    message: parcel,
+                } => self.output.peers.push((node, parcel)),
                 data::Effect::ToMeta(report) => self.output.owner_reports.push(report),
             }
         }

@@ -23,10 +23,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use difference::Difference;
+pub use difference::SettingsDifference;
 pub use state::MetaState;
 
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
 
 /// A change to the admin settings. Any timestamp is part of the command, so applying it is
@@ -50,7 +50,8 @@ pub enum MetaCommand {
         version: i64,
     },
     /// Sets a switch.
-    Turn {
+    #[serde(rename = "Turn")]
+    SetSwitch {
         /// The switch.
         switch: Switch,
         /// Its new position.
@@ -84,7 +85,8 @@ pub enum MetaCommand {
     /// Enables the clients of these applications at these addresses again.
     AppsOpen(Vec<(IpAddr, Name)>),
     /// Sets the number of nodes that store each service.
-    Copies {
+    #[serde(rename = "Copies")]
+    SetReplicas {
         /// The number of nodes, including the owner.
         copies: u8,
         /// As for `SetSwitch`.
@@ -94,7 +96,7 @@ pub enum MetaCommand {
 
 impl MetaCommand {
     /// Returns whether the command removes the registrations of the affected clients.
-    pub fn takes_off(&self) -> bool {
+    pub fn removes_registrations(&self) -> bool {
         matches!(
             self,
             Self::ClientsOff(_) | Self::AppsOff(_) | Self::Blacklist { .. }
@@ -102,7 +104,7 @@ impl MetaCommand {
     }
 
     /// Returns the value's id if the command only stores or removes a value.
-    pub fn stored(&self) -> Option<&DataInfoId> {
+    pub fn value_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Put { data_info_id, .. } | Self::Remove { data_info_id, .. } => {
                 Some(data_info_id)
@@ -112,21 +114,23 @@ impl MetaCommand {
     }
 
     /// Returns the affected clients, if the command is about clients.
-    pub fn whom(&self) -> Option<Clients> {
+    pub fn affected_clients(&self) -> Option<ClientSelector> {
         match self {
-            Self::ClientsOff(clients) => Some(Clients::at(clients.iter().map(|it| it.ip))),
-            Self::ClientsOpen(ips) => Some(Clients::at(ips.iter().copied())),
-            Self::AppsOff(clients) => Some(clients.iter().map(OffApp::named).collect()),
-            Self::AppsOpen(apps) => Some(Clients::of_apps(apps.iter().cloned())),
+            Self::ClientsOff(clients) => {
+                Some(ClientSelector::by_addresses(clients.iter().map(|it| it.ip)))
+            }
+            Self::ClientsOpen(ips) => Some(ClientSelector::by_addresses(ips.iter().copied())),
+            Self::AppsOff(clients) => Some(clients.iter().map(OffApp::selector_entry).collect()),
+            Self::AppsOpen(apps) => Some(ClientSelector::by_apps(apps.iter().cloned())),
             Self::Blacklist { blacklist, .. } => {
                 let both = blacklist.publishers.union(&blacklist.subscribers);
-                Some(Clients::at(both.copied()))
+                Some(ClientSelector::by_addresses(both.copied()))
             }
             Self::Put { .. }
             | Self::Remove { .. }
-            | Self::Turn { .. }
+            | Self::SetSwitch { .. }
             | Self::Shutdown { .. }
-            | Self::Copies { .. } => None,
+            | Self::SetReplicas { .. } => None,
         }
     }
 }
@@ -182,7 +186,7 @@ impl Blacklist {
 }
 
 /// Returns the id under which the replica count is stored.
-pub fn copies_id() -> DataInfoId {
+pub fn replicas_id() -> DataInfoId {
     reserved("data.slot.copies")
 }
 
@@ -212,14 +216,15 @@ pub struct OffApp {
 }
 
 impl OffApp {
-    pub(crate) fn named(&self) -> (IpAddr, Option<Name>) {
+    pub(crate) fn selector_entry(&self) -> (IpAddr, Option<Name>) {
         (self.client.ip, self.app.clone())
     }
 }
 
 /// The kind of registration that an address list applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Side {
+#[serde(rename = "Side")]
+pub enum RegistrationSide {
     /// Publishers.
     Publisher,
     /// Subscribers.
@@ -228,7 +233,7 @@ pub enum Side {
 
 /// The result of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
+pub struct AppliedCommand {
     /// The resulting version of the affected value or client list.
     pub version: i64,
     /// The stored value that changed. Its configurators must be notified.
@@ -251,19 +256,19 @@ pub enum Effect {
     /// Remove the registrations of these clients.
     ClientsOff {
         /// The clients whose publishers are removed.
-        publishers: Clients,
+        publishers: ClientSelector,
         /// The clients whose subscribers are removed.
-        subscribers: Clients,
+        subscribers: ClientSelector,
     },
     /// Close the connections of these clients, so that they register again.
-    ClientsOpened(Clients),
+    ClientsOpened(ClientSelector),
     /// Stop the sessions.
     Shutdown,
 }
 
 /// Why a command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum MetaRefusal {
     /// The stored value is at least as new.
     #[error("version {given} is not newer than {held}")]
     NotNewer {

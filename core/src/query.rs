@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::stats::Stats;
 
-pub(crate) use gathered::{Gathered, Weigh};
+pub(crate) use gathered::{PageBuilder, RowSize};
 use topic::TopicKey;
 
 /// A query to a core. Each core answers for its own state, and the caller merges the results.
@@ -30,35 +30,38 @@ pub enum Query {
     /// [`QueryResult::Publishers`].
     Publishers {
         /// The rows to return.
-        of: Selection,
+        #[serde(rename = "of")]
+        selection: Selection,
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The subscribers, from the core of their socket. Returns [`QueryResult::Subscribers`].
     Subscribers {
         /// The rows to return.
-        of: Selection,
+        #[serde(rename = "of")]
+        selection: Selection,
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The number of subscribed clients per topic on this core. A service can have several rows.
     /// Returns [`QueryResult::Subscribed`].
     Subscribed {
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The configurators, from the core of their socket. Returns [`QueryResult::Configurators`].
     Configurators {
         /// The rows to return.
-        of: Selection,
+        #[serde(rename = "of")]
+        selection: Selection,
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The services with a publisher or subscriber on this node. Only the home core reports a
     /// service, so no id appears twice. Returns [`QueryResult::DataInfoIds`].
     DataInfoIds {
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The datum of a service, if this core owns it. Returns [`QueryResult::Datum`].
     Datum {
@@ -68,21 +71,22 @@ pub enum Query {
     /// The datums that this core owns, including empty ones. Returns [`QueryResult::Datums`].
     Datums {
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The publishers in the datums that this core owns. Returns [`QueryResult::Publishers`].
     StoredPublishers {
         /// The rows to return.
-        of: Selection,
+        #[serde(rename = "of")]
+        selection: Selection,
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The connections of this core. Returns [`QueryResult::Connections`].
     Connections {
         /// If set, selects only the connection from this address.
         address: Option<SocketAddr>,
         /// The start of the page.
-        after: Cursor,
+        after: PageCursor,
     },
     /// The counters of this core. Returns [`QueryResult::Stats`].
     Stats,
@@ -90,19 +94,23 @@ pub enum Query {
     /// [`QueryResult::Busiest`].
     Busiest {
         /// A substring that the service name must contain, ignoring case.
-        named: String,
+        #[serde(rename = "named")]
+        name_filter: String,
     },
     /// The topics of some services that have subscribers on this node, from their home core.
     /// Returns [`QueryResult::Topics`].
-    Parts {
+    #[serde(rename = "Parts")]
+    Topics {
         /// The services.
-        of: Arc<[DataInfoId]>,
+        #[serde(rename = "of")]
+        services: Arc<[DataInfoId]>,
     },
     /// The number of clients on this core that subscribe to each topic. Returns
     /// [`QueryResult::Subscribed`].
     SubscribedTo {
         /// The topics.
-        parts: Arc<[TopicKey]>,
+        #[serde(rename = "parts")]
+        topics: Arc<[TopicKey]>,
     },
 }
 
@@ -110,31 +118,34 @@ pub enum Query {
 ///
 /// Here and in [`Selection`], an IPv4 client of an IPv6 socket is identified by its IPv4 address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Order {
+#[serde(rename = "Order")]
+pub enum AdminCommand {
     /// Drops the registrations of these clients at once. They stay connected, and can register
     /// again.
-    Off(Clients),
+    #[serde(rename = "Off")]
+    DropRegistrations(ClientSelector),
     /// Closes the connections of these clients, so that they reconnect and register again.
-    Open(Clients),
+    #[serde(rename = "Open")]
+    Reconnect(ClientSelector),
 }
 
 impl Query {
     /// Whether the result is a few numbers that need no table scan.
-    pub fn is_short(&self) -> bool {
+    pub fn is_cheap(&self) -> bool {
         matches!(self, Self::Counts | Self::Stats | Self::Datum { .. })
     }
 }
 
-impl Order {
+impl AdminCommand {
     /// The clients that the command applies to.
-    pub fn whom(&self) -> &Clients {
-        let (Self::Off(clients) | Self::Open(clients)) = self;
+    pub fn clients(&self) -> &ClientSelector {
+        let (Self::DropRegistrations(clients) | Self::Reconnect(clients)) = self;
         clients
     }
 
     /// Whether the command removes the clients' registrations.
-    pub fn takes_off(&self) -> bool {
-        matches!(self, Self::Off(_))
+    pub fn drops_registrations(&self) -> bool {
+        matches!(self, Self::DropRegistrations(_))
     }
 }
 
@@ -152,7 +163,7 @@ pub enum Selection {
 
 impl Selection {
     /// Whether the selection admits rows of this client address.
-    pub(crate) fn means_peer(&self, peer: SocketAddr) -> bool {
+    pub(crate) fn includes_peer(&self, peer: SocketAddr) -> bool {
         match self {
             Self::All | Self::DataInfoId(_) => true,
             Self::Connections(peers) => peers.contains(&peer),
@@ -166,44 +177,53 @@ impl Selection {
 /// meanwhile may be missed. One exception: if the registration table of a service grows between two
 /// pages, that service is returned again from its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cursor {
+pub enum PageCursor {
     /// The start of the scan.
     #[default]
     Start,
     /// An entry of a table with stable positions, and an offset within the entry.
-    Place {
+    #[serde(rename = "Place")]
+    Position {
         /// The position of the entry.
-        place: u64,
+        #[serde(rename = "place")]
+        position: u64,
         /// The number of its rows already returned.
-        within: u64,
+        #[serde(rename = "within")]
+        offset: u64,
     },
     /// A datum, and the last of its publishers that was returned.
     Datum {
         /// The position of the datum.
-        place: u64,
+        #[serde(rename = "place")]
+        position: u64,
         /// The zone and id of the publisher to continue after, if any.
-        behind: Option<(Name, RegisterId)>,
+        #[serde(rename = "behind")]
+        after: Option<(Name, RegisterId)>,
     },
     /// A service, in ring order, and a position among its registrations.
     Service {
         /// The service.
         data_info_id: DataInfoId,
         /// The position in the service's registration table.
-        within: u64,
+        #[serde(rename = "within")]
+        position: u64,
     },
 }
 
-impl Cursor {
+impl PageCursor {
     /// The first row of the entry at this position.
-    pub fn at(place: u64) -> Self {
-        Self::Place { place, within: 0 }
+    pub fn at(position: u64) -> Self {
+        Self::Position {
+            position,
+            offset: 0,
+        }
     }
 
     /// The position and offset, or zeros if the cursor has no position.
-    pub(crate) fn place(&self) -> (u64, u64) {
+    pub(crate) fn position(&self) -> (u64, u64) {
         match *self {
-            Self::Place { place, within } => (place, within),
-            Self::Datum { place, .. } => (place, 0),
+            Self::Position { position, offset } => (position, offset),
+            Self::Datum { position, .. } => (position, 0),
             Self::Start | Self::Service { .. } => (0, 0),
         }
     }
@@ -212,15 +232,15 @@ impl Cursor {
 /// One page of rows: at most `limits::QUERY_ROWS_MAX`, with at most `limits::QUERY_SLICE_BYTES_MAX`
 /// of text plus one row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Slice<T> {
+pub struct ResultPage<T> {
     /// The rows. Can be empty although more pages follow, if the core scanned many rows that did
     /// not match.
     pub rows: Vec<T>,
     /// The start of the next page, or `None` after the last.
-    pub next: Option<Cursor>,
+    pub next: Option<PageCursor>,
 }
 
-impl<T> Slice<T> {
+impl<T> ResultPage<T> {
     /// A final page.
     pub fn last(rows: Vec<T>) -> Self {
         Self { rows, next: None }
@@ -229,36 +249,37 @@ impl<T> Slice<T> {
 
 /// A core's result for a [`Query`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum QueryResult {
     /// For [`Query::Counts`].
-    Counts(Counts),
+    Counts(CoreCounts),
     /// For [`Query::Publishers`] and [`Query::StoredPublishers`].
-    Publishers(Slice<HeldPublisher>),
+    Publishers(ResultPage<SharedPublisher>),
     /// For [`Query::Subscribers`].
-    Subscribers(Slice<SubscriberRow>),
+    Subscribers(ResultPage<SubscriberRow>),
     /// For [`Query::Subscribed`] and [`Query::SubscribedTo`].
-    Subscribed(Slice<SubscribedRow>),
+    Subscribed(ResultPage<SubscribedRow>),
     /// For [`Query::Configurators`].
-    Configurators(Slice<ConfiguratorRow>),
+    Configurators(ResultPage<ConfiguratorRow>),
     /// For [`Query::DataInfoIds`].
-    DataInfoIds(Slice<DataInfoIdRow>),
+    DataInfoIds(ResultPage<DataInfoIdRow>),
     /// For [`Query::Datum`].
     Datum(Option<DatumRow>),
     /// For [`Query::Datums`].
-    Datums(Slice<DatumRow>),
+    Datums(ResultPage<DatumRow>),
     /// For [`Query::Connections`].
-    Connections(Slice<ConnectionRow>),
+    Connections(ResultPage<ConnectionRow>),
     /// For [`Query::Stats`].
     Stats(Box<Stats>),
     /// For [`Query::Busiest`]: at most `limits::BUSIEST_MAX` rows, highest change rate first.
     Busiest(Vec<BusyRow>),
     /// For [`Query::Topics`]: at most `limits::QUERY_LOOKS_MAX` topics.
-    Parts(Vec<TopicKey>),
+    #[serde(rename = "Parts")]
+    Topics(Vec<TopicKey>),
 }
 
 /// The totals of one core. Their sum over all cores is the total of the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct CoreCounts {
     /// Open client connections, counted by the socket's core.
     pub connections: u64,
     /// Publishers of this node's clients, counted by the home core.
@@ -275,7 +296,7 @@ pub struct Counts {
     pub awaiting_publishers: u64,
 }
 
-impl Counts {
+impl CoreCounts {
     /// Adds the totals of another core.
     pub fn add(&mut self, other: &Self) {
         self.connections = self.connections.saturating_add(other.connections);
@@ -317,7 +338,7 @@ pub struct RegistrationRow {
 
 /// A publisher as its core stores it. The record is shared, so the core does not copy its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldPublisher {
+pub struct SharedPublisher {
     /// The service.
     pub data_info_id: DataInfoId,
     /// The record.
@@ -333,20 +354,20 @@ pub struct PublisherRow {
     pub boxes: Vec<String>,
 }
 
-impl From<HeldPublisher> for PublisherRow {
-    fn from(held: HeldPublisher) -> Self {
-        let publisher = &*held.publisher;
+impl From<SharedPublisher> for PublisherRow {
+    fn from(shared: SharedPublisher) -> Self {
+        let publisher = &*shared.publisher;
         let texts = publisher.boxes.texts().flatten();
         Self {
             registration: RegistrationRow {
-                data_info_id: held.data_info_id,
+                data_info_id: shared.data_info_id,
                 regist_id: publisher.register_id.clone(),
                 zone: Some(Name::clone(&publisher.zone)),
                 app: Some(Name::clone(&publisher.app)).filter(|app| !app.is_empty()),
                 process_id: None,
                 address: publisher.address.into(),
-                version: publisher.order.version,
-                client_ms: publisher.order.timestamp,
+                version: publisher.precedence.version,
+                client_ms: publisher.precedence.timestamp,
                 registered_ms: i64::try_from(publisher.registered_ms).unwrap_or(i64::MAX),
             },
             boxes: texts
@@ -411,15 +432,15 @@ pub struct BusyRow {
 }
 
 /// Whether `name` contains `part`, ignoring ASCII case.
-pub fn contains(name: &str, part: &str) -> bool {
+pub fn contains_ignoring_case(name: &str, part: &str) -> bool {
     let part = part.as_bytes();
-    let mut places = name.as_bytes().windows(part.len().max(1));
-    part.is_empty() || places.any(|place| place.eq_ignore_ascii_case(part))
+    let mut windows = name.as_bytes().windows(part.len().max(1));
+    part.is_empty() || windows.any(|position| position.eq_ignore_ascii_case(part))
 }
 
 /// What a client reported about itself when it connected. Empty if its protocol has no handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Introduction {
+pub struct ClientInfo {
     /// The connection id that the server assigned.
     pub connection: Option<Name>,
     /// The name and version of the client library.
@@ -438,7 +459,8 @@ pub struct ConnectionRow {
     /// `bolt1`, `bolt2` or `nacos`; `unknown` before the first frame.
     pub protocol: Name,
     /// What the client reported about itself.
-    pub told: Introduction,
+    #[serde(rename = "told")]
+    pub client_info: ClientInfo,
     /// The application, if the client named one.
     pub app: Option<Name>,
     /// The zone of the latest registration.
@@ -450,7 +472,8 @@ pub struct ConnectionRow {
     /// When the connection was accepted, in Unix milliseconds.
     pub opened_ms: u64,
     /// When data was last received, in Unix milliseconds, if the transport records that.
-    pub heard_ms: Option<u64>,
+    #[serde(rename = "heard_ms")]
+    pub last_received_ms: Option<u64>,
     /// The number of publishers.
     pub publishers: u64,
     /// The number of subscribers.
@@ -465,18 +488,18 @@ mod tests {
 
     #[test]
     fn a_part_of_a_name_is_found_in_any_case() {
-        assert!(contains("com.example.Echo", "ECHO"));
-        assert!(contains("com.example.Echo", ""));
-        assert!(contains("", ""));
-        assert!(!contains("Echo", "echoes"));
-        assert!(contains("服务", "务"));
+        assert!(contains_ignoring_case("com.example.Echo", "ECHO"));
+        assert!(contains_ignoring_case("com.example.Echo", ""));
+        assert!(contains_ignoring_case("", ""));
+        assert!(!contains_ignoring_case("Echo", "echoes"));
+        assert!(contains_ignoring_case("服务", "务"));
     }
 
     #[test]
     fn absurd_counts_from_a_peer_do_not_overflow() {
-        let largest = || Counts {
+        let largest = || CoreCounts {
             publishers: u64::MAX,
-            ..Counts::default()
+            ..CoreCounts::default()
         };
         let mut counts = largest();
 

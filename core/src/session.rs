@@ -25,31 +25,31 @@ mod service_side;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::cluster::slots::Table;
+use crate::cluster::slots::SlotTable;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, Scope};
 use crate::model::version::DatumVersion;
-use crate::query::topic::{Slice, TopicKey};
-use crate::query::{self, Counts, Query};
+use crate::query::topic::{Projection, TopicKey};
+use crate::query::{self, CoreCounts, Query};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use connection_side::pushes::{BarePush, Need, Written};
-use connection_side::questions::Facts;
+use connection_side::pushes::{PushAction, PushContent, PushSuffix};
+use connection_side::questions::TransportInfo;
 use connection_side::{ConnectionSide, HomeMessage, SubscriptionRequest};
 use context::SessionContext;
-use lane::{Asked, Lane, ToHome};
-use request::Request;
+use lane::{CoreMessage, RequestOrigin, ToHome};
+use request::ClientRequest;
 use service_side::{ServiceHandler, ServiceSide};
 
 pub use connection_side::{connections, pushes, questions};
-pub use event::{Effect, Event, Told};
-pub use lane::EndedBy;
-pub use options::Rules;
-pub use place::Place;
-pub use refusal::{Refusal, Refused};
+pub use event::{CenterList, Effect, Event};
+pub use lane::ClosedBy;
+pub use options::SessionOptions;
+pub use place::SessionIdentity;
+pub use refusal::{RefusalReason, RefusedRegistration};
 
 /// The session state machine of one core.
 #[derive(Debug)]
@@ -61,12 +61,12 @@ pub struct Session {
 
 impl Session {
     /// Creates an empty session with the default options.
-    pub fn new(identity: Place, seed: Seed) -> Self {
-        Self::with_rules(identity, seed, Rules::default())
+    pub fn new(identity: SessionIdentity, seed: Seed) -> Self {
+        Self::with_options(identity, seed, SessionOptions::default())
     }
 
     /// Creates an empty session.
-    pub fn with_rules(identity: Place, seed: Seed, options: Rules) -> Self {
+    pub fn with_options(identity: SessionIdentity, seed: Seed, options: SessionOptions) -> Self {
         Self {
             connection_side: ConnectionSide::new(identity.cores, seed, &options),
             service_side: ServiceSide::new(identity.cores, seed, &options),
@@ -80,7 +80,7 @@ impl Session {
     }
 
     /// Enters cluster mode with this slot table, and resyncs with the owner of every slot.
-    pub fn join(&mut self, now: Now, seed: Seed, table: Arc<Table>, out: &mut Vec<Effect>) {
+    pub fn join(&mut self, now: Now, seed: Seed, table: Arc<SlotTable>, out: &mut Vec<Effect>) {
         self.services(now, out).join(seed, table);
         self.send_hold_graces(out);
     }
@@ -89,7 +89,7 @@ impl Session {
     ///
     /// The session keeps its clients and views. It resyncs everything once a slot table lists the
     /// new incarnation.
-    pub fn live_anew(&mut self, incarnation: Incarnation) {
+    pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.context.identity.incarnation = incarnation.0;
         self.service_side.set_incarnation(incarnation.0);
     }
@@ -103,12 +103,12 @@ impl Session {
     ///
     /// A publish usually replaces a registration that is not in the CPU cache. Loading a batch
     /// overlaps the cache misses, which would otherwise stall the core one after another.
-    pub fn look_ahead(&self, events: &[Event]) {
+    pub fn prefetch(&self, events: &[Event]) {
         self.service_side.prefetch(events);
     }
 
     /// When a connection was accepted, on the clock that orders registrations.
-    pub fn stamp(&self, connect_id: ConnectId) -> Option<u64> {
+    pub fn accept_stamp(&self, connect_id: ConnectId) -> Option<u64> {
         Some(self.connection_side.connection(connect_id)?.stamp)
     }
 
@@ -120,7 +120,7 @@ impl Session {
     /// Whether the connection has publishers, according to the replies of the home cores.
     pub fn has_publishers(&self, connect_id: ConnectId) -> bool {
         let connection = self.connection_side.connection(connect_id);
-        connection.is_some_and(connections::Connection::has_publishers)
+        connection.is_some_and(connections::ClientConnection::has_publishers)
     }
 
     /// Whether a request about this service can be handled. If not, the connection is parked, and
@@ -150,18 +150,18 @@ impl Session {
         connect_id: ConnectId,
         request_id: u32,
         out: &mut Vec<u8>,
-    ) -> Option<Written> {
+    ) -> Option<PushSuffix> {
         self.connection_side
             .write_push(connect_id, request_id, &mut self.context.stats, out)
     }
 
     /// The content of a push, for protocols other than Bolt. `None` if the push was cancelled.
-    pub fn bare_push(&mut self, connect_id: ConnectId, request_id: u32) -> Option<BarePush> {
+    pub fn push_content(&mut self, connect_id: ConnectId, request_id: u32) -> Option<PushContent> {
         self.connection_side.push_content(connect_id, request_id)
     }
 
     /// The service and version of an unacknowledged push.
-    pub fn shown_by(
+    pub fn pushed_version(
         &mut self,
         connect_id: ConnectId,
         request_id: u32,
@@ -171,31 +171,31 @@ impl Session {
 
     /// Reports that the connection's send buffer is full. The push stays due until
     /// [`Event::Writable`].
-    pub fn no_room(&mut self, connect_id: ConnectId, request_id: u32) {
+    pub fn on_blocked(&mut self, connect_id: ConnectId, request_id: u32) {
         self.connection_side.on_blocked(connect_id, request_id);
     }
 
     /// Answers an admin query. Returns `None` if the query is not for the session role.
-    pub fn answer(
+    pub fn query(
         &self,
         query: &Query,
-        facts: impl Fn(ConnectId) -> Facts,
-    ) -> Option<query::Answer> {
+        transport_info: impl Fn(ConnectId) -> TransportInfo,
+    ) -> Option<query::QueryResult> {
         let (connections, services) = (self.connection_side.queries(), self.service_side.queries());
         if let Query::Counts = query {
             let publishers = services.publisher_count();
-            return Some(query::Answer::Counts(Counts {
+            return Some(query::QueryResult::Counts(CoreCounts {
                 publishers,
                 ..connections.counts()
             }));
         }
         connections
-            .answer(query, facts)
+            .answer(query, transport_info)
             .or_else(|| services.answer(query))
     }
 
     /// Refreshes the gauges, and returns them with the counters.
-    pub fn gauge(&mut self) -> &Stats {
+    pub fn refresh_stats(&mut self) -> &Stats {
         let is_first_core = self.context.is_local(CoreId(0));
         let SessionContext {
             identity,
@@ -218,66 +218,73 @@ impl Session {
             .handler(now, &mut self.context, &mut self.connection_side, out)
     }
 
-    fn on_request(&mut self, now: Now, origin: Asked, request: Request, out: &mut Vec<Effect>) {
+    fn on_request(
+        &mut self,
+        now: Now,
+        origin: RequestOrigin,
+        request: ClientRequest,
+        out: &mut Vec<Effect>,
+    ) {
         let (side, context) = (&mut self.connection_side, &mut self.context);
         let Some(connection) = side.begin_request(origin) else {
             return;
         };
-        let subscription = |declared, slice, scope, registers| {
-            SubscriptionRequest::new(connection, declared, slice, scope, registers)
+        let subscription = |info, projection, scope, registers| {
+            SubscriptionRequest::new(connection, info, projection, scope, registers)
         };
         let subscription = match request {
-            Request::Publisher { declared, boxes } => {
+            ClientRequest::Publisher { info, boxes } => {
                 let message = match boxes {
-                    Some(boxes) => {
-                        side.on_publish(now, context, connection, origin, declared, boxes)
-                    }
-                    None => Ok(side.on_unpublish(context, connection, origin, declared)),
+                    Some(boxes) => side.on_publish(now, context, connection, origin, info, boxes),
+                    None => Ok(side.on_unpublish(context, connection, origin, info)),
                 };
                 return match message {
                     Ok(message) => self.forward(now, message, out),
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };
             }
-            Request::Withdraw(declared) => {
-                let message = side.on_withdraw(context, origin, declared);
+            ClientRequest::Withdraw(info) => {
+                let message = side.on_withdraw(context, origin, info);
                 return self.forward(now, message, out);
             }
-            Request::Subscriber {
-                declared,
+            ClientRequest::Subscriber {
+                info,
                 scope,
-                takes_packed,
+                accepts_compressed,
                 registers,
             } => {
-                let slice = Slice::seen(scope, &declared.zone, takes_packed);
-                subscription(declared, slice, scope, registers)
+                let projection = Projection::for_subscriber(scope, &info.zone, accepts_compressed);
+                subscription(info, projection, scope, registers)
             }
-            Request::Instances {
-                declared,
-                wanted,
+            ClientRequest::Instances {
+                info,
+                filter,
                 registers,
-            } => subscription(declared, Slice::Instances(wanted), Scope::Global, registers),
-            Request::Plain {
-                declared,
+            } => subscription(
+                info,
+                Projection::Instances(filter),
+                Scope::Global,
                 registers,
-            } => subscription(declared, Slice::Plain, Scope::DataCenter, registers),
-            Request::Configurator {
-                declared,
-                registers,
-            } => subscription(declared, Slice::Config, Scope::DataCenter, registers),
-            Request::SyncConfig => {
+            ),
+            ClientRequest::Json { info, registers } => {
+                subscription(info, Projection::Json, Scope::DataCenter, registers)
+            }
+            ClientRequest::Configurator { info, registers } => {
+                subscription(info, Projection::Config, Scope::DataCenter, registers)
+            }
+            ClientRequest::SyncConfig => {
                 return out.push(Effect::respond(
                     origin,
                     side.on_sync_config(context, connection),
                 ));
             }
-            Request::CancelAddresses(addresses) => {
+            ClientRequest::CancelAddresses(addresses) => {
                 return self.on_cancel(now, origin, &addresses, out);
             }
-            Request::Refused(refused) => {
+            ClientRequest::Refused(refused) => {
                 return out.push(Effect::respond(
                     origin,
-                    answer::Answer::refused(refused, &mut context.stats),
+                    answer::ClientResponse::refused(refused, &mut context.stats),
                 ));
             }
         };
@@ -289,7 +296,7 @@ impl Session {
     fn on_subscription(
         &mut self,
         now: Now,
-        origin: Asked,
+        origin: RequestOrigin,
         mut request: SubscriptionRequest,
         out: &mut Vec<Effect>,
     ) {
@@ -310,7 +317,7 @@ impl Session {
         &mut self,
         now: Now,
         connect_id: ConnectId,
-        ended_by: EndedBy,
+        closed_by: ClosedBy,
         out: &mut Vec<Effect>,
     ) {
         let Some(connection) = self
@@ -330,22 +337,32 @@ impl Session {
                 home,
                 ToHome::Closed {
                     connect_id,
-                    ended_by,
+                    closed_by,
                 },
                 out,
             );
         }
     }
 
-    fn on_core_message(&mut self, now: Now, from: CoreId, message: Lane, out: &mut Vec<Effect>) {
+    fn on_core_message(
+        &mut self,
+        now: Now,
+        from: CoreId,
+        message: CoreMessage,
+        out: &mut Vec<Effect>,
+    ) {
         match message {
-            Lane::ToHome(message) => self.services(now, out).on_message(from, message),
-            Lane::ToSocket(message) => {
+            CoreMessage::ToHome(message) => self.services(now, out).on_message(from, message),
+            CoreMessage::ToSocket(message) => {
                 self.connection_side
                     .on_message(now, &mut self.context, from, message, out);
             }
-            Lane::TakeOff(addresses) => {
-                self.drop_clients(now, &Clients::with(addresses.iter().copied()), out);
+            CoreMessage::DropClients(addresses) => {
+                self.drop_clients(
+                    now,
+                    &ClientSelector::by_connections(addresses.iter().copied()),
+                    out,
+                );
             }
         }
     }
@@ -355,24 +372,26 @@ impl Session {
         let mut actions = std::mem::take(&mut self.connection_side.actions);
         for action in actions.drain(..) {
             match action {
-                Need::Push {
+                PushAction::Push {
                     connect_id,
                     request_id,
                 } => out.push(Effect::Push {
                     connect_id,
                     request_id,
                 }),
-                Need::Watch(key) | Need::Body(key) if key.slice.is_local() => {
+                PushAction::Watch(key) | PushAction::RequestBody(key)
+                    if key.projection.is_local() =>
+                {
                     self.build_local_body(now, key, out);
                 }
-                Need::Unwatch(key) if key.slice.is_local() => {}
-                Need::Watch(key) => {
+                PushAction::Unwatch(key) if key.projection.is_local() => {}
+                PushAction::Watch(key) => {
                     let message = self.connection_side.watch(&self.context, key);
                     self.forward(now, message, out);
                 }
-                Need::Unwatch(TopicKey {
+                PushAction::Unwatch(TopicKey {
                     data_info_id,
-                    slice,
+                    projection,
                 }) => {
                     let home = self.home(&data_info_id);
                     self.send_to_home(
@@ -380,22 +399,22 @@ impl Session {
                         home,
                         ToHome::Unwatch {
                             data_info_id,
-                            slice,
+                            projection,
                         },
                         out,
                     );
                 }
-                Need::Body(TopicKey {
+                PushAction::RequestBody(TopicKey {
                     data_info_id,
-                    slice,
+                    projection,
                 }) => {
                     let home = self.home(&data_info_id);
                     self.send_to_home(
                         now,
                         home,
-                        ToHome::BodyWanted {
+                        ToHome::RequestBody {
                             data_info_id,
-                            slice,
+                            projection,
                         },
                         out,
                     );
@@ -413,7 +432,8 @@ impl Session {
         if self.context.is_local(home) {
             self.services(now, out).on_message(home, message);
         } else {
-            self.context.send_to_core(home, Lane::ToHome(message), out);
+            self.context
+                .send_to_core(home, CoreMessage::ToHome(message), out);
         }
     }
 }
@@ -434,12 +454,12 @@ impl Machine for Session {
                 stats.connections_opened += 1;
                 side.open(now, connect_id, stamp, peer, local);
             }
-            Event::Asked {
+            Event::Request {
                 connect_id,
                 reply_to,
                 request,
             } => {
-                let origin = Asked {
+                let origin = RequestOrigin {
                     connect_id,
                     reply_to,
                     credit: 1,
@@ -449,8 +469,8 @@ impl Machine for Session {
             Event::Acknowledged {
                 connect_id,
                 request_id,
-                delivered,
-            } => side.on_acknowledged(now, connect_id, request_id, delivered, stats),
+                is_delivered,
+            } => side.on_acknowledged(now, connect_id, request_id, is_delivered, stats),
             Event::Sent {
                 connect_id,
                 request_id,
@@ -458,20 +478,21 @@ impl Machine for Session {
             Event::Writable(connect_id) => side.on_writable(connect_id),
             Event::Closed {
                 connect_id,
-                ended_by,
-            } => self.on_closed(now, connect_id, ended_by, out),
+                closed_by,
+            } => self.on_closed(now, connect_id, closed_by, out),
             Event::FromCore { core, message } => self.on_core_message(now, core, message, out),
             Event::FromData(message) => self.services(now, out).on_owner_message(message),
-            Event::FromNode { node, parcel } => {
-                self.services(now, out).on_peer_message(node, *parcel)
-            }
+            Event::FromNode {
+                node,
+                message: parcel,
+            } => self.services(now, out).on_peer_message(node, *parcel),
             Event::Table(table) => self.services(now, out).on_table(table),
             Event::Linked(node) => self.services(now, out).on_reconnected(node),
             Event::FromCenter(list) => self.services(now, out).on_center_list(list),
-            Event::Congested { core, full } => self.service_side.on_congestion(core, full),
+            Event::Congested { core, is_full } => self.service_side.on_congestion(core, is_full),
             Event::Meta(command) => self.on_meta_command(now, command, out),
             Event::MetaState(state) => self.on_meta_state(now, *state, out),
-            Event::Order(command) => self.on_admin_command(now, command, out),
+            Event::AdminCommand(command) => self.on_admin_command(now, command, out),
             Event::Draining => {
                 side.drain();
                 self.service_side.drain();

@@ -397,10 +397,10 @@ impl Histogram {
 
     /// Returns the bucket bound, in nanoseconds, at or below which this fraction of the durations
     /// lies. Returns `None` if the histogram is empty.
-    pub fn within(&self, part: f64) -> Option<u64> {
+    pub fn quantile(&self, fraction: f64) -> Option<u64> {
         let count = self.count();
         let mut bounds = Self::BOUNDS.iter().zip(self.cumulative());
-        let found = bounds.find(|(_, below)| *below as f64 >= part * count as f64);
+        let found = bounds.find(|(_, below)| *below as f64 >= fraction * count as f64);
         let longest = Self::BOUNDS[BOUNDS - 1];
         (count > 0).then(|| found.map_or(longest, |(bound, _)| *bound))
     }
@@ -430,13 +430,13 @@ const BOUNDS: usize = 24;
 const fn bounds() -> [u64; BOUNDS] {
     let mut bounds = [0; BOUNDS];
     let mut power = 1_000;
-    let mut place = 0;
-    while place < BOUNDS {
-        bounds[place] = power;
-        bounds[place + 1] = 2 * power;
-        bounds[place + 2] = 5 * power;
+    let mut index = 0;
+    while index < BOUNDS {
+        bounds[index] = power;
+        bounds[index + 1] = 2 * power;
+        bounds[index + 2] = 5 * power;
         power *= 10;
-        place += 3;
+        index += 3;
     }
     bounds
 }
@@ -446,7 +446,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_counted_in_the_first_bucket_that_holds_it() {
+    fn a_duration_is_counted_in_the_first_bucket_that_holds_it() {
         let mut histogram = Histogram::default();
 
         for nanos in [0, 1_000, 1_001, 50_000_000_000, 50_000_000_001] {
@@ -460,17 +460,17 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_all_times_lies_within_a_bound() {
+    fn a_quantile_is_a_bucket_bound() {
         let mut times = Histogram::default();
-        assert_eq!(times.within(0.5), None);
+        assert_eq!(times.quantile(0.5), None);
 
         (0..98).for_each(|_| times.record(900_000));
         let earlier = times.clone();
         (0..2).for_each(|_| times.record(40_000_000));
 
-        assert_eq!(times.within(0.5), Some(1_000_000));
-        assert_eq!(times.within(0.99), Some(50_000_000));
-        assert_eq!(times.since(&earlier).within(0.5), Some(50_000_000));
+        assert_eq!(times.quantile(0.5), Some(1_000_000));
+        assert_eq!(times.quantile(0.99), Some(50_000_000));
+        assert_eq!(times.since(&earlier).quantile(0.5), Some(50_000_000));
     }
 
     #[test]
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn every_family_has_one_name_and_a_counter_says_so_in_it() {
+    fn metric_names_are_unique_and_counters_end_in_total() {
         let mut names: Vec<&str> = Stats::NUMBERS.iter().map(|family| family.name).collect();
         names.extend(Stats::TIMES.iter().map(|family| family.name));
         let families = names.len();

@@ -11,21 +11,22 @@ use std::sync::Arc;
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
-    Bell, Ringer, Seat, available_cpus, plan_cores, prepare_process, run_control, start_core,
+    CoreAssignment, WakeHandle, Wakeup, available_cpus, plan_cores, prepare_process, run_control,
+    start_core,
 };
 use rollcall_io::listener::bind_all;
-use rollcall_io::mesh::{self, Mesh, Place};
+use rollcall_io::mesh::{self, Mesh, MeshAddress};
 use rollcall_io::net::{
-    Admission, EndedBy, Flow, FrameLen, Framing, Most, Net, Outgoing, Service, Settings,
-    TransportKind,
+    Admission, ConnectionLimits, Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing,
+    SocketEndedBy, TransportKind,
 };
 use rollcall_io::probe::probe;
 use rollcall_io::signal::Signals;
 
 /// Frames with a four-byte length prefix.
-struct Lengths;
+struct LengthPrefixed;
 
-impl Framing for Lengths {
+impl Framing for LengthPrefixed {
     type Error = usize;
 
     fn frame_len(bytes: &[u8]) -> Result<FrameLen, usize> {
@@ -47,7 +48,7 @@ impl Framing for Lengths {
 /// Sends every frame back.
 struct Echo;
 
-impl Service<Lengths> for Echo {
+impl FrameService<LengthPrefixed> for Echo {
     fn opened(&mut self, _: ConnectId, _: SocketAddr, _: SocketAddr) {}
 
     fn frame(&mut self, _: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
@@ -58,27 +59,27 @@ impl Service<Lengths> for Echo {
     fn bad_frame(&mut self, _: ConnectId, _: &usize, _: &mut Outgoing) {}
     fn sent(&mut self, _: ConnectId, _: u32) {}
     fn writable(&mut self, _: ConnectId) {}
-    fn closed(&mut self, _: ConnectId, _: EndedBy) {}
+    fn closed(&mut self, _: ConnectId, _: SocketEndedBy) {}
 }
 
 /// The messages sent over the mesh.
-enum Message {
+enum StopMessage {
     Stop,
     Stopped { connections: usize },
 }
 
-async fn drive(mut bell: Bell, mut net: Net<Lengths>, mut mesh: Mesh<Message>) {
+async fn drive(mut wakeup: Wakeup, mut net: Net<LengthPrefixed>, mut mesh: Mesh<StopMessage>) {
     let mut is_running = true;
     while is_running {
         let now = Clock::now();
         let mut worked = net.poll(now, &mut Echo);
-        worked |= mesh.receive(|_, message| is_running &= !matches!(message, Message::Stop));
+        worked |= mesh.receive(|_, message| is_running &= !matches!(message, StopMessage::Stop));
         // A real core handles timers and performs effects here, with `net.out(id)` and
         // `mesh.send(address, message)`.
         if !is_running {
             mesh.send(
-                Place::Control,
-                Message::Stopped {
+                MeshAddress::Control,
+                StopMessage::Stopped {
                     connections: net.connections(),
                 },
             );
@@ -86,36 +87,37 @@ async fn drive(mut bell: Bell, mut net: Net<Lengths>, mut mesh: Mesh<Message>) {
         net.flush();
         worked |= mesh.flush();
         if worked {
-            bell.pass(now.monotonic).await;
+            wakeup.yield_turn(now.monotonic).await;
         } else {
             let deadline = None;
-            bell.wait(|| mesh.is_quiet() && net.prepare_sleep(Clock::now(), deadline))
+            wakeup
+                .wait(|| mesh.is_quiet() && net.prepare_sleep(Clock::now(), deadline))
                 .await;
         }
     }
 }
 
-async fn control(mut bell: Bell, mut mesh: Mesh<Message>, mut signals: Signals) {
+async fn control(mut wakeup: Wakeup, mut mesh: Mesh<StopMessage>, mut signals: Signals) {
     while signals.take().is_none() {
-        bell.wait(|| mesh.is_quiet()).await;
+        wakeup.wait(|| mesh.is_quiet()).await;
     }
     for core in 0..mesh.cores() {
         mesh.send(
-            Place::Core(CoreId(u16::try_from(core).expect("few cores"))),
-            Message::Stop,
+            MeshAddress::Core(CoreId(u16::try_from(core).expect("few cores"))),
+            StopMessage::Stop,
         );
     }
     let mut stopped = 0;
     while stopped < mesh.cores() {
         mesh.flush();
         mesh.receive(|from, message| {
-            if let Message::Stopped { connections } = message {
+            if let StopMessage::Stopped { connections } = message {
                 stopped += 1;
                 println!("{from:?} stopped with {connections} connections");
             }
         });
         if stopped < mesh.cores() {
-            bell.wait(|| mesh.is_quiet()).await;
+            wakeup.wait(|| mesh.is_quiet()).await;
         }
     }
 }
@@ -125,36 +127,46 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = env::args().skip(1);
     let port = arguments.next().map_or(Ok(0), |port| port.parse())?;
     let cores = arguments.next().map(|cores| cores.parse()).transpose()?;
-    let seats = plan_cores(cores, &available_cpus())?;
+    let assignments = plan_cores(cores, &available_cpus())?;
     let host = probe()?;
     let kind = if arguments.next().as_deref() == Some("plain") {
         TransportKind::Plain
     } else {
         host.transport
     };
-    let listening = bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), seats.len())?;
-    let admission = Admission::new(Most::default());
-    let control_ringer = Ringer::new()?;
-    let signals = Signals::catch(&control_ringer)?;
-    let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
-    let mut meshes = mesh::connect(&ringers, &control_ringer);
+    let listening = bind_all(
+        SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+        assignments.len(),
+    )?;
+    let admission = Admission::new(ConnectionLimits::default());
+    let control_wake_handle = WakeHandle::new()?;
+    let signals = Signals::catch(&control_wake_handle)?;
+    let wake_handles: Vec<_> = assignments
+        .iter()
+        .map(|assignment| assignment.wake_handle.clone())
+        .collect();
+    let mut meshes = mesh::connect(&wake_handles, &control_wake_handle);
     let control_mesh = meshes.pop().expect("the control executor has the last one");
 
     let mut running = Vec::new();
-    for ((seat, mesh), listener) in seats.into_iter().zip(meshes).zip(listening.listeners) {
+    for ((assignment, mesh), listener) in
+        assignments.into_iter().zip(meshes).zip(listening.listeners)
+    {
         let admission = Arc::clone(&admission);
-        let Seat { core, ringer, .. } = seat.clone();
-        running.push(start_core(&seat, move |bell| async move {
+        let CoreAssignment {
+            core, wake_handle, ..
+        } = assignment.clone();
+        running.push(start_core(&assignment, move |wakeup| async move {
             let net = Net::new(
                 core,
                 kind,
                 vec![listener],
-                &ringer,
+                &wake_handle,
                 admission,
-                Settings::default(),
+                NetOptions::default(),
             );
             drive(
-                bell,
+                wakeup,
                 net.expect("a transport that the probe has seen work"),
                 mesh,
             )
@@ -162,7 +174,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         })?);
     }
     println!("listening on {} over {kind:?}", listening.address);
-    run_control(&control_ringer, |bell| control(bell, control_mesh, signals))?;
+    run_control(&control_wake_handle, |wakeup| {
+        control(wakeup, control_mesh, signals)
+    })?;
     for core in running {
         core.join().map_err(|_| "a core has panicked")?;
     }

@@ -42,8 +42,8 @@ impl Clock {
     }
 
     /// The CPU time of the calling thread.
-    pub fn on_cpu() -> Duration {
-        sys::time_on_cpu()
+    pub fn thread_cpu_time() -> Duration {
+        sys::thread_cpu_time()
     }
 
     /// The next connection stamp: Unix milliseconds and a counter. It exceeds every earlier stamp
@@ -71,9 +71,10 @@ impl Clock {
 
     /// Makes future stamps exceed another node's `stamp`, unless it is further ahead than the
     /// allowed clock skew.
-    pub fn hear_stamp(stamp: u64) {
-        let apart = u64::try_from(limits::LINK_CLOCKS_APART_MAX.as_millis()).unwrap_or(u64::MAX);
-        if stamp >> STAMP_COUNTER_BITS <= wall_ms().saturating_add(apart) {
+    pub fn observe_stamp(stamp: u64) {
+        let skew_max_ms =
+            u64::try_from(limits::LINK_CLOCK_SKEW_MAX.as_millis()).unwrap_or(u64::MAX);
+        if stamp >> STAMP_COUNTER_BITS <= wall_ms().saturating_add(skew_max_ms) {
             LAST_STAMP.fetch_max(stamp, Ordering::Relaxed);
         }
     }
@@ -85,7 +86,7 @@ impl Clock {
 #[derive(Debug, Default)]
 pub struct CoreClock {
     ticked_at: Option<Instant>,
-    stood_still: Duration,
+    stalled_total: Duration,
 }
 
 /// One reading of a [`CoreClock`].
@@ -94,18 +95,18 @@ pub struct Tick {
     /// The time of this core.
     pub now: Now,
     /// The length of the stall since the previous tick, if there was one.
-    pub stood_still: Option<Duration>,
+    pub stall: Option<Duration>,
 }
 
 impl CoreClock {
     /// Reads the time for one turn. A core takes a turn at least once a second, so a longer gap
     /// counts as a stall.
     pub fn tick(&mut self) -> Tick {
-        let (monotonic, stood_still) = self.tick_at(Clock::monotonic());
+        let (monotonic, stall) = self.tick_at(Clock::monotonic());
         let wall_ms = wall_ms();
         Tick {
             now: Now { monotonic, wall_ms },
-            stood_still,
+            stall,
         }
     }
 
@@ -114,9 +115,9 @@ impl CoreClock {
             .ticked_at
             .replace(time)
             .map(|before| time.since(before));
-        let pause = since.filter(|since| *since >= limits::STOOD_STILL_MIN);
-        self.stood_still += pause.unwrap_or_default();
-        let nanos = u64::try_from(self.stood_still.as_nanos()).unwrap_or(u64::MAX);
+        let pause = since.filter(|since| *since >= limits::STALL_THRESHOLD);
+        self.stalled_total += pause.unwrap_or_default();
+        let nanos = u64::try_from(self.stalled_total.as_nanos()).unwrap_or(u64::MAX);
         (Instant(time.0.saturating_sub(nanos)), pause)
     }
 }
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_core_stands_still_while_the_core_does() {
+    fn the_core_clock_stops_during_a_stall() {
         let at = |millis: u64| Instant(millis * 1_000_000);
         let mut clock = CoreClock::default();
         assert_eq!(clock.tick_at(at(5_000)), (at(5_000), None));
@@ -164,18 +165,18 @@ mod tests {
     }
 
     #[test]
-    fn stamps_go_on_from_one_of_another_node_unless_its_clock_is_astray() {
+    fn stamps_exceed_a_peers_unless_its_clock_is_skewed() {
         let ahead = (Clock::now().wall_ms + 300_000) << STAMP_COUNTER_BITS;
         let astray = (Clock::now().wall_ms + 700_000) << STAMP_COUNTER_BITS;
 
-        Clock::hear_stamp(ahead);
-        Clock::hear_stamp(astray);
+        Clock::observe_stamp(ahead);
+        Clock::observe_stamp(astray);
 
         assert!(Clock::stamp() > ahead && Clock::highest_stamp() < astray);
     }
 
     #[test]
-    fn a_stamp_tells_its_millisecond() {
+    fn a_stamp_contains_its_millisecond() {
         let before = Clock::now().wall_ms;
 
         let stamp = Clock::stamp();

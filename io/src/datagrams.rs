@@ -9,15 +9,15 @@ use crate::runtime;
 
 /// Sends datagrams to one peer, and receives only from that peer.
 #[derive(Debug)]
-pub struct Datagrams {
+pub struct ConnectedUdpSocket {
     socket: UdpSocket,
     /// The same socket, registered with the runtime.
     incoming: runtime::UdpSocket,
 }
 
-impl Datagrams {
+impl ConnectedUdpSocket {
     /// Binds a free port on `local` and connects it to `peer`.
-    pub fn between(local: IpAddr, peer: SocketAddr) -> io::Result<Self> {
+    pub fn connect(local: IpAddr, peer: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind((local, 0))?;
         socket.connect(peer)?;
         let incoming = runtime::UdpSocket::from_std(socket.try_clone()?)?;

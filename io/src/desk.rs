@@ -10,17 +10,17 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::os::fd::AsFd;
 
-use crate::executor::Ringer;
-use crate::runtime::Alarm;
+use crate::executor::WakeHandle;
+use crate::runtime::ReadinessAlarm;
 use crate::sys::Epoll;
-use batch::Batch;
+use batch::DatagramBatch;
 
-pub use batch::Asker;
-pub use streams::{Answers, Streams};
+pub use batch::RequestSource;
+pub use streams::{TcpFallback, TcpRequestHandler};
 
 /// One core's sockets for a port.
 #[derive(Debug, Default)]
-pub struct Sockets {
+pub struct UdpServerSockets {
     /// The UDP sockets.
     pub datagrams: Vec<UdpSocket>,
     /// The TCP listeners.
@@ -28,50 +28,50 @@ pub struct Sockets {
 }
 
 /// The UDP server of one core.
-pub struct Desk {
+pub struct UdpServer {
     sockets: Vec<UdpSocket>,
-    alarm: Alarm,
-    batch: Batch,
+    alarm: ReadinessAlarm,
+    batch: DatagramBatch,
 }
 
-impl Desk {
+impl UdpServer {
     /// Serves `sockets`. A request wakes the core if it sleeps.
-    pub fn new(sockets: Vec<UdpSocket>, ringer: &Ringer) -> io::Result<Self> {
+    pub fn new(sockets: Vec<UdpSocket>, wake_handle: &WakeHandle) -> io::Result<Self> {
         let readiness = Epoll::new()?;
         for (index, socket) in sockets.iter().enumerate() {
-            batch::tell_where_to(socket)?;
+            batch::enable_packet_info(socket)?;
             readiness.add(socket.as_fd(), libc::EPOLLIN as u32, index as u64)?;
         }
         Ok(Self {
-            alarm: Alarm::new(&readiness, ringer)?,
+            alarm: ReadinessAlarm::new(&readiness, wake_handle)?,
             sockets,
-            batch: Batch::new(),
+            batch: DatagramBatch::new(),
         })
     }
 
     /// Receives one batch per socket, calls the handler with each request and a response buffer,
     /// and sends the responses. Returns the number of requests.
-    pub fn serve(&mut self, mut answer: impl FnMut(&Asker, &[u8], &mut Vec<u8>)) -> usize {
+    pub fn serve(&mut self, mut handler: impl FnMut(&RequestSource, &[u8], &mut Vec<u8>)) -> usize {
         self.alarm.acknowledge();
         if self.alarm.is_armed() {
             return 0;
         }
-        let mut taken = 0;
+        let mut total = 0;
         for (index, socket) in self.sockets.iter().enumerate() {
-            let here = self.batch.receive(socket, index);
-            taken += here;
-            self.batch.answer(here, &mut answer);
+            let count = self.batch.receive(socket, index);
+            total += count;
+            self.batch.handle(count, &mut handler);
             self.batch.send(socket);
         }
-        if taken == 0 {
+        if total == 0 {
             self.alarm.arm();
         }
-        taken
+        total
     }
 
     /// Sends a deferred response. It is dropped if the kernel cannot take it at once.
-    pub fn answer(&self, asker: &Asker, answer: &[u8]) {
-        batch::send_one(&self.sockets[asker.socket()], asker, answer);
+    pub fn respond(&self, source: &RequestSource, response: &[u8]) {
+        batch::send_one(&self.sockets[source.socket()], source, response);
     }
 
     /// Returns whether the core may sleep, which it may if the next request will wake it.

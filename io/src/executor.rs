@@ -17,8 +17,8 @@ use std::thread;
 
 use rollcall_core::model::names::CoreId;
 
-pub use crate::wake_handle::Ringer;
-pub use bell::Bell;
+pub use crate::wake_handle::WakeHandle;
+pub use bell::Wakeup;
 pub use cpus::{Cpus, available_cpus};
 pub use mailbox::Mailbox;
 
@@ -32,7 +32,7 @@ thread_local! {
 
 /// A planned data core: its id and the CPU it runs on.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct CoreAssignment {
     /// The core's id.
     pub core: CoreId,
     /// The CPU to pin it to. `None` if a quota allows fewer than all CPUs: pinned, all nodes of a
@@ -41,12 +41,12 @@ pub struct Seat {
     /// Whether this node has more cores than CPUs.
     pub shares_cpu: bool,
     /// Wakes the core.
-    pub ringer: Ringer,
+    pub wake_handle: WakeHandle,
 }
 
 /// Why an executor did not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum ExecutorError {
     /// The wake-up descriptor could not be created.
     #[error("cannot create a wake-up descriptor: {0}; raise the limit of open files")]
     Descriptor(io::Error),
@@ -70,24 +70,28 @@ pub enum StartError {
 }
 
 /// Assigns `cores` data cores to `cpus` round-robin. The default is one core per usable CPU.
-pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<Seat>, StartError> {
+pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<CoreAssignment>, ExecutorError> {
     if cpus.allowed.is_empty() {
-        return Err(StartError::NoCpu);
+        return Err(ExecutorError::NoCpu);
     }
     let cores = cores.unwrap_or(cpus.count());
     let is_pinned = cpus.quota.is_none();
-    let seat = |(index, &cpu): (usize, &usize)| {
-        let core = u16::try_from(index).map_err(|_| StartError::TooManyCores { cores })?;
-        let ringer = Ringer::new().map_err(StartError::Descriptor)?;
-        Ok(Seat {
+    let assignment = |(index, &cpu): (usize, &usize)| {
+        let core = u16::try_from(index).map_err(|_| ExecutorError::TooManyCores { cores })?;
+        let wake_handle = WakeHandle::new().map_err(ExecutorError::Descriptor)?;
+        Ok(CoreAssignment {
             core: CoreId(core),
             cpu: is_pinned.then_some(cpu),
             shares_cpu: cores > cpus.count(),
-            ringer,
+            wake_handle,
         })
     };
-    let seats = cpus.allowed.iter().cycle();
-    seats.take(cores).enumerate().map(seat).collect()
+    let assignments = cpus.allowed.iter().cycle();
+    assignments
+        .take(cores)
+        .enumerate()
+        .map(assignment)
+        .collect()
 }
 
 /// The name of the runtime that the executors run on, for status output and metrics.
@@ -114,92 +118,95 @@ impl RunningCore {
 }
 
 /// Starts a data core whose one main task is `main`. Other tasks may run beside it with [`rt::spawn`].
-pub fn start_core<M, T>(seat: &Seat, main: M) -> Result<RunningCore, StartError>
+pub fn start_core<M, T>(assignment: &CoreAssignment, main: M) -> Result<RunningCore, ExecutorError>
 where
-    M: FnOnce(Bell) -> T + Send + 'static,
+    M: FnOnce(Wakeup) -> T + Send + 'static,
     T: Future<Output = ()> + 'static,
 {
-    let Seat {
+    let CoreAssignment {
         core,
         cpu,
         shares_cpu,
-        ringer,
-    } = seat.clone();
-    start(&format!("core-{}", core.0), cpu, ringer, move |bell| {
-        main(bell.sharing(shares_cpu))
-    })
+        wake_handle,
+    } = assignment.clone();
+    start(
+        &format!("core-{}", core.0),
+        cpu,
+        wake_handle,
+        move |wakeup| main(wakeup.with_shared_cpu(shares_cpu)),
+    )
 }
 
 /// Starts an auxiliary executor, for work that must not wait for the data cores or the control
 /// executor. It is pinned if `cpu` is given.
-pub fn start_beside<M, T>(
+pub fn start_auxiliary<M, T>(
     name: &str,
     cpu: Option<usize>,
-    ringer: &Ringer,
+    wake_handle: &WakeHandle,
     main: M,
-) -> Result<RunningCore, StartError>
+) -> Result<RunningCore, ExecutorError>
 where
-    M: FnOnce(Bell) -> T + Send + 'static,
+    M: FnOnce(Wakeup) -> T + Send + 'static,
     T: Future<Output = ()> + 'static,
 {
-    start(name, cpu, ringer.clone(), main)
+    start(name, cpu, wake_handle.clone(), main)
 }
 
 fn start<M, T>(
     name: &str,
     cpu: Option<usize>,
-    ringer: Ringer,
+    wake_handle: WakeHandle,
     main: M,
-) -> Result<RunningCore, StartError>
+) -> Result<RunningCore, ExecutorError>
 where
-    M: FnOnce(Bell) -> T + Send + 'static,
+    M: FnOnce(Wakeup) -> T + Send + 'static,
     T: Future<Output = ()> + 'static,
 {
     let (started, has_started) = mpsc::sync_channel(1);
     let executor = name.to_owned();
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let ran = run(&executor, cpu, &ringer, |bell| {
+        let ran = run(&executor, cpu, &wake_handle, |wakeup| {
             let _ = started.send(Ok(()));
-            main(bell)
+            main(wakeup)
         });
         if let Err(error) = ran {
             let _ = started.send(Err(error));
         }
     });
-    let thread = thread.map_err(|error| refused(name, &error))?;
+    let thread = thread.map_err(|error| runtime_error(name, &error))?;
     let started = has_started.recv();
-    started.unwrap_or_else(|_| Err(refused(name, &"it panicked")))?;
+    started.unwrap_or_else(|_| Err(runtime_error(name, &"it panicked")))?;
     Ok(RunningCore(thread))
 }
 
 /// Runs the control executor on this thread until `main` ends. It is not pinned.
-pub fn run_control<M, T, R>(ringer: &Ringer, main: M) -> Result<R, StartError>
+pub fn run_control<M, T, R>(wake_handle: &WakeHandle, main: M) -> Result<R, ExecutorError>
 where
-    M: FnOnce(Bell) -> T,
+    M: FnOnce(Wakeup) -> T,
     T: Future<Output = R> + 'static,
     R: 'static,
 {
-    run("control", None, ringer, main)
+    run("control", None, wake_handle, main)
 }
 
 /// Makes this thread an executor until `main` ends.
 fn run<T: Future + 'static>(
     name: &str,
     cpu: Option<usize>,
-    ringer: &Ringer,
-    main: impl FnOnce(Bell) -> T,
-) -> Result<T::Output, StartError> {
+    wake_handle: &WakeHandle,
+    main: impl FnOnce(Wakeup) -> T,
+) -> Result<T::Output, ExecutorError> {
     let ran = probe::selected().run(name, cpu, || {
         IS_EXECUTOR.set(true);
         // Boxed, because an async block would hold two copies of a large future.
-        let main = Bell::new(ringer).map(|bell| Box::pin(main(bell)));
-        async { Ok(main.map_err(StartError::Descriptor)?.await) }
+        let main = Wakeup::new(wake_handle).map(|wakeup| Box::pin(main(wakeup)));
+        async { Ok(main.map_err(ExecutorError::Descriptor)?.await) }
     });
-    ran.map_err(|error| refused(name, &error))?
+    ran.map_err(|error| runtime_error(name, &error))?
 }
 
-fn refused(name: &str, reason: &dyn fmt::Display) -> StartError {
-    StartError::Runtime {
+fn runtime_error(name: &str, reason: &dyn fmt::Display) -> ExecutorError {
+    ExecutorError::Runtime {
         name: name.to_owned(),
         reason: reason.to_string(),
     }
@@ -210,9 +217,9 @@ fn refused(name: &str, reason: &dyn fmt::Display) -> StartError {
 /// it forever.
 pub fn prepare_process() {
     sys::register_membarrier();
-    let usual = panic::take_hook();
+    let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        usual(info);
+        default_hook(info);
         if IS_EXECUTOR.get() {
             eprintln!("rollcall: a core panicked; aborting");
             std::process::abort();
@@ -232,43 +239,46 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
 
-    fn ringer() -> Ringer {
-        Ringer::new().expect("a descriptor")
+    fn ringer() -> WakeHandle {
+        WakeHandle::new().expect("a descriptor")
     }
 
     #[test]
-    fn more_cores_than_cpus_share_them_in_turn_and_a_quota_pins_nobody() {
+    fn cores_share_cpus_round_robin_and_a_quota_disables_pinning() {
         let cpus = |allowed: &[usize], quota| Cpus {
             allowed: allowed.to_vec(),
             quota,
         };
-        let seats = plan_cores(Some(5), &cpus(&[2, 7], None)).expect("two CPUs");
+        let assignments = plan_cores(Some(5), &cpus(&[2, 7], None)).expect("two CPUs");
 
-        let placed: Vec<_> = seats.iter().map(|seat| (seat.core.0, seat.cpu)).collect();
+        let placed: Vec<_> = assignments
+            .iter()
+            .map(|assignment| (assignment.core.0, assignment.cpu))
+            .collect();
 
         let pinned = [(0, 2), (1, 7), (2, 2), (3, 7), (4, 2)].map(|(core, cpu)| (core, Some(cpu)));
         assert_eq!(placed, pinned);
-        assert!(seats.iter().all(|seat| seat.shares_cpu));
+        assert!(assignments.iter().all(|assignment| assignment.shares_cpu));
         let none = plan_cores(None, &cpus(&[], None));
-        assert!(matches!(none, Err(StartError::NoCpu)));
+        assert!(matches!(none, Err(ExecutorError::NoCpu)));
         let of_quota = plan_cores(None, &cpus(&[0, 1, 2, 3], Some(2))).expect("two CPUs");
         assert_eq!(of_quota.len(), 2);
         assert!(
             of_quota
                 .iter()
-                .all(|seat| seat.cpu.is_none() && !seat.shares_cpu)
+                .all(|assignment| assignment.cpu.is_none() && !assignment.shares_cpu)
         );
     }
 
     #[test]
-    fn an_executor_beside_runs_on_a_thread_of_its_own_until_its_task_ends() {
-        let (ringer, here) = (ringer(), thread::current().id());
-        let (told, name) = std::sync::mpsc::channel();
+    fn an_auxiliary_executor_has_its_own_thread() {
+        let (wake_handle, here) = (ringer(), thread::current().id());
+        let (sender, name) = std::sync::mpsc::channel();
 
-        let beside = start_beside("raft", None, &ringer, move |_| async move {
+        let beside = start_auxiliary("raft", None, &wake_handle, move |_| async move {
             rt::yield_now().await;
             let thread = thread::current();
-            let _ = told.send((thread.id(), thread.name().map(str::to_owned)));
+            let _ = sender.send((thread.id(), thread.name().map(str::to_owned)));
         });
         beside.expect("an executor").join().expect("it ended");
 
@@ -279,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_core_that_always_has_work_lets_other_tasks_run() {
-        let ticks = run_control(&ringer(), |mut bell| async move {
+        let ticks = run_control(&ringer(), |mut wakeup| async move {
             let ticks = Rc::new(Cell::new(0));
             let counted = Rc::clone(&ticks);
             rt::spawn(async move {
@@ -290,7 +300,7 @@ mod tests {
             });
             let started = Clock::monotonic();
             while ticks.get() < 10 && Clock::monotonic().since(started) < Duration::from_secs(10) {
-                bell.pass(Clock::monotonic()).await;
+                wakeup.yield_turn(Clock::monotonic()).await;
             }
             ticks.get()
         });
@@ -300,10 +310,10 @@ mod tests {
 
     #[test]
     fn a_core_whose_work_comes_before_it_falls_asleep_lets_timers_of_other_tasks_fire() {
-        let ringer = ringer();
-        let rung = ringer.clone();
+        let wake_handle = ringer();
+        let waker = wake_handle.clone();
 
-        let fired = run_control(&ringer, |mut bell| async move {
+        let fired = run_control(&wake_handle, |mut wakeup| async move {
             let fired = Rc::new(Cell::new(false));
             let noted = Rc::clone(&fired);
             rt::spawn(async move {
@@ -312,9 +322,9 @@ mod tests {
             });
             let started = Clock::monotonic();
             while !fired.get() && Clock::monotonic().since(started) < Duration::from_secs(10) {
-                bell.pass(Clock::monotonic()).await;
-                rung.ring();
-                bell.wait(|| true).await;
+                wakeup.yield_turn(Clock::monotonic()).await;
+                waker.wake();
+                wakeup.wait(|| true).await;
             }
             fired.get()
         });
@@ -338,8 +348,9 @@ mod tests {
         const IN_CHILD: &str = "ROLLCALL_TEST_PANICS_ON_A_CORE";
         if env::var_os(IN_CHILD).is_some() {
             prepare_process();
-            let seats = plan_cores(Some(1), &available_cpus()).expect("a CPU");
-            let core = start_core(&seats[0], |_| async { panic!("planted") }).expect("an executor");
+            let assignments = plan_cores(Some(1), &available_cpus()).expect("a CPU");
+            let core =
+                start_core(&assignments[0], |_| async { panic!("planted") }).expect("an executor");
             let _ = core.join();
             return;
         }
@@ -357,16 +368,16 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_before_the_sleep_ends_it_at_once() {
-        let ringer = ringer();
-        let rung = ringer.clone();
+    fn a_wake_up_before_the_sleep_ends_it_at_once() {
+        let wake_handle = ringer();
+        let waker = wake_handle.clone();
 
-        let order = run_control(&ringer, |mut bell| async move {
+        let order = run_control(&wake_handle, |mut wakeup| async move {
             let order = Rc::new(RefCell::new(Vec::new()));
             let seen = Rc::clone(&order);
             rt::spawn(async move { seen.borrow_mut().push("other task") });
-            rung.ring();
-            bell.wait(|| true).await;
+            waker.wake();
+            wakeup.wait(|| true).await;
             order.borrow_mut().push("woken");
             order.take()
         });

@@ -29,51 +29,51 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use rollcall_core::data::journal::{File, Lane, Operation};
+use rollcall_core::data::journal::{DiskOperation, DiskQueue, JournalFile};
 use rollcall_core::machine::Instant;
 
-pub use error::{DiskError, Trouble};
-pub use folder::{Folder, read_if_there, refuse_irregular, replace, set_aside};
+pub use error::{DiskError, DiskErrorKind};
+pub use folder::{JournalFolder, check_regular_file, read_if_exists, replace, set_aside};
 pub use lock::{DataDirectory, LockError};
 
 use crate::clock::Clock;
-use crate::executor::{Ringer, rt};
-use crate::runtime::Runtime;
-use blocking::Work;
+use crate::executor::{WakeHandle, rt};
+use crate::runtime::RuntimeBackend;
+use blocking::BlockingJob;
 use ring::FileRing;
-use steps::{Ended, Steps};
+use steps::{FileSteps, StepResult};
 use thread::FileThread;
 
 /// Beyond this size a file is preallocated in large extents, because allocating page by page takes
 /// as long as the writes.
-const ALLOCATED_FROM: u64 = 1 << 20;
+const PREALLOCATE_FROM_BYTES: u64 = 1 << 20;
 
 /// The files of one shard. Lives on its core's executor.
-pub struct Directory {
-    folder: Folder,
-    itself: Arc<OsFile>,
+pub struct AsyncDirectory {
+    folder: JournalFolder,
+    handle: Arc<OsFile>,
     /// How many bytes to preallocate beyond a write.
-    ahead: u64,
-    open: BTreeMap<File, Arc<OpenFile>>,
-    steps: Box<dyn Steps>,
+    preallocate_bytes: u64,
+    open: BTreeMap<JournalFile, Arc<OpenFile>>,
+    steps: Box<dyn FileSteps>,
     /// The operation that `steps` works on.
-    in_steps: Option<InSteps>,
+    stepped: Option<SteppedOperation>,
     /// The state of each queue's operation on the blocking thread.
-    beside: [Rc<RefCell<Beside>>; 2],
-    ringer: Ringer,
+    blocking: [Rc<RefCell<BlockingState>>; 2],
+    wake_handle: WakeHandle,
 }
 
 /// A completed operation.
 #[derive(Debug)]
-pub struct Finished {
+pub struct DiskCompletion {
     /// The queue that it was started on.
-    pub lane: Lane,
+    pub queue: DiskQueue,
     /// The outcome. A failed write may have been partly applied.
     pub result: Result<(), DiskError>,
     /// The write's buffer, for reuse. Empty for operations without one.
     pub buffer: Vec<u8>,
     /// The time from its start until its result was collected.
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 /// A file that stays open until it is removed.
@@ -81,23 +81,23 @@ struct OpenFile {
     file: Arc<OsFile>,
     /// Whether its directory entry is known to be fsynced. False at first, even for an existing
     /// file.
-    is_listed: AtomicBool,
+    is_entry_synced: AtomicBool,
     /// The end of the preallocated space, or `u64::MAX` if preallocation failed.
     allocated: AtomicU64,
 }
 
 /// A write or sync in progress, one system call at a time.
-struct InSteps {
-    begun: Instant,
-    file: File,
-    doing: Doing,
+struct SteppedOperation {
+    started_at: Instant,
+    file: JournalFile,
+    action: StepAction,
     /// The data to write. Empty while a step owns the buffer.
     bytes: Vec<u8>,
     /// Keeps the file open until the kernel is done with it, even if it is removed.
     held: Option<Arc<OpenFile>>,
 }
 
-enum Doing {
+enum StepAction {
     Write { at: u64, written: usize },
     Sync,
     SyncDirectory,
@@ -105,217 +105,235 @@ enum Doing {
 
 /// An operation on the blocking thread.
 #[derive(Default)]
-enum Beside {
+enum BlockingState {
     #[default]
     Idle,
-    UnderWay,
-    Ended(Finished, Option<(File, Arc<OpenFile>)>),
+    Running,
+    Ended(DiskCompletion, Option<(JournalFile, Arc<OpenFile>)>),
 }
 
 impl OpenFile {
     fn new(file: OsFile) -> Arc<Self> {
         Arc::new(Self {
             file: Arc::new(file),
-            is_listed: AtomicBool::new(false),
-            allocated: AtomicU64::new(ALLOCATED_FROM),
+            is_entry_synced: AtomicBool::new(false),
+            allocated: AtomicU64::new(PREALLOCATE_FROM_BYTES),
         })
     }
 
-    fn lacks_room(&self, end: u64) -> bool {
+    fn needs_allocation(&self, end: u64) -> bool {
         self.allocated.load(Relaxed) < end
     }
 }
 
-impl InSteps {
-    fn new(begun: Instant, file: File, doing: Doing, bytes: Vec<u8>) -> Self {
+impl SteppedOperation {
+    fn new(started_at: Instant, file: JournalFile, action: StepAction, bytes: Vec<u8>) -> Self {
         Self {
-            begun,
+            started_at,
             file,
-            doing,
+            action,
             bytes,
             held: None,
         }
     }
 }
 
-impl Directory {
+impl AsyncDirectory {
     /// Opens the directory, creating it if needed. Completions wake the core. Files over 1 MiB are
     /// preallocated `ahead` bytes beyond a write. Blocks, so call it on the core's thread before
     /// the core serves.
-    pub fn open(path: &Path, ringer: &Ringer, ahead: u64) -> Result<Self, DiskError> {
-        let folder = Folder::new(path);
-        folder.make()?;
+    pub fn open(
+        path: &Path,
+        wake_handle: &WakeHandle,
+        preallocate_bytes: u64,
+    ) -> Result<Self, DiskError> {
+        let folder = JournalFolder::new(path);
+        folder.create()?;
         let failed = |error| DiskError::new("opening", path, &error);
         Ok(Self {
-            itself: Arc::new(OsFile::open(path).map_err(failed)?),
+            handle: Arc::new(OsFile::open(path).map_err(failed)?),
             folder,
-            ahead,
+            preallocate_bytes,
             open: BTreeMap::new(),
-            steps: match Runtime::current() {
-                Runtime::IoUring(_) => {
-                    Box::new(FileRing::new(ringer.descriptor()).map_err(failed)?)
+            steps: match RuntimeBackend::current() {
+                RuntimeBackend::IoUring(_) => {
+                    Box::new(FileRing::new(wake_handle.descriptor()).map_err(failed)?)
                 }
-                Runtime::Epoll => Box::new(FileThread::new(ringer).map_err(failed)?),
+                RuntimeBackend::Epoll => Box::new(FileThread::new(wake_handle).map_err(failed)?),
             },
-            in_steps: None,
-            beside: Default::default(),
-            ringer: ringer.clone(),
+            stepped: None,
+            blocking: Default::default(),
+            wake_handle: wake_handle.clone(),
         })
     }
 
     /// Starts an operation, whose result [`Self::finished`] returns. The queue must be idle.
-    pub fn begin(&mut self, lane: Lane, operation: Operation) {
-        let is_idle = matches!(*self.beside[lane as usize].borrow(), Beside::Idle);
+    pub fn begin(&mut self, queue: DiskQueue, operation: DiskOperation) {
+        let is_idle = matches!(*self.blocking[queue as usize].borrow(), BlockingState::Idle);
         assert!(
-            is_idle && (lane != Lane::Turn || self.in_steps.is_none()),
-            "{lane:?} has an operation under way"
+            is_idle && (queue != DiskQueue::Foreground || self.stepped.is_none()),
+            "{queue:?} has an operation under way"
         );
-        let begun = Clock::monotonic();
-        match (lane, operation) {
-            (Lane::Turn, Operation::Write { file, at, bytes }) => {
-                let doing = Doing::Write { at, written: 0 };
-                self.step(InSteps::new(begun, file, doing, bytes));
+        let started_at = Clock::monotonic();
+        match (queue, operation) {
+            (DiskQueue::Foreground, DiskOperation::Write { file, at, bytes }) => {
+                let action = StepAction::Write { at, written: 0 };
+                self.step(SteppedOperation::new(started_at, file, action, bytes));
             }
-            (Lane::Turn, Operation::Sync { file }) if self.open.contains_key(&file) => {
-                self.step(InSteps::new(begun, file, Doing::Sync, Vec::new()));
+            (DiskQueue::Foreground, DiskOperation::Sync { file })
+                if self.open.contains_key(&file) =>
+            {
+                self.step(SteppedOperation::new(
+                    started_at,
+                    file,
+                    StepAction::Sync,
+                    Vec::new(),
+                ));
             }
-            (lane, operation) => self.begin_beside(lane, begun, operation),
+            (queue, operation) => self.begin_blocking(queue, started_at, operation),
         }
     }
 
     /// The operations completed since the last call.
-    pub fn finished(&mut self) -> impl Iterator<Item = Finished> + use<> {
-        let in_steps = self.poll_steps();
-        let [turn, background] = [Lane::Turn, Lane::Background].map(|lane| self.poll_beside(lane));
-        [in_steps, turn, background].into_iter().flatten()
+    pub fn finished(&mut self) -> impl Iterator<Item = DiskCompletion> + use<> {
+        let stepped = self.poll_steps();
+        let [turn, background] =
+            [DiskQueue::Foreground, DiskQueue::Background].map(|queue| self.poll_blocking(queue));
+        [stepped, turn, background].into_iter().flatten()
     }
 
     /// Makes the next completion wake the core. Returns false if one is already waiting.
     pub fn prepare_sleep(&mut self) -> bool {
-        let has_ended = |beside: &RefCell<Beside>| matches!(*beside.borrow(), Beside::Ended(..));
-        !self.beside.iter().any(|beside| has_ended(beside)) && self.steps.prepare_sleep()
+        let has_ended =
+            |state: &RefCell<BlockingState>| matches!(*state.borrow(), BlockingState::Ended(..));
+        !self.blocking.iter().any(|state| has_ended(state)) && self.steps.prepare_sleep()
     }
 
     /// Starts the next step.
-    fn step(&mut self, mut now: InSteps) {
-        let open = self.open.get(&now.file);
-        match (&now.doing, open) {
+    fn step(&mut self, mut current: SteppedOperation) {
+        let open = self.open.get(&current.file);
+        match (&current.action, open) {
             (_, None) => {
-                let name = CString::new(now.file.to_string()).expect("no name of ours has a zero");
-                self.steps.open(&self.itself, name);
+                let name =
+                    CString::new(current.file.to_string()).expect("no name of ours has a zero");
+                self.steps.open(&self.handle, name);
             }
-            (Doing::Write { at, .. }, Some(open))
-                if open.lacks_room(at + now.bytes.len() as u64) =>
+            (StepAction::Write { at, .. }, Some(open))
+                if open.needs_allocation(at + current.bytes.len() as u64) =>
             {
-                let bytes = now.bytes.len() as u64 + self.ahead;
+                let bytes = current.bytes.len() as u64 + self.preallocate_bytes;
                 self.steps.allocate(&open.file, *at, bytes);
             }
-            (Doing::Write { at, written }, Some(open)) => {
-                let bytes = std::mem::take(&mut now.bytes);
+            (StepAction::Write { at, written }, Some(open)) => {
+                let bytes = std::mem::take(&mut current.bytes);
                 self.steps
                     .write(&open.file, at + *written as u64, bytes, *written);
             }
-            (Doing::Sync, Some(open)) => self.steps.sync(&open.file),
-            (Doing::SyncDirectory, Some(_)) => self.steps.sync(&self.itself),
+            (StepAction::Sync, Some(open)) => self.steps.sync(&open.file),
+            (StepAction::SyncDirectory, Some(_)) => self.steps.sync(&self.handle),
         }
-        now.held = open.cloned();
-        self.in_steps = Some(now);
+        current.held = open.cloned();
+        self.stepped = Some(current);
     }
 
-    fn poll_steps(&mut self) -> Option<Finished> {
+    fn poll_steps(&mut self) -> Option<DiskCompletion> {
         let ended = self.steps.poll()?;
-        let mut now = self
-            .in_steps
-            .take()
-            .expect("a step belongs to an operation");
-        match self.is_done(&mut now, ended) {
+        let mut current = self.stepped.take().expect("a step belongs to an operation");
+        match self.on_step_result(&mut current, ended) {
             Ok(false) => {
-                self.step(now);
+                self.step(current);
                 None
             }
-            result => Some(self.finish(now, result.map(drop))),
+            result => Some(self.finish(current, result.map(drop))),
         }
     }
 
     /// Handles the result of a step. Returns whether it was the last.
-    fn is_done(&mut self, now: &mut InSteps, ended: Ended) -> io::Result<bool> {
+    fn on_step_result(
+        &mut self,
+        current: &mut SteppedOperation,
+        ended: StepResult,
+    ) -> io::Result<bool> {
         match ended {
-            Ended::Opened(file) => {
-                self.open.insert(now.file, OpenFile::new(file?));
+            StepResult::Opened(file) => {
+                self.open.insert(current.file, OpenFile::new(file?));
                 Ok(false)
             }
-            Ended::Allocated(result) => {
-                if let (Doing::Write { at, .. }, Some(open)) = (&now.doing, &now.held) {
+            StepResult::Allocated(result) => {
+                if let (StepAction::Write { at, .. }, Some(open)) = (&current.action, &current.held)
+                {
                     // A failure is ignored: the write reports a full disk itself, and not every
                     // file system can preallocate.
-                    let end = at + now.bytes.len() as u64 + self.ahead;
+                    let end = at + current.bytes.len() as u64 + self.preallocate_bytes;
                     let end = result.map_or(u64::MAX, |()| end);
                     open.allocated.store(end, Relaxed);
                 }
                 Ok(false)
             }
-            Ended::Written(result, bytes) => {
-                now.bytes = bytes;
-                let Doing::Write { written, .. } = &mut now.doing else {
+            StepResult::Written(result, bytes) => {
+                current.bytes = bytes;
+                let StepAction::Write { written, .. } = &mut current.action else {
                     unreachable!("only a write is written");
                 };
                 match result {
                     Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(false),
-                    Ok(0) if *written < now.bytes.len() => return Err(ErrorKind::WriteZero.into()),
+                    Ok(0) if *written < current.bytes.len() => {
+                        return Err(ErrorKind::WriteZero.into());
+                    }
                     result => *written += result?,
                 }
-                Ok(*written == now.bytes.len())
+                Ok(*written == current.bytes.len())
             }
-            Ended::Synced(result) => {
+            StepResult::Synced(result) => {
                 result?;
-                let open = &self.open[&now.file];
-                let is_directory = matches!(now.doing, Doing::SyncDirectory);
-                now.doing = Doing::SyncDirectory;
-                Ok(open.is_listed.fetch_or(is_directory, Relaxed) || is_directory)
+                let open = &self.open[&current.file];
+                let is_directory = matches!(current.action, StepAction::SyncDirectory);
+                current.action = StepAction::SyncDirectory;
+                Ok(open.is_entry_synced.fetch_or(is_directory, Relaxed) || is_directory)
             }
         }
     }
 
-    fn finish(&self, now: InSteps, result: io::Result<()>) -> Finished {
-        let doing = match now.doing {
-            Doing::Write { .. } => "writing",
-            Doing::Sync | Doing::SyncDirectory => "syncing",
+    fn finish(&self, current: SteppedOperation, result: io::Result<()>) -> DiskCompletion {
+        let action = match current.action {
+            StepAction::Write { .. } => "writing",
+            StepAction::Sync | StepAction::SyncDirectory => "syncing",
         };
-        let failed = |error| DiskError::new(doing, &self.folder.path_of(now.file), &error);
-        Finished {
-            lane: Lane::Turn,
+        let failed = |error| DiskError::new(action, &self.folder.path_of(current.file), &error);
+        DiskCompletion {
+            queue: DiskQueue::Foreground,
             result: result.map_err(failed),
-            buffer: now.bytes,
-            took: Clock::monotonic().since(now.begun),
+            buffer: current.bytes,
+            duration: Clock::monotonic().since(current.started_at),
         }
     }
 
-    fn begin_beside(&mut self, lane: Lane, begun: Instant, operation: Operation) {
-        let slot = Rc::clone(&self.beside[lane as usize]);
-        *slot.borrow_mut() = Beside::UnderWay;
-        let work = Work::new(&self.folder, &self.itself, &mut self.open, operation);
-        let (folder, ringer) = (self.folder.clone(), self.ringer.clone());
+    fn begin_blocking(&mut self, queue: DiskQueue, started_at: Instant, operation: DiskOperation) {
+        let slot = Rc::clone(&self.blocking[queue as usize]);
+        *slot.borrow_mut() = BlockingState::Running;
+        let work = BlockingJob::new(&self.folder, &self.handle, &mut self.open, operation);
+        let (folder, wake_handle) = (self.folder.clone(), self.wake_handle.clone());
         rt::spawn(async move {
-            let panicked = |_| blocking::Done::panicked(&folder);
+            let panicked = |_| blocking::BlockingOutcome::panicked(&folder);
             let done = rt::spawn_blocking(move || work.run()).await;
             let done = done.unwrap_or_else(panicked);
-            let finished = Finished {
-                lane,
+            let finished = DiskCompletion {
+                queue,
                 result: done.result,
                 buffer: done.buffer,
-                took: Clock::monotonic().since(begun),
+                duration: Clock::monotonic().since(started_at),
             };
-            *slot.borrow_mut() = Beside::Ended(finished, done.opened);
-            ringer.ring_if_asleep();
+            *slot.borrow_mut() = BlockingState::Ended(finished, done.opened);
+            wake_handle.wake_if_asleep();
         });
     }
 
-    fn poll_beside(&mut self, lane: Lane) -> Option<Finished> {
-        let mut slot = self.beside[lane as usize].borrow_mut();
-        if !matches!(*slot, Beside::Ended(..)) {
+    fn poll_blocking(&mut self, queue: DiskQueue) -> Option<DiskCompletion> {
+        let mut slot = self.blocking[queue as usize].borrow_mut();
+        if !matches!(*slot, BlockingState::Ended(..)) {
             return None;
         }
-        let Beside::Ended(finished, opened) = std::mem::take(&mut *slot) else {
+        let BlockingState::Ended(finished, opened) = std::mem::take(&mut *slot) else {
             return None;
         };
         self.open.extend(opened);

@@ -20,54 +20,59 @@ use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::protocol::bolt::Measured;
-use rollcall_core::protocol::grpc::{self, Conversation, Fault, Heard, Out};
-use rollcall_core::protocol::nacos::Message;
-use rollcall_core::session::pushes::Body;
+use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::session::pushes::SharedBody;
 use rollcall_core::stats::Stats;
 
-use crate::executor::{Ringer, rt};
-use crate::http::Http2;
+use crate::executor::{WakeHandle, rt};
+use crate::http::Http2Connection;
 use crate::net::{
-    self, Admission, EndedBy, Flow, FrameLen, Framing, Net, Outgoing, Reason, Settings,
-    TransportKind,
+    self, Admission, CloseReason, Flow, FrameLen, Framing, Net, NetOptions, Outgoing,
+    SocketEndedBy, TransportKind,
 };
-use crate::tls::Shown;
+use crate::tls::PeerCertificate;
 
-pub use line::Line;
-use line::{Agenda, Word};
+pub use line::GrpcSendQueue;
+use line::{FlushList, PendingGrpcMessage};
 
 /// Handles the gRPC clients of a core.
-pub trait Service: 'static {
+pub trait GrpcService: 'static {
     /// The service's state for one connection.
     type Connection: 'static;
 
     /// A client connected. Messages for it go to the given queue.
-    fn opened(&self, peer: SocketAddr, local: SocketAddr, line: Rc<Line>) -> Rc<Self::Connection>;
+    fn opened(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        queue: Rc<GrpcSendQueue>,
+    ) -> Rc<Self::Connection>;
     /// The client presented a certificate.
-    fn introduced(&self, _connection: &Self::Connection, _shown: &Shown) {}
+    fn on_certificate(&self, _connection: &Self::Connection, _certificate: &PeerCertificate) {}
     /// Answers a unary request.
     fn answer(
         self: Rc<Self>,
         connection: Rc<Self::Connection>,
         message: Bytes,
-    ) -> impl Future<Output = Message>;
+    ) -> impl Future<Output = GrpcMessage>;
     /// The client sent a message on its stream.
-    fn heard(&self, connection: &Self::Connection, message: &[u8]);
+    fn on_stream_message(&self, connection: &Self::Connection, message: &[u8]);
     /// The message tagged with `number` has been sent.
     fn sent(&self, connection: &Self::Connection, number: u32);
     /// A send queue that was full has room again.
-    fn has_room(&self, connection: &Self::Connection);
+    fn on_writable(&self, connection: &Self::Connection);
     /// A connection ended.
-    fn closed(&self, connection: &Self::Connection, ended_by: EndedBy);
+    fn closed(&self, connection: &Self::Connection, ended_by: SocketEndedBy);
 }
 
 /// HTTP/2 framing.
-struct Frames;
+struct Http2Framing;
 
-impl Framing for Frames {
-    type Error = Fault;
+impl Framing for Http2Framing {
+    type Error = Http2Error;
 
-    fn frame_len(bytes: &[u8]) -> Result<FrameLen, Fault> {
+    fn frame_len(bytes: &[u8]) -> Result<FrameLen, Http2Error> {
         Ok(match grpc::measure(bytes)? {
             Measured::Whole { len } => FrameLen::Complete(len),
             Measured::Incomplete { needed } => FrameLen::Incomplete { needed },
@@ -76,54 +81,54 @@ impl Framing for Frames {
 }
 
 /// The gRPC server of one core. The core's event loop polls and flushes it.
-pub struct Server<S: Service> {
-    net: Net<Frames>,
-    clients: Clients<S>,
+pub struct GrpcServer<S: GrpcService> {
+    net: Net<Http2Framing>,
+    clients: GrpcClients<S>,
 }
 
-struct Clients<S: Service> {
+struct GrpcClients<S: GrpcService> {
     service: Rc<S>,
     /// Indexed by the slot in the connection table.
-    open: Vec<Option<Box<Client<S>>>>,
-    agenda: Rc<Agenda>,
+    open: Vec<Option<Box<GrpcClient<S>>>>,
+    flush_list: Rc<FlushList>,
     /// The total bytes of partly received messages.
-    begun: Rc<Cell<usize>>,
+    partial_bytes: Rc<Cell<usize>>,
     now: Instant,
 }
 
-struct Client<S: Service> {
+struct GrpcClient<S: GrpcService> {
     id: ConnectId,
-    line: Rc<Line>,
+    queue: Rc<GrpcSendQueue>,
     connection: Rc<S::Connection>,
-    conversation: Conversation,
+    http2: GrpcConnection,
 }
 
-impl<S: Service> Server<S> {
+impl<S: GrpcService> GrpcServer<S> {
     /// Creates a server that accepts from the first poll on.
     pub fn new(
         core: CoreId,
         listeners: Vec<TcpListener>,
         kind: TransportKind,
-        settings: Settings,
-        ringer: &Ringer,
+        settings: NetOptions,
+        wake_handle: &WakeHandle,
         admission: Arc<Admission>,
         service: Rc<S>,
     ) -> io::Result<Self> {
         Ok(Self {
-            net: Net::new(core, kind, listeners, ringer, admission, settings)?,
-            clients: Clients {
+            net: Net::new(core, kind, listeners, wake_handle, admission, settings)?,
+            clients: GrpcClients {
                 service,
                 open: Vec::new(),
-                agenda: Rc::new(Agenda::new(ringer.clone())),
-                begun: Rc::default(),
+                flush_list: Rc::new(FlushList::new(wake_handle.clone())),
+                partial_bytes: Rc::default(),
                 now: Instant::default(),
             },
         })
     }
 
     /// Takes over a connection that was accepted on an HTTP/1.1 port.
-    pub fn take_over(&mut self, connection: Http2) {
-        let Http2 { socket, unread } = connection;
+    pub fn take_over(&mut self, connection: Http2Connection) {
+        let Http2Connection { socket, unread } = connection;
         self.net.adopt(socket, &unread, &mut self.clients);
     }
 
@@ -137,15 +142,15 @@ impl<S: Service> Server<S> {
     pub fn flush(&mut self) {
         let Self { net, clients } = self;
         let (service, now) = (Rc::clone(&clients.service), clients.now);
-        for id in clients.agenda.take() {
+        for id in clients.flush_list.take() {
             let Some(client) = clients.find(id) else {
                 continue;
             };
-            client.take_up(now);
+            client.drain_queue(now);
             if let Some(out) = net.out(id) {
                 client.write(out, &service);
             }
-            if let Some(ended_by) = client.line.cut_by() {
+            if let Some(ended_by) = client.queue.closed_by() {
                 net.close(id, ended_by);
             }
         }
@@ -153,11 +158,11 @@ impl<S: Service> Server<S> {
     }
 
     /// Ends calls that have timed out.
-    pub fn look(&mut self, now: Instant) {
+    pub fn expire_calls(&mut self, now: Instant) {
         let Self { net, clients } = self;
         for client in clients.open.iter_mut().flatten() {
             let mut ends = Vec::new();
-            if client.conversation.give_up_on_late(now, &mut ends)
+            if client.http2.expire_calls(now, &mut ends)
                 && let Some(out) = net.out(client.id)
             {
                 out.bytes().extend_from_slice(&ends);
@@ -171,22 +176,22 @@ impl<S: Service> Server<S> {
     }
 
     /// Resets the idle timers after a stall, during which this core could not receive.
-    pub fn stood_still(&mut self, now: Now) {
-        self.net.stood_still(now);
+    pub fn on_stall(&mut self, now: Now) {
+        self.net.on_stall(now);
     }
 
     /// See [`Net::tell_traffic`].
-    pub fn tell_traffic(&self, stats: &mut Stats) {
-        self.net.tell_traffic(stats);
+    pub fn report_traffic(&self, stats: &mut Stats) {
+        self.net.report_traffic(stats);
     }
 
     /// See [`Net::prepare_sleep`].
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
-        self.clients.agenda.is_empty() && self.net.prepare_sleep(now, deadline)
+        self.clients.flush_list.is_empty() && self.net.prepare_sleep(now, deadline)
     }
 }
 
-impl<S: Service> fmt::Debug for Server<S> {
+impl<S: GrpcService> fmt::Debug for GrpcServer<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Server")
             .field("connections", &self.net.connections())
@@ -194,55 +199,59 @@ impl<S: Service> fmt::Debug for Server<S> {
     }
 }
 
-impl<S: Service> Clients<S> {
-    fn find(&mut self, id: ConnectId) -> Option<&mut Client<S>> {
+impl<S: GrpcService> GrpcClients<S> {
+    fn find(&mut self, id: ConnectId) -> Option<&mut GrpcClient<S>> {
         let client = self.open.get_mut(id.slot as usize)?.as_deref_mut();
         client.filter(|client| client.id == id)
     }
 }
 
-impl<S: Service> Client<S> {
+impl<S: GrpcService> GrpcClient<S> {
     /// Moves the queued messages into the HTTP/2 state.
-    fn take_up(&mut self, now: Instant) {
-        for word in self.line.take() {
-            match word {
-                Word::Told(message, number) => self.conversation.say(now, message, number),
-                Word::Answered(call, message) => self.conversation.answer(now, call, message),
+    fn drain_queue(&mut self, now: Instant) {
+        for queued in self.queue.take() {
+            match queued {
+                PendingGrpcMessage::Stream(message, number) => {
+                    self.http2.push(now, message, number)
+                }
+                PendingGrpcMessage::Response(call, message) => {
+                    self.http2.respond(now, call, message)
+                }
             }
         }
     }
 
     fn write(&mut self, out: &mut Outgoing, service: &S) {
-        if !self.conversation.owes() {
+        if !self.http2.has_output() {
             return;
         }
         let Self {
-            line,
+            queue,
             connection,
-            conversation,
+            http2,
             ..
         } = self;
-        let mut way = Way {
+        let mut writer = GrpcWriter {
             out,
-            line,
+            queue,
             has_room_again: false,
         };
-        let has_taken = conversation.write(&mut way);
-        if way.has_room_again {
-            service.has_room(connection);
+        let has_written = http2.write(&mut writer);
+        if writer.has_room_again {
+            service.on_writable(connection);
         }
-        line.waits(conversation.owes(), has_taken);
+        queue.update_blocked(http2.has_output(), has_written);
     }
 }
 
 /// Writes a client's HTTP/2 output to its connection.
-struct Way<'a> {
+struct GrpcWriter<'a> {
     out: &'a mut Outgoing,
-    line: &'a Line,
+    queue: &'a GrpcSendQueue,
     has_room_again: bool,
 }
 
-impl Out for Way<'_> {
+impl GrpcOutput for GrpcWriter<'_> {
     fn has_room(&mut self) -> bool {
         self.out.has_room()
     }
@@ -255,56 +264,56 @@ impl Out for Way<'_> {
         if bytes.len() < limits::SHARED_COPY_BELOW {
             self.out.bytes().extend_from_slice(&bytes);
         } else {
-            self.out.shared(&Rc::new(Body::new(bytes)));
+            self.out.shared(&Rc::new(SharedBody::new(bytes)));
         }
     }
 
-    fn told(&mut self, message: &Message, number: Option<u32>) {
+    fn on_push_written(&mut self, message: &GrpcMessage, number: Option<u32>) {
         if let Some(number) = number {
             self.out.mark(number);
         }
-        self.has_room_again |= self.line.took(message.len());
+        self.has_room_again |= self.queue.on_written(message.len());
     }
 }
 
-impl<S: Service> net::Service<Frames> for Clients<S> {
+impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr) {
-        let line = Rc::new(Line::new(Rc::clone(&self.agenda), id));
-        let connection = self.service.opened(peer, local, Rc::clone(&line));
+        let queue = Rc::new(GrpcSendQueue::new(Rc::clone(&self.flush_list), id));
+        let connection = self.service.opened(peer, local, Rc::clone(&queue));
         let slot = id.slot as usize;
         if slot >= self.open.len() {
             self.open.resize_with(slot + 1, || None);
         }
-        self.open[slot] = Some(Box::new(Client {
+        self.open[slot] = Some(Box::new(GrpcClient {
             id,
-            line,
+            queue,
             connection,
-            conversation: Conversation::new(Rc::clone(&self.begun)),
+            http2: GrpcConnection::new(Rc::clone(&self.partial_bytes)),
         }));
     }
 
-    fn introduced(&mut self, id: ConnectId, shown: &Shown) {
+    fn on_certificate(&mut self, id: ConnectId, certificate: &PeerCertificate) {
         let service = Rc::clone(&self.service);
         if let Some(client) = self.find(id) {
-            service.introduced(&client.connection, shown);
+            service.on_certificate(&client.connection, certificate);
         }
     }
 
     fn frame(&mut self, id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
         let (service, now) = (Rc::clone(&self.service), self.now);
         let Some(client) = self.find(id) else {
-            return Flow::Close(EndedBy::Us(Reason::BadFrame));
+            return Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame));
         };
-        let Client {
-            line,
+        let GrpcClient {
+            queue,
             connection,
-            conversation,
+            http2,
             ..
         } = client;
         let mut is_over = false;
-        let mut tell = |heard: Heard<'_>| match heard {
-            Heard::Asked { call, message } => {
-                let (service, line) = (Rc::clone(&service), Rc::clone(line));
+        let mut on_event = |event: GrpcEvent<'_>| match event {
+            GrpcEvent::Request { call, message } => {
+                let (service, queue) = (Rc::clone(&service), Rc::clone(queue));
                 let mut answer = Box::pin(service.answer(Rc::clone(connection), message));
                 // The first poll forwards or even answers most requests, so do it in this turn
                 // instead of waiting for the task to run.
@@ -312,32 +321,32 @@ impl<S: Service> net::Service<Frames> for Clients<S> {
                     .as_mut()
                     .poll(&mut Context::from_waker(Waker::noop()))
                 {
-                    Poll::Ready(message) => line.answer(call, message),
+                    Poll::Ready(message) => queue.respond(call, message),
                     Poll::Pending => {
-                        rt::spawn(async move { line.answer(call, answer.await) });
+                        rt::spawn(async move { queue.respond(call, answer.await) });
                     }
                 }
             }
-            Heard::Said(message) => service.heard(connection, message),
-            Heard::Over => is_over = true,
+            GrpcEvent::StreamMessage(message) => service.on_stream_message(connection, message),
+            GrpcEvent::StreamEnded => is_over = true,
         };
-        if let Err(fault) = conversation.hear(now, bytes, out.bytes(), &mut tell) {
+        if let Err(fault) = http2.on_frame(now, bytes, out.bytes(), &mut on_event) {
             self.bad_frame(id, &fault, out);
-            return Flow::Close(EndedBy::Us(Reason::BadFrame));
+            return Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame));
         }
         if is_over {
             // The server cannot push anything without the client's stream.
-            return Flow::Close(EndedBy::Peer);
+            return Flow::Close(SocketEndedBy::Peer);
         }
-        if conversation.owes() {
-            line.list();
+        if http2.has_output() {
+            queue.schedule_flush();
         }
         Flow::Continue
     }
 
-    fn bad_frame(&mut self, id: ConnectId, fault: &Fault, out: &mut Outgoing) {
+    fn bad_frame(&mut self, id: ConnectId, fault: &Http2Error, out: &mut Outgoing) {
         tracing::debug!(target: "rollcall_io::grpc", connection = %id, %fault, "gRPC connection ended");
-        grpc::farewell(*fault, out.bytes());
+        grpc::write_go_away(*fault, out.bytes());
     }
 
     fn sent(&mut self, id: ConnectId, number: u32) {
@@ -349,16 +358,16 @@ impl<S: Service> net::Service<Frames> for Clients<S> {
 
     fn writable(&mut self, id: ConnectId) {
         if let Some(client) = self.find(id) {
-            client.line.list();
+            client.queue.schedule_flush();
         }
     }
 
-    fn closed(&mut self, id: ConnectId, ended_by: EndedBy) {
+    fn closed(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
         if self.find(id).is_none() {
             return;
         }
         if let Some(client) = self.open[id.slot as usize].take() {
-            client.line.cut(ended_by);
+            client.queue.close(ended_by);
             self.service.closed(&client.connection, ended_by);
         }
     }

@@ -12,8 +12,8 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Equal in two processes only if the machine did not reboot between them. Random if the kernel
 /// provides none.
 pub fn boot_id() -> [u8; 16] {
-    let said = fs::read_to_string(BOOT_ID).ok();
-    let id = said.and_then(|text| u128::from_str_radix(&text.trim().replace('-', ""), 16).ok());
+    let contents = fs::read_to_string(BOOT_ID).ok();
+    let id = contents.and_then(|text| u128::from_str_radix(&text.trim().replace('-', ""), 16).ok());
     let unknown = || u128::from(random()) << 64 | u128::from(random());
     id.unwrap_or_else(unknown).to_be_bytes()
 }
@@ -22,11 +22,11 @@ pub fn boot_id() -> [u8; 16] {
 pub fn memory_bytes() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo")
         .ok()
-        .and_then(|text| kib_of("MemTotal:", &text));
-    let of_groups = cgroup::least(
+        .and_then(|text| parse_kib_line("MemTotal:", &text));
+    let of_groups = cgroup::lowest_limit(
         "memory",
-        |group| bytes(&group.join("memory.max")),
-        |group| bytes(&group.join("memory.limit_in_bytes")),
+        |group| read_limit(&group.join("memory.max")),
+        |group| read_limit(&group.join("memory.limit_in_bytes")),
     );
     [machine, of_groups].into_iter().flatten().min()
 }
@@ -34,23 +34,23 @@ pub fn memory_bytes() -> Option<u64> {
 /// The resident memory of this process.
 pub fn resident_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
-    kib_of("VmRSS:", &status)
+    parse_kib_line("VmRSS:", &status)
 }
 
 /// The file-backed part of the resident memory: the program and its libraries.
 pub fn program_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
-    kib_of("RssFile:", &status)
+    parse_kib_line("RssFile:", &status)
 }
 
 /// Reads a limit from a cgroup file. `max` means none.
-fn bytes(file: &Path) -> Option<u64> {
+fn read_limit(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 /// Finds a `/proc` line with a value in kB, and returns it in bytes.
-fn kib_of(name: &str, said: &str) -> Option<u64> {
-    let line = said.lines().find_map(|line| line.strip_prefix(name))?;
+fn parse_kib_line(name: &str, contents: &str) -> Option<u64> {
+    let line = contents.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
 }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn the_memory_of_a_host_is_known() {
         assert_eq!(
-            kib_of("MemTotal:", "MemTotal:       16384 kB\nMemFree: 1 kB\n"),
+            parse_kib_line("MemTotal:", "MemTotal:       16384 kB\nMemFree: 1 kB\n"),
             Some(16 << 20)
         );
         assert!(memory_bytes().is_some_and(|bytes| bytes > 64 << 20));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_boot_is_itself_and_a_number_is_new_each_time() {
+    fn the_boot_id_is_stable_and_random_values_differ() {
         assert_eq!(boot_id(), boot_id());
         assert_ne!(boot_id(), [0; 16]);
         assert_ne!(random(), random());

@@ -24,26 +24,26 @@ use rollcall_core::limits;
 use socket2::SockRef;
 
 use crate::executor::rt::{sleep, spawn};
-use crate::listener::bind_alone;
+use crate::listener::bind_exclusive;
 use crate::runtime::{self, TcpStream};
-use crate::seldom::Seldom;
+use crate::seldom::LogLimiter;
 use crate::stream::{canonical, shut_down};
 use crate::tls::PortTls;
 
-use connection::Origin;
-use places::{Places, Stop};
-use wire::Progress;
+use connection::ConnectionOrigin;
+use places::{HttpPermits, StopMode};
+use wire::HttpProgress;
 
-pub use body::{Body, Interrupted, Sink};
+pub use body::{HttpBody, Interrupted, Sink};
 pub use hyper::http::request::Parts as RequestHead;
-pub use passage::Passage;
+pub use passage::HandoffChannel;
 
 /// An HTTP response.
-pub type Response = hyper::Response<Body>;
+pub type HttpResponse = hyper::Response<HttpBody>;
 
 /// A complete request, with the addresses of its connection.
 #[derive(Debug)]
-pub struct Request {
+pub struct HttpRequest {
     /// The method, URI and headers. If the client presented a certificate, the extensions hold an
     /// `Arc` of [`crate::tls::Shown`].
     pub head: RequestHead,
@@ -54,13 +54,13 @@ pub struct Request {
     /// The local address that the client connected to, normalized like `peer`.
     pub local: SocketAddr,
     /// Whether it came through TLS.
-    pub is_sealed: bool,
+    pub is_tls: bool,
 }
 
 /// Handles the requests of a port.
-pub trait Service: 'static {
+pub trait HttpService: 'static {
     /// What `admit` learned from the request's head.
-    type Known;
+    type Context;
 
     /// Examines a request before its body is read. Admits it, redirects it to another server, or
     /// returns a refusal.
@@ -68,18 +68,22 @@ pub trait Service: 'static {
         &self,
         head: &RequestHead,
         peer: SocketAddr,
-    ) -> Result<Admitted<Self::Known>, Box<Response>>;
+    ) -> Result<Admitted<Self::Context>, Box<HttpResponse>>;
 
     /// Responds to an admitted request.
-    fn answer(&self, known: Self::Known, request: Request) -> impl Future<Output = Response>;
+    fn answer(
+        &self,
+        context: Self::Context,
+        request: HttpRequest,
+    ) -> impl Future<Output = HttpResponse>;
 
     /// Takes over a connection that speaks HTTP/2. The default closes it.
-    fn take_over(&self, _connection: Http2) {}
+    fn take_over(&self, _connection: Http2Connection) {}
 }
 
 /// An HTTP/2 connection, with the bytes already read from it.
 #[derive(Debug)]
-pub struct Http2 {
+pub struct Http2Connection {
     pub(crate) socket: OwnedFd,
     pub(crate) unread: Bytes,
 }
@@ -90,12 +94,12 @@ pub enum Admitted<K> {
     /// This server handles it.
     Here {
         /// What was learned from its head.
-        known: K,
+        context: K,
         /// Whether the concurrency limits apply to it.
         urgency: Urgency,
     },
     /// The server at the other end of this channel handles it and keeps the connection.
-    There(Passage),
+    Handoff(HandoffChannel),
 }
 
 /// Whether a request counts toward the limits on concurrent requests.
@@ -141,7 +145,7 @@ impl Default for HttpLimits {
             ordinary_per_address: limits::HTTP_ORDINARY_PER_ADDRESS_MAX,
             body_bytes: limits::HTTP_BODY_BYTES_MAX,
             head_bytes: limits::HTTP_HEAD_BYTES_MAX,
-            receive: limits::HTTP_RECEIVE_MAX,
+            receive: limits::HTTP_RECEIVE_TIMEOUT,
             idle: limits::HTTP_IDLE_CLOSE,
             write_stall: limits::HTTP_WRITE_STALL_MAX,
         }
@@ -175,7 +179,7 @@ impl HttpListener {
     /// Binds the port. Unlike the Bolt ports it is not shared, so a port in use is an error.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         let backlog = i32::try_from(limits::HTTP_CONNECTIONS_MAX).unwrap_or(i32::MAX);
-        let socket = bind_alone(address, backlog)?;
+        let socket = bind_exclusive(address, backlog)?;
         // Accepted sockets inherit this limit. It keeps kernel buffering from counting as progress
         // of a client that reads nothing.
         SockRef::from(&socket).set_send_buffer_size(limits::HTTP_SEND_BUFFER_BYTES)?;
@@ -204,12 +208,12 @@ impl HttpListener {
 pub struct HttpServer {
     /// A second handle of each listening socket: shutting it down ends the pending accept, which must never be dropped.
     listeners: Vec<HttpListener>,
-    shared: Rc<Shared>,
+    shared: Rc<HttpServerState>,
 }
 
 /// State shared by the accept tasks and the server's owner.
-struct Shared {
-    places: Rc<Places>,
+struct HttpServerState {
+    permits: Rc<HttpPermits>,
     /// The number of running accept tasks.
     accepting: Cell<usize>,
 }
@@ -220,15 +224,15 @@ impl HttpServer {
     pub fn start(
         listeners: Vec<HttpListener>,
         limits: HttpLimits,
-        service: impl Service,
+        service: impl HttpService,
     ) -> io::Result<Self> {
         let ports = listeners.iter().map(|listener| {
             let socket = runtime::TcpListener::from_std(listener.socket.try_clone()?)?;
             Ok((socket, listener.tls.clone()))
         });
         let ports: Vec<_> = ports.collect::<io::Result<_>>()?;
-        let shared = Rc::new(Shared {
-            places: Places::new(limits),
+        let shared = Rc::new(HttpServerState {
+            permits: HttpPermits::new(limits),
             accepting: Cell::new(ports.len()),
         });
         let service = Rc::new(service);
@@ -245,9 +249,9 @@ impl HttpServer {
 
     /// Serves connections that another server hands off, with `service`. They count toward this
     /// server's limits.
-    pub fn take_in(&self, passage: Passage, service: impl Service) {
+    pub fn accept_handoffs(&self, handoff: HandoffChannel, service: impl HttpService) {
         let shared = Rc::clone(&self.shared);
-        spawn(take_in_all(passage, shared, Rc::new(service)));
+        spawn(receive_handoffs(handoff, shared, Rc::new(service)));
     }
 
     /// The listening addresses.
@@ -257,14 +261,14 @@ impl HttpServer {
 
     /// The number of open connections.
     pub fn connections(&self) -> usize {
-        self.shared.places.len()
+        self.shared.permits.len()
     }
 
     /// Stops gracefully: accepts no more connections, closes idle ones, and lets requests in
     /// progress finish until the timeout. Then it closes the remaining connections and returns
     /// their number.
-    pub async fn stop(self, patience: Duration) -> usize {
-        self.shared.places.stop(Stop::Orderly);
+    pub async fn stop(self, timeout: Duration) -> usize {
+        self.shared.permits.stop(StopMode::Graceful);
         // The kernel wakes a pending accept with an error; dropping it would lose a connection and its descriptor.
         for HttpListener {
             socket, address, ..
@@ -274,12 +278,12 @@ impl HttpServer {
                 tracing::warn!(target: "rollcall_io::http", %error, %address, "cannot shut the HTTP listener down");
             }
         }
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         while self.is_busy() && Instant::now() < deadline {
             sleep(Duration::from_millis(5)).await;
         }
         let cut = self.connections();
-        self.shared.places.stop(Stop::AtOnce);
+        self.shared.permits.stop(StopMode::Immediate);
         while self.connections() > 0 {
             runtime::yield_to_io().await;
         }
@@ -300,19 +304,19 @@ impl fmt::Debug for HttpServer {
 }
 
 /// Accepts until the server stops. There is one such task per listener and its pending accept is never dropped.
-async fn accept_all<S: Service>(
+async fn accept_all<S: HttpService>(
     listener: runtime::TcpListener,
     tls: Option<PortTls>,
-    shared: Rc<Shared>,
+    shared: Rc<HttpServerState>,
     service: Rc<S>,
 ) {
-    let places = &shared.places;
-    let refusals = Seldom::new(1, REFUSALS_TOLD_EVERY);
+    let permits = &shared.permits;
+    let refusals = LogLimiter::new(1, REFUSAL_LOG_INTERVAL);
     let mut has_failed = false;
-    while !places.is_stopping() {
+    while !permits.is_stopping() {
         let stream = match listener.accept().await {
             Ok(stream) => stream,
-            Err(_) if places.is_stopping() => break,
+            Err(_) if permits.is_stopping() => break,
             Err(error) => {
                 // The usual cause is a lack of descriptors. Wait for others to close instead of
                 // spinning.
@@ -328,16 +332,16 @@ async fn accept_all<S: Service>(
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
             continue;
         };
-        let origin = Origin {
+        let origin = ConnectionOrigin {
             peer: canonical(peer),
             local: canonical(local),
             tls: None,
-            shown: None,
+            certificate: None,
         };
-        let progress = Rc::new(Progress::new());
-        let Some(place) = places.take(origin.peer.ip(), &progress) else {
-            if let Some(unsaid) = refusals.pass() {
-                tracing::warn!(target: "rollcall_io::http", %peer, %local, unsaid, "HTTP connection refused: connection limit reached");
+        let progress = Rc::new(HttpProgress::new());
+        let Some(permit) = permits.acquire(origin.peer.ip(), &progress) else {
+            if let Some(suppressed) = refusals.allow() {
+                tracing::warn!(target: "rollcall_io::http", %peer, %local, unsaid = suppressed, "HTTP connection refused: connection limit reached");
             }
             refuse(stream);
             continue;
@@ -345,7 +349,7 @@ async fn accept_all<S: Service>(
         spawn(connection::serve(
             stream,
             tls.clone(),
-            place,
+            permit,
             progress,
             origin,
             Rc::clone(&service),
@@ -358,23 +362,27 @@ async fn accept_all<S: Service>(
 
 /// Receives handed-off connections for as long as this executor runs. After the server has stopped,
 /// they are closed at once.
-async fn take_in_all<S: Service>(passage: Passage, shared: Rc<Shared>, service: Rc<S>) {
+async fn receive_handoffs<S: HttpService>(
+    handoff: HandoffChannel,
+    shared: Rc<HttpServerState>,
+    service: Rc<S>,
+) {
     loop {
-        for moving in passage.next().await {
-            let progress = Rc::new(Progress::new());
-            match shared.places.take(moving.peer(), &progress) {
-                Some(place) => {
+        for transferred in handoff.next().await {
+            let progress = Rc::new(HttpProgress::new());
+            match shared.permits.acquire(transferred.peer(), &progress) {
+                Some(permit) => {
                     let service = Rc::clone(&service);
-                    spawn(connection::resume(moving, place, progress, service));
+                    spawn(connection::resume(transferred, permit, progress, service));
                 }
-                None => moving.refuse(REFUSAL),
+                None => transferred.refuse(REFUSAL),
             }
         }
     }
 }
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-const REFUSALS_TOLD_EVERY: Duration = Duration::from_secs(60);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 const REFUSAL: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\ncontent-length: 62\r\n\

@@ -8,7 +8,7 @@ use nix::sys::socket::SockaddrStorage;
 
 /// All addresses of the interface that has `ip`, including `ip`. Empty if no interface has it or
 /// the lookup fails.
-pub fn addresses_beside(ip: IpAddr) -> Vec<IpAddr> {
+pub fn addresses_of_interface(ip: IpAddr) -> Vec<IpAddr> {
     let Ok(all) = getifaddrs() else {
         return Vec::new();
     };
@@ -17,7 +17,7 @@ pub fn addresses_beside(ip: IpAddr) -> Vec<IpAddr> {
         .collect();
     let interfaces: Vec<&str> = all
         .iter()
-        .filter(|(_, known)| *known == ip)
+        .filter(|(_, candidate)| *candidate == ip)
         .map(|(interface, _)| interface.as_str())
         .collect();
     all.iter()
@@ -40,17 +40,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_is_beside_itself() {
+    fn the_loopback_interface_has_only_loopback_addresses() {
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
 
-        assert!(addresses_beside(loopback).contains(&loopback));
-        assert!(addresses_beside(loopback).iter().all(IpAddr::is_loopback));
+        assert!(addresses_of_interface(loopback).contains(&loopback));
+        assert!(
+            addresses_of_interface(loopback)
+                .iter()
+                .all(IpAddr::is_loopback)
+        );
     }
 
     #[test]
-    fn an_address_that_is_not_ours_stands_alone() {
-        let foreign = "192.0.2.1".parse().expect("an address");
+    fn a_remote_address_has_no_interface() {
+        let remote = "192.0.2.1".parse().expect("an address");
 
-        assert_eq!(addresses_beside(foreign), Vec::<IpAddr>::new());
+        assert_eq!(addresses_of_interface(remote), Vec::<IpAddr>::new());
     }
 }

@@ -25,8 +25,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Meant, Peer, Purpose, Topic};
-use rollcall_core::cluster::peer_message::{Heard, Told, Unreadable};
+use rollcall_core::cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer};
+use rollcall_core::cluster::peer_message::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -34,44 +34,45 @@ use rollcall_core::model::names::NodeId;
 use crate::clock::{Clock, CoreClock};
 use crate::executor::rt;
 
-use dial::Dialling;
-use inbox::Inbox;
-use link::{End, Link};
+use dial::Dialer;
+use inbox::LinkInbox;
+use link::{LinkEnd, NodeLink};
 
-pub use door::Door;
-pub use link::{AskError, SendError};
-pub use local::Local;
-pub use parcels::{Arrival, Parcels};
-pub use register::{Counts, Direction, LinkFacts, Register};
+pub use door::PeerListener;
+pub use link::{LinkRequestError, SendError};
+pub use local::LinkEndpoint;
+pub use parcels::{PeerArrival, PeerMessenger};
+pub use register::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.
-pub type Reply = Pin<Box<dyn Future<Output = Option<Vec<u8>>>>>;
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Option<Vec<u8>>>>>;
 
 /// Handles the requests, notices and streams of other nodes, on the executor of its [`Links`].
 ///
 /// A stream flows only from the dialing side to the accepting side, so neither side has to read in
 /// order to write.
-pub trait Service: 'static {
+pub trait LinkService: 'static {
     /// Answers a request.
-    fn answer(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply;
+    fn answer(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture;
 
     /// Handles a message that has no reply.
-    fn hear(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>);
+    fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>);
 
     /// Appends the next part of this link's stream, using the link's encoder state. If it appends
     /// nothing, it is called again after [`Links::speak`].
-    fn speak(&self, _to: &Peer, _link: u64, _told: &mut Told, _out: &mut Vec<u8>) {}
+    fn write_stream(&self, _to: &Peer, _link: u64, _encoder: &mut PeerEncoder, _out: &mut Vec<u8>) {
+    }
 
     /// Handles the next part of a stream, using the link's decoder state. The link number is the
     /// sender's. An error closes the link.
-    fn listen(
+    fn read_stream(
         &self,
         _from: &Peer,
         _link: u64,
-        _heard: &mut Heard,
-        _said: &[u8],
-    ) -> Result<(), Unreadable> {
-        Err(Unreadable)
+        _decoder: &mut PeerDecoder,
+        _bytes: &[u8],
+    ) -> Result<(), MalformedPeerFrame> {
+        Err(MalformedPeerFrame)
     }
 
     /// Whether more input is accepted. If not, reading pauses until [`Links::listen`], and the data
@@ -83,40 +84,40 @@ pub trait Service: 'static {
 
 /// A service that handles nothing. Its links only show which nodes are reachable.
 #[derive(Clone, Copy, Debug)]
-pub struct Nobody;
+pub struct NullLinkService;
 
-impl Service for Nobody {
-    fn answer(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) -> Reply {
+impl LinkService for NullLinkService {
+    fn answer(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) -> ReplyFuture {
         Box::pin(std::future::ready(None))
     }
 
-    fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 }
 
 /// Is notified when links go up and down. Its methods must return quickly.
-pub trait Listener {
+pub trait LinkObserver {
     /// A link is up.
-    fn up(&self, link: &LinkFacts);
+    fn on_up(&self, link: &LinkInfo);
 
     /// A link is down, for the given reason.
-    fn down(&self, link: &LinkFacts, why: &str);
+    fn on_down(&self, link: &LinkInfo, why: &str);
 
     /// An address where a node was reached refuses connections, so its process has exited.
-    fn gone(&self, _address: &str) {}
+    fn on_peer_exited(&self, _address: &str) {}
 }
 
 /// The links of one executor and purpose. Clones share them.
 #[derive(Clone)]
-pub struct Links(Rc<Shared>);
+pub struct Links(Rc<LinksState>);
 
-pub(crate) struct Shared {
-    local: Arc<Local>,
-    purpose: Purpose,
-    service: Rc<dyn Service>,
-    listeners: Vec<Box<dyn Listener>>,
-    inbox: Inbox,
-    up: RefCell<BTreeMap<NodeId, Vec<Rc<Link>>>>,
-    dialled: RefCell<BTreeMap<Box<str>, Rc<Dialling>>>,
+pub(crate) struct LinksState {
+    local: Arc<LinkEndpoint>,
+    purpose: LinkPurpose,
+    service: Rc<dyn LinkService>,
+    observers: Vec<Box<dyn LinkObserver>>,
+    inbox: LinkInbox,
+    up: RefCell<BTreeMap<NodeId, Vec<Rc<NodeLink>>>>,
+    dialers: RefCell<BTreeMap<Box<str>, Rc<Dialer>>>,
     /// This executor's time, which stops during a stall.
     now: Rc<Cell<Instant>>,
 }
@@ -124,99 +125,101 @@ pub(crate) struct Shared {
 impl Links {
     /// Starts this executor's links. It receives all links accepted for `purpose`.
     pub fn start(
-        local: &Arc<Local>,
-        purpose: Purpose,
-        service: Rc<dyn Service>,
-        listeners: Vec<Box<dyn Listener>>,
+        local: &Arc<LinkEndpoint>,
+        purpose: LinkPurpose,
+        service: Rc<dyn LinkService>,
+        observers: Vec<Box<dyn LinkObserver>>,
     ) -> io::Result<Self> {
-        let inbox = Inbox::new(limits::LINKS_ARRIVED_MAX)?;
-        let links = Self(Rc::new(Shared {
+        let inbox = LinkInbox::new(limits::LINK_HANDOFFS_MAX)?;
+        let links = Self(Rc::new(LinksState {
             inbox: inbox.clone(),
             local: Arc::clone(local),
             purpose,
             service,
-            listeners,
+            observers,
             up: RefCell::default(),
-            dialled: RefCell::default(),
+            dialers: RefCell::default(),
             now: Rc::new(Cell::new(Clock::monotonic())),
         }));
-        local.open(purpose, inbox.clone());
-        rt::spawn(links.clone().take_arrivals(inbox));
-        rt::spawn(links.clone().look_after());
+        local.set_inbox(purpose, inbox.clone());
+        rt::spawn(links.clone().receive_accepted(inbox));
+        rt::spawn(links.clone().check_periodically());
         Ok(links)
     }
 
     /// Also routes the accepted links of another purpose to this executor.
-    pub fn take_also(&self, purpose: Purpose) {
-        self.0.local.open(purpose, self.0.inbox.clone());
+    pub fn accept_also(&self, purpose: LinkPurpose) {
+        self.0.local.set_inbox(purpose, self.0.inbox.clone());
     }
 
     /// Maintains a link to the node at `address` (`host:port`), and redials when it is lost.
     /// Repeated calls for an address have no effect.
-    pub fn keep(&self, address: &str) {
-        self.keep_to(address, Meant::Address(address.into()));
+    pub fn maintain(&self, address: &str) {
+        self.maintain_to(address, DialTarget::Address(address.into()));
     }
 
     /// The same, but accepts only the given node there.
-    pub fn keep_to(&self, address: &str, meant: Meant) {
-        let mut dialled = self.0.dialled.borrow_mut();
-        if !dialled.contains_key(address) {
-            let dialling = Rc::new(Dialling::new(address, meant));
-            dialled.insert(address.into(), Rc::clone(&dialling));
-            rt::spawn(dialling.keep(self.clone()));
+    pub fn maintain_to(&self, address: &str, target: DialTarget) {
+        let mut dialers = self.0.dialers.borrow_mut();
+        if !dialers.contains_key(address) {
+            let dialer = Rc::new(Dialer::new(address, target));
+            dialers.insert(address.into(), Rc::clone(&dialer));
+            rt::spawn(dialer.run(self.clone()));
         }
     }
 
     /// Stops dialing `address` and closes its link.
-    pub fn let_go(&self, address: &str) {
-        if let Some(dialling) = self.0.dialled.borrow_mut().remove(address) {
-            dialling.let_go();
+    pub fn release(&self, address: &str) {
+        if let Some(dialer) = self.0.dialers.borrow_mut().remove(address) {
+            dialer.release();
         }
     }
 
     /// Closes the link used for sending to `node`. Messages in flight are lost, and both sides
     /// start over.
-    pub fn cut(&self, node: NodeId) {
+    pub fn reset(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
-            link.end(End::Cut);
+            link.end(LinkEnd::Reset);
         }
     }
 
     /// Closes all links, so that the remaining members must repeat the handshake.
-    pub fn cut_all(&self) {
+    pub fn reset_all(&self) {
         let up = self.0.up.borrow();
-        up.values().flatten().for_each(|link| link.end(End::Cut));
+        up.values()
+            .flatten()
+            .for_each(|link| link.end(LinkEnd::Reset));
     }
 
     /// Signals that the service has stream data for `node`.
-    pub fn speak(&self, node: NodeId) {
+    pub fn wake_writer(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
-            link.speak();
+            link.wake_writer();
         }
     }
 
     /// Signals that the service has room for input again.
-    pub fn listen(&self) {
+    pub fn resume_reading(&self) {
         let up = self.0.up.borrow();
-        up.values().flatten().for_each(|link| link.listen());
+        up.values().flatten().for_each(|link| link.resume_reading());
     }
 
     /// Sends a request and waits for the reply until the timeout. Fails at once if no link is up.
-    pub async fn ask(
+    pub async fn request(
         &self,
         node: NodeId,
-        topic: Topic,
+        topic: LinkTopic,
         body: &[u8],
-        within: Duration,
-    ) -> Result<Vec<u8>, AskError> {
+        timeout: Duration,
+    ) -> Result<Vec<u8>, LinkRequestError> {
         let link = self.link_to(node).ok_or(SendError::NotConnected)?;
-        link.ask(topic, body, within).await
+        link.request(topic, body, timeout).await
     }
 
     /// Queues a message that has no reply.
-    pub fn tell(&self, node: NodeId, topic: Topic, body: &[u8]) -> Result<(), SendError> {
+    pub fn notify(&self, node: NodeId, topic: LinkTopic, body: &[u8]) -> Result<(), SendError> {
         let link = self.link_to(node).ok_or(SendError::NotConnected)?;
-        link.tell(topic, body)
+        link.notify(topic, body)
     }
 
     /// The nodes to which a link is up.
@@ -230,12 +233,12 @@ impl Links {
     }
 
     /// The node at an address that this executor dials. `None` while the link is down.
-    pub fn at(&self, address: &str) -> Option<NodeId> {
-        self.0.dialled.borrow().get(address)?.reached()
+    pub fn node_at(&self, address: &str) -> Option<NodeId> {
+        self.0.dialers.borrow().get(address)?.node()
     }
 
     /// The newest link to `node`, preferring outbound links.
-    fn link_to(&self, node: NodeId) -> Option<Rc<Link>> {
+    fn link_to(&self, node: NodeId) -> Option<Rc<NodeLink>> {
         let up = self.0.up.borrow();
         let to = up.get(&node)?;
         let ours = to.iter().rev().find(|link| link.is_dialled());
@@ -243,63 +246,67 @@ impl Links {
     }
 
     /// Registers a link and runs it until it ends.
-    async fn carry(&self, link: Rc<Link>) -> End {
+    async fn run_link(&self, link: Rc<NodeLink>) -> LinkEnd {
         let node = link.peer().hello.identity.node;
-        self.0.is_up(node, &link);
-        let facts = link.facts().expect("it is listed until it has run");
-        self.0.listeners.iter().for_each(|each| each.up(&facts));
+        self.0.insert_link(node, &link);
+        let facts = link.info().expect("it is listed until it has run");
+        self.0.observers.iter().for_each(|each| each.on_up(&facts));
         // A node that reaches us is probably reachable, so redial at once.
         if !link.is_dialled() {
-            self.0.dialled.borrow().values().for_each(|one| one.hurry());
+            self.0
+                .dialers
+                .borrow()
+                .values()
+                .for_each(|one| one.retry_now());
         }
         let end = link.run().await;
         let why = end.to_string();
-        self.0.is_down(node, &link);
-        let listeners = &self.0.listeners;
-        listeners.iter().for_each(|each| each.down(&facts, &why));
+        self.0.remove_link(node, &link);
+        let observers = &self.0.observers;
+        observers.iter().for_each(|each| each.on_down(&facts, &why));
         end
     }
 
-    async fn take_arrivals(self, inbox: Inbox) {
+    async fn receive_accepted(self, inbox: LinkInbox) {
         loop {
-            for arrived in inbox.next().await {
+            for accepted in inbox.next().await {
                 let local = &self.0.local;
-                let from = arrived.from;
-                match Link::arrived(arrived, &self.0) {
+                let from = accepted.from;
+                match NodeLink::accepted(accepted, &self.0) {
                     Ok(link) => {
                         let links = self.clone();
-                        rt::spawn(async move { drop(links.carry(link).await) });
+                        rt::spawn(async move { drop(links.run_link(link).await) });
                     }
-                    Err(failed) => local.tell_of_refusal(from, &failed),
+                    Err(failed) => local.report_failed_handshake(from, &failed),
                 }
             }
         }
     }
 
     /// Periodically sends heartbeats, and closes links whose peer is silent or does not read.
-    async fn look_after(self) {
+    async fn check_periodically(self) {
         let mut clock = CoreClock::default();
         // Tick once here, so that a stall before the first check is detected too.
         self.0.now.set(clock.tick().now.monotonic);
         loop {
-            rt::beat(limits::LINK_LOOK_EVERY).await;
+            rt::sleep_aligned(limits::LINK_CHECK_INTERVAL).await;
             let now = clock.tick().now.monotonic;
             self.0.now.set(now);
             let up = self.0.up.borrow();
             let links: Vec<_> = up.values().flatten().map(Rc::clone).collect();
             drop(up);
-            links.iter().for_each(|link| link.look_after(now));
+            links.iter().for_each(|link| link.check(now));
         }
     }
 }
 
-impl Shared {
-    fn is_up(&self, node: NodeId, link: &Rc<Link>) {
+impl LinksState {
+    fn insert_link(&self, node: NodeId, link: &Rc<NodeLink>) {
         let mut up = self.up.borrow_mut();
         up.entry(node).or_default().push(Rc::clone(link));
     }
 
-    fn is_down(&self, node: NodeId, link: &Rc<Link>) {
+    fn remove_link(&self, node: NodeId, link: &Rc<NodeLink>) {
         let mut up = self.up.borrow_mut();
         if let Some(to) = up.get_mut(&node) {
             to.retain(|other| !Rc::ptr_eq(other, link));

@@ -17,12 +17,12 @@ use rollcall_core::limits;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 /// How long to wait for another process that is binding the same port.
-const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+const PORT_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a port to become free. The kernel closes the sockets in a killed process's
 /// rings shortly after it exits.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(1_500);
+const PORT_RELEASE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How often to retry.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The idle time before the first keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 /// The range over which connections' first probes are spread.
@@ -41,11 +41,11 @@ const _: () = assert!(USER_TIMEOUT.as_secs() > limits::WRITE_STALL_MAX.as_secs()
 const NOT_SENT_LOW_WATER_BYTES: u32 = 128 << 10;
 
 /// The receive buffer of a UDP socket. The kernel charges each datagram more than its length.
-const DATAGRAMS_WAITING_BYTES: usize = 4 << 20;
+const UDP_RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// The sockets of one port.
 #[derive(Debug)]
-pub struct Listening {
+pub struct BoundPort {
     /// The address, with the port that was picked if 0 was asked for.
     pub address: SocketAddr,
     /// One listener per core.
@@ -67,7 +67,7 @@ pub enum ListenError {
     #[error(
         "{address} is not an address of this host: configure one that is, or 0.0.0.0 or [::] for all"
     )]
-    NotOurs {
+    NotLocal {
         /// The requested address.
         address: SocketAddr,
     },
@@ -93,7 +93,7 @@ impl ListenError {
     fn new(address: SocketAddr, error: io::Error) -> Self {
         match error.kind() {
             ErrorKind::AddrInUse => Self::InUse { address },
-            ErrorKind::AddrNotAvailable => Self::NotOurs { address },
+            ErrorKind::AddrNotAvailable => Self::NotLocal { address },
             ErrorKind::PermissionDenied => Self::NotAllowed { address },
             _ => Self::Kernel { address, error },
         }
@@ -102,14 +102,14 @@ impl ListenError {
 
 /// Listens on `address` with one socket per core. With port 0, the first socket picks a port and
 /// the others share it.
-pub fn bind_all(address: SocketAddr, cores: usize) -> Result<Listening, ListenError> {
+pub fn bind_all(address: SocketAddr, cores: usize) -> Result<BoundPort, ListenError> {
     let refused = |error| ListenError::new(address, error);
     let _lock = (address.port() != 0)
         .then(|| lock_port(address.port()))
         .transpose()
         .map_err(refused)?;
     if address.port() != 0 {
-        patiently(RELEASE_PATIENCE, || probe(address)).map_err(refused)?;
+        retry_while_in_use(PORT_RELEASE_TIMEOUT, || probe(address)).map_err(refused)?;
     }
     let mut bound = address;
     let mut sockets = Vec::with_capacity(cores);
@@ -121,7 +121,7 @@ pub fn bind_all(address: SocketAddr, cores: usize) -> Result<Listening, ListenEr
     for socket in &sockets {
         socket.listen(limits::LISTEN_BACKLOG).map_err(refused)?;
     }
-    Ok(Listening {
+    Ok(BoundPort {
         address: bound,
         listeners: sockets.into_iter().map(TcpListener::from).collect(),
     })
@@ -139,7 +139,7 @@ pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket
         )?;
         socket.set_reuse_port(is_shared)?;
         // The kernel caps this at its own limit.
-        socket.set_recv_buffer_size(DATAGRAMS_WAITING_BYTES)?;
+        socket.set_recv_buffer_size(UDP_RECEIVE_BUFFER_BYTES)?;
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
         }
@@ -215,21 +215,24 @@ fn local_address(socket: &Socket) -> io::Result<SocketAddr> {
 /// Takes a named lock that all Rollcall processes of this network namespace share. Dropping the socket releases it, and so does a crash.
 pub(crate) fn take_host_lock(name: &str, timeout: Duration) -> io::Result<unix::UnixDatagram> {
     let name = unix::SocketAddr::from_abstract_name(format!("rollcall/{name}"))?;
-    patiently(timeout, || unix::UnixDatagram::bind_addr(&name))
+    retry_while_in_use(timeout, || unix::UnixDatagram::bind_addr(&name))
 }
 
 /// Held while a port is probed and bound.
 fn lock_port(port: u16) -> io::Result<unix::UnixDatagram> {
-    take_host_lock(&format!("port/{port}"), LOCK_PATIENCE)
+    take_host_lock(&format!("port/{port}"), PORT_LOCK_TIMEOUT)
 }
 
 /// Retries `attempt` while the address is in use, until the timeout.
-fn patiently<T>(patience: Duration, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn retry_while_in_use<T>(
+    timeout: Duration,
+    mut attempt: impl FnMut() -> io::Result<T>,
+) -> io::Result<T> {
     let started = Instant::now();
     loop {
         match attempt() {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && started.elapsed() < patience => {
-                thread::sleep(LOOK_INTERVAL);
+            Err(error) if error.kind() == ErrorKind::AddrInUse && started.elapsed() < timeout => {
+                thread::sleep(RETRY_INTERVAL);
             }
             ended => return ended,
         }
@@ -237,7 +240,7 @@ fn patiently<T>(patience: Duration, mut attempt: impl FnMut() -> io::Result<T>) 
 }
 
 /// Binds a single listener that does not share its port.
-pub(crate) fn bind_alone(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
+pub(crate) fn bind_exclusive(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let attempt = || {
         let socket = Socket::new(
             Domain::for_address(address),
@@ -249,7 +252,7 @@ pub(crate) fn bind_alone(address: SocketAddr, backlog: i32) -> io::Result<TcpLis
         socket.listen(backlog)?;
         Ok(TcpListener::from(socket))
     };
-    patiently(RELEASE_PATIENCE, attempt)
+    retry_while_in_use(PORT_RELEASE_TIMEOUT, attempt)
 }
 
 #[cfg(test)]
@@ -348,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_that_fall_silent_together_are_not_asked_together() {
+    fn keepalive_probes_are_spread_out() {
         let listening = bind_all(loopback(0), 1).expect("a free port");
         let times = (0..16).map(|number| {
             let _client = std::net::TcpStream::connect(listening.address).expect("a listener");
@@ -390,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_address_is_named() {
+    fn a_remote_address_is_named_in_the_error() {
         let error = bind_all("192.0.2.1:0".parse().expect("an address"), 1).expect_err("not ours");
 
         assert!(

@@ -12,7 +12,7 @@ use io_uring::IoUring;
 use rollcall_core::limits;
 
 use crate::listener::take_host_lock;
-use crate::sys::{self, Pages};
+use crate::sys::{self, MappedPages};
 
 /// The buffer that each of an executor's three rings registers. glommio takes no less.
 pub(crate) const REGISTERED_BYTES: usize = 64 << 10;
@@ -151,7 +151,7 @@ fn are_rings_charged(limit_bytes: u64) -> bool {
 fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
     // Each entry is charged, although all name the same pages. Linux 5.8 takes 1,024 entries.
     let entry_bytes = (bytes.div_ceil(1024) as usize).next_multiple_of(REGISTERED_BYTES);
-    let pages = Pages::new(entry_bytes)?;
+    let pages = MappedPages::new(entry_bytes)?;
     pages.avoid_huge_pages();
     let entry = libc::iovec {
         iov_base: pages.start().cast(),

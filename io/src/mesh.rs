@@ -13,11 +13,11 @@ use rollcall_core::limits;
 use rollcall_core::model::names::CoreId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
-use crate::wake_handle::Ringer;
+use crate::wake_handle::WakeHandle;
 
 /// A participant in the mesh: a data core or the control executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Place {
+pub enum MeshAddress {
     /// A data core.
     Core(CoreId),
     /// The control executor.
@@ -27,15 +27,15 @@ pub enum Place {
 /// One participant's ends of all its channels.
 #[derive(Debug)]
 pub struct Mesh<M> {
-    place: Place,
+    address: MeshAddress,
     cores: usize,
-    outgoing: Vec<OutLane<M>>,
-    incoming: Vec<InLane<M>>,
+    outgoing: Vec<OutChannel<M>>,
+    incoming: Vec<InChannel<M>>,
 }
 
 #[derive(Debug)]
-struct OutLane<M> {
-    reader: Ringer,
+struct OutChannel<M> {
+    reader: WakeHandle,
     outbox: Vec<M>,
     full: Producer<Vec<M>>,
     empty: Consumer<Vec<M>>,
@@ -43,47 +43,47 @@ struct OutLane<M> {
 }
 
 #[derive(Debug)]
-struct InLane<M> {
+struct InChannel<M> {
     full: Consumer<Vec<M>>,
     empty: Producer<Vec<M>>,
-    writer: Ringer,
+    writer: WakeHandle,
     /// Set by a writer that goes to sleep while the channel is full.
     writer_waits: Arc<AtomicBool>,
 }
 
 /// Connects all `cores` and `control`. Returns the cores' meshes in order, then the control
 /// executor's.
-pub fn connect<M: Send>(cores: &[Ringer], control: &Ringer) -> Vec<Mesh<M>> {
-    connect_with(cores, control, limits::LANE_SLOTS)
+pub fn connect<M: Send>(cores: &[WakeHandle], control: &WakeHandle) -> Vec<Mesh<M>> {
+    connect_with(cores, control, limits::CORE_CHANNEL_SLOTS)
 }
 
-fn connect_with<M: Send>(cores: &[Ringer], control: &Ringer, slots: usize) -> Vec<Mesh<M>> {
-    let places = cores.len() + 1;
-    let mut meshes: Vec<_> = (0..places)
+fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usize) -> Vec<Mesh<M>> {
+    let participants = cores.len() + 1;
+    let mut meshes: Vec<_> = (0..participants)
         .map(|index| Mesh {
-            place: place_at(index, cores.len()),
+            address: address_at(index, cores.len()),
             cores: cores.len(),
-            outgoing: Vec::with_capacity(places),
-            incoming: Vec::with_capacity(places),
+            outgoing: Vec::with_capacity(participants),
+            incoming: Vec::with_capacity(participants),
         })
         .collect();
-    let ringers = || cores.iter().chain([control]);
-    for (from, writer) in ringers().enumerate() {
-        for (to, reader) in ringers().enumerate() {
+    let wake_handles = || cores.iter().chain([control]);
+    for (from, writer) in wake_handles().enumerate() {
+        for (to, reader) in wake_handles().enumerate() {
             let (full, taken) = RingBuffer::new(slots);
             // One extra slot, because the batch being read also returns.
             let (returned, empty) = RingBuffer::new(slots + 1);
             let waits = Arc::new(AtomicBool::new(false));
             let (reader, writer, writer_waits) =
                 (reader.clone(), writer.clone(), Arc::clone(&waits));
-            meshes[from].outgoing.push(OutLane {
+            meshes[from].outgoing.push(OutChannel {
                 reader,
                 outbox: Vec::new(),
                 full,
                 empty,
                 waits,
             });
-            meshes[to].incoming.push(InLane {
+            meshes[to].incoming.push(InChannel {
                 full: taken,
                 empty: returned,
                 writer,
@@ -94,19 +94,19 @@ fn connect_with<M: Send>(cores: &[Ringer], control: &Ringer, slots: usize) -> Ve
     meshes
 }
 
-fn place_at(index: usize, cores: usize) -> Place {
+fn address_at(index: usize, cores: usize) -> MeshAddress {
     if index == cores {
-        return Place::Control;
+        return MeshAddress::Control;
     }
-    Place::Core(CoreId(
+    MeshAddress::Core(CoreId(
         u16::try_from(index).expect("cores are numbered in 16 bits"),
     ))
 }
 
 impl<M: Send> Mesh<M> {
     /// The participant that owns this mesh.
-    pub fn place(&self) -> Place {
-        self.place
+    pub fn address(&self) -> MeshAddress {
+        self.address
     }
 
     /// How many data cores take part.
@@ -119,7 +119,7 @@ impl<M: Send> Mesh<M> {
     ///
     /// The message must arrive, so it is never refused. The caller must check [`Self::has_room`]
     /// before reading input that produces such messages.
-    pub fn send(&mut self, to: Place, message: M) {
+    pub fn send(&mut self, to: MeshAddress, message: M) {
         let index = self.index(to);
         // Bounded by `has_room`, which the caller checks before reading more input.
         self.outgoing[index].outbox.push(message);
@@ -129,14 +129,14 @@ impl<M: Send> Mesh<M> {
     /// may still exceed it.
     pub fn has_room(&self) -> bool {
         let waiting = self.outgoing[..self.cores].iter();
-        let mut waiting = waiting.map(|lane| lane.outbox.len());
+        let mut waiting = waiting.map(|channel| channel.outbox.len());
         waiting.all(|messages| messages < limits::OUTBOX_MESSAGES_MAX)
     }
 
     /// Like `send`, but returns the message if the outbox is full. For requests that the sender can
     /// retry.
-    pub fn try_send(&mut self, to: Place, message: M) -> Result<(), M> {
-        if self.owed(to) >= limits::OUTBOX_MESSAGES_MAX {
+    pub fn try_send(&mut self, to: MeshAddress, message: M) -> Result<(), M> {
+        if self.queued(to) >= limits::OUTBOX_MESSAGES_MAX {
             return Err(message);
         }
         self.send(to, message);
@@ -144,7 +144,7 @@ impl<M: Send> Mesh<M> {
     }
 
     /// The number of messages waiting in the outbox for `to`.
-    pub fn owed(&self, to: Place) -> usize {
+    pub fn queued(&self, to: MeshAddress) -> usize {
         self.outgoing[self.index(to)].outbox.len()
     }
 
@@ -152,29 +152,29 @@ impl<M: Send> Mesh<M> {
     /// false if nothing was sent.
     pub fn flush(&mut self) -> bool {
         let mut left = false;
-        for lane in &mut self.outgoing {
-            left |= lane.flush();
+        for channel in &mut self.outgoing {
+            left |= channel.flush();
         }
         left
     }
 
     /// Passes on the received messages, at most one channel's capacity per sender and call. Returns
     /// false if there were none.
-    pub fn receive(&mut self, mut take: impl FnMut(Place, M)) -> bool {
+    pub fn receive(&mut self, mut take: impl FnMut(MeshAddress, M)) -> bool {
         let mut received = false;
-        for (index, lane) in self.incoming.iter_mut().enumerate() {
-            let from = place_at(index, self.cores);
-            let batches = lane.full.slots();
+        for (index, channel) in self.incoming.iter_mut().enumerate() {
+            let from = address_at(index, self.cores);
+            let batches = channel.full.slots();
             for _ in 0..batches {
-                let Ok(mut batch) = lane.full.pop() else {
+                let Ok(mut batch) = channel.full.pop() else {
                     break;
                 };
                 batch.drain(..).for_each(|message| take(from, message));
-                lane.give_back(batch);
+                channel.recycle(batch);
             }
             if batches > 0 {
                 received = true;
-                lane.wake_writer();
+                channel.wake_writer();
             }
         }
         received
@@ -183,13 +183,13 @@ impl<M: Send> Mesh<M> {
     /// Whether there is nothing to read or flush. Call it while the core is marked asleep, so that
     /// a later change to a channel wakes it.
     pub fn is_quiet(&self) -> bool {
-        let nothing_came = self.incoming.iter().all(|lane| lane.full.is_empty());
-        nothing_came && self.outgoing.iter().all(OutLane::cannot_flush)
+        let is_inbox_empty = self.incoming.iter().all(|channel| channel.full.is_empty());
+        is_inbox_empty && self.outgoing.iter().all(OutChannel::cannot_flush)
     }
 
-    fn index(&self, place: Place) -> usize {
-        match place {
-            Place::Core(core) => {
+    fn index(&self, address: MeshAddress) -> usize {
+        match address {
+            MeshAddress::Core(core) => {
                 assert!(
                     core.index() < self.cores,
                     "core {} of {}",
@@ -198,12 +198,12 @@ impl<M: Send> Mesh<M> {
                 );
                 core.index()
             }
-            Place::Control => self.cores,
+            MeshAddress::Control => self.cores,
         }
     }
 }
 
-impl<M> OutLane<M> {
+impl<M> OutChannel<M> {
     /// Whether nothing can be sent until the reader frees a slot, which then wakes this writer.
     fn cannot_flush(&self) -> bool {
         if self.outbox.is_empty() {
@@ -222,16 +222,16 @@ impl<M> OutLane<M> {
         let batch = std::mem::replace(&mut self.outbox, next);
         let pushed = self.full.push(batch);
         assert!(pushed.is_ok(), "a lane has one writer, and it saw room");
-        self.reader.ring_if_asleep();
+        self.reader.wake_if_asleep();
         true
     }
 }
 
-impl<M> InLane<M> {
-    fn give_back(&mut self, batch: Vec<M>) {
+impl<M> InChannel<M> {
+    fn recycle(&mut self, batch: Vec<M>) {
         // Drop oversized batches, so that a burst does not hold memory forever. A full return
         // channel only costs a later allocation.
-        if batch.capacity() <= limits::LANE_BATCH_KEPT_MAX {
+        if batch.capacity() <= limits::CORE_BATCH_REUSE_MAX {
             let _ = self.empty.push(batch);
         }
     }
@@ -241,7 +241,7 @@ impl<M> InLane<M> {
         if self.writer_waits.load(Ordering::Relaxed)
             && self.writer_waits.swap(false, Ordering::SeqCst)
         {
-            self.writer.ring_if_asleep();
+            self.writer.wake_if_asleep();
         }
     }
 }
@@ -253,39 +253,41 @@ mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::executor::{Bell, Seat, available_cpus, plan_cores, start_core};
+    use crate::executor::{CoreAssignment, Wakeup, available_cpus, plan_cores, start_core};
 
     const MESSAGES: u64 = 200_000;
 
-    fn ringer() -> Ringer {
-        Ringer::new().expect("a descriptor")
+    fn ringer() -> WakeHandle {
+        WakeHandle::new().expect("a descriptor")
     }
 
-    fn core(number: u16) -> Place {
-        Place::Core(CoreId(number))
+    fn core(number: u16) -> MeshAddress {
+        MeshAddress::Core(CoreId(number))
     }
 
-    fn received(mesh: &mut Mesh<u32>) -> Vec<(Place, u32)> {
+    fn received(mesh: &mut Mesh<u32>) -> Vec<(MeshAddress, u32)> {
         let mut all = Vec::new();
         mesh.receive(|from, message| all.push((from, message)));
         all
     }
 
     #[test]
-    fn every_place_reaches_every_place_also_itself() {
+    fn every_participant_reaches_all_including_itself() {
         let mut meshes = connect::<u32>(&[ringer(), ringer()], &ringer());
-        let places = [core(0), core(1), Place::Control];
+        let participants = [core(0), core(1), MeshAddress::Control];
 
         for (number, mesh) in meshes.iter_mut().enumerate() {
-            assert_eq!(mesh.place(), places[number]);
-            places.iter().for_each(|&to| mesh.send(to, number as u32));
+            assert_eq!(mesh.address(), participants[number]);
+            participants
+                .iter()
+                .for_each(|&to| mesh.send(to, number as u32));
             mesh.flush();
         }
 
         for mesh in &mut meshes {
             assert_eq!(
                 received(mesh),
-                [(core(0), 0), (core(1), 1), (Place::Control, 2)]
+                [(core(0), 0), (core(1), 1), (MeshAddress::Control, 2)]
             );
             assert!(mesh.is_quiet());
         }
@@ -302,7 +304,7 @@ mod tests {
             writer.flush();
         }
         let first = received(&mut reader);
-        assert_eq!(writer.owed(core(1)), 4);
+        assert_eq!(writer.queued(core(1)), 4);
         assert!(!writer.is_quiet());
         writer.flush();
         let rest = received(&mut reader);
@@ -323,7 +325,7 @@ mod tests {
         }
 
         assert_eq!(writer.try_send(core(1), 7), Err(7));
-        assert_eq!(writer.try_send(Place::Control, 7), Ok(()));
+        assert_eq!(writer.try_send(MeshAddress::Control, 7), Ok(()));
     }
 
     #[test]
@@ -332,7 +334,7 @@ mod tests {
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
         let most = limits::OUTBOX_MESSAGES_MAX as u32;
-        (0..=most).for_each(|message| writer.send(Place::Control, message));
+        (0..=most).for_each(|message| writer.send(MeshAddress::Control, message));
         assert!(
             writer.has_room(),
             "the control executor holds up no clients"
@@ -351,17 +353,20 @@ mod tests {
 
     #[test]
     fn cores_that_flood_each_other_through_one_slot_lose_and_reorder_nothing() {
-        let seats = plan_cores(Some(2), &available_cpus()).expect("cores");
-        let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
-        let mut meshes = connect_with::<u64>(&ringers, &ringer(), 1);
+        let assignments = plan_cores(Some(2), &available_cpus()).expect("cores");
+        let wake_handles: Vec<_> = assignments
+            .iter()
+            .map(|assignment| assignment.wake_handle.clone())
+            .collect();
+        let mut meshes = connect_with::<u64>(&wake_handles, &ringer(), 1);
         meshes.pop();
         let (done, ends) = mpsc::channel();
 
-        let start_one = |(seat, mesh): (&Seat, Mesh<u64>)| {
+        let start_one = |(assignment, mesh): (&CoreAssignment, Mesh<u64>)| {
             let done = done.clone();
-            start_core(seat, move |bell| flood(bell, mesh, done)).expect("a core")
+            start_core(assignment, move |wakeup| flood(wakeup, mesh, done)).expect("a core")
         };
-        let running: Vec<_> = seats.iter().zip(meshes).map(start_one).collect();
+        let running: Vec<_> = assignments.iter().zip(meshes).map(start_one).collect();
 
         for _ in 0..2 {
             assert_eq!(ends.recv_timeout(Duration::from_secs(60)), Ok(MESSAGES));
@@ -372,14 +377,14 @@ mod tests {
     }
 
     /// Sends to the other core in bursts, sleeps when there is nothing to do, and expects the other's numbers in order.
-    async fn flood(mut bell: Bell, mut mesh: Mesh<u64>, done: mpsc::Sender<u64>) {
-        let other = if mesh.place() == core(0) {
+    async fn flood(mut wakeup: Wakeup, mut mesh: Mesh<u64>, done: mpsc::Sender<u64>) {
+        let other = if mesh.address() == core(0) {
             core(1)
         } else {
             core(0)
         };
         let (mut sent, mut expected) = (0, 0);
-        while expected < MESSAGES || mesh.owed(other) > 0 || sent < MESSAGES {
+        while expected < MESSAGES || mesh.queued(other) > 0 || sent < MESSAGES {
             let burst = (sent % 7 + 1).min(MESSAGES - sent);
             (sent..sent + burst).for_each(|message| mesh.send(other, message));
             sent += burst;
@@ -390,9 +395,9 @@ mod tests {
             });
             worked |= mesh.flush();
             if worked {
-                bell.pass(Clock::monotonic()).await;
+                wakeup.yield_turn(Clock::monotonic()).await;
             } else {
-                bell.wait(|| mesh.is_quiet()).await;
+                wakeup.wait(|| mesh.is_quiet()).await;
             }
         }
         done.send(expected).expect("a test that waits");
@@ -400,17 +405,20 @@ mod tests {
 
     #[test]
     fn a_sleeping_core_is_woken_for_every_message_of_a_ping_pong() {
-        let seats = plan_cores(Some(2), &available_cpus()).expect("cores");
-        let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
-        let mut meshes = connect_with::<u32>(&ringers, &ringer(), 1);
+        let assignments = plan_cores(Some(2), &available_cpus()).expect("cores");
+        let wake_handles: Vec<_> = assignments
+            .iter()
+            .map(|assignment| assignment.wake_handle.clone())
+            .collect();
+        let mut meshes = connect_with::<u32>(&wake_handles, &ringer(), 1);
         meshes.pop();
         let started = std::time::Instant::now();
 
-        let running: Vec<_> = seats
+        let running: Vec<_> = assignments
             .iter()
             .zip(meshes)
-            .map(|(seat, mesh)| {
-                start_core(seat, move |bell| ping_pong(bell, mesh)).expect("a core")
+            .map(|(assignment, mesh)| {
+                start_core(assignment, move |wakeup| ping_pong(wakeup, mesh)).expect("a core")
             })
             .collect();
         running
@@ -425,9 +433,9 @@ mod tests {
         );
     }
 
-    async fn ping_pong(mut bell: Bell, mut mesh: Mesh<u32>) {
+    async fn ping_pong(mut wakeup: Wakeup, mut mesh: Mesh<u32>) {
         const ROUNDS: u32 = 2_000;
-        let (other, starts) = if mesh.place() == core(0) {
+        let (other, starts) = if mesh.address() == core(0) {
             (core(1), true)
         } else {
             (core(0), false)
@@ -444,7 +452,7 @@ mod tests {
                 mesh.send(other, answer);
             }
             mesh.flush();
-            bell.wait(|| mesh.is_quiet()).await;
+            wakeup.wait(|| mesh.is_quiet()).await;
         }
         mesh.flush();
     }

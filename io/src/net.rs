@@ -33,26 +33,28 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::stats::Stats;
 
-pub use admission::{Admission, AppPlace, Most, Place, Refusal, Whose};
+pub use admission::{
+    Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, LimitKey,
+};
 pub use outgoing::Outgoing;
-pub use service::{EndedBy, Flow, FrameLen, Framing, Reason, Service};
-pub use settings::Settings;
-pub use transport::Trouble;
+pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
+pub use settings::NetOptions;
+pub use transport::TransportErrors;
 
-use crate::wake_handle::Ringer;
-use accepting::Accepting;
-use connection::{Connection, Phase};
+use crate::wake_handle::WakeHandle;
+use accepting::AcceptControl;
+use connection::{ConnectionPhase, NetConnection};
 use plain::PlainSockets;
 use pool::Pool;
 use ring::NetRing;
-use sending::Runway;
-use slots::{Deadline, Slots};
-use speech::Tls;
-use standstill::UntakenEnds;
-use transport::{Event, Key, Transport};
+use sending::LongSendQueue;
+use slots::{ConnectionSlots, Deadline};
+use speech::CoreTlsState;
+use standstill::DeferredCloses;
+use transport::{Event, SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.
-const CONNECTION_BYTES: usize = size_of::<Connection>() + 64;
+const CONNECTION_BYTES: usize = size_of::<NetConnection>() + 64;
 
 /// How sockets are read and written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,28 +68,28 @@ pub enum TransportKind {
 /// The connections of one core. Created and used only on that core's thread.
 pub struct Net<F: Framing> {
     core: CoreId,
-    settings: Settings,
-    transport: Box<dyn Transport>,
-    slots: Slots,
+    settings: NetOptions,
+    transport: Box<dyn SocketTransport>,
+    slots: ConnectionSlots,
     pool: Pool,
-    accepting: Accepting,
+    accepting: AcceptControl,
     now: Instant,
     turn: u64,
     /// Connections with something to send.
-    dirty: Vec<Key>,
-    runway: Runway,
+    dirty: Vec<SocketKey>,
+    long_sends: LongSendQueue,
     /// Connections whose buffered frames may be offered to the service again.
-    resumed: Vec<Key>,
+    resumed: Vec<SocketKey>,
     /// Connections that used up their receive budget in the last turn.
-    over_budget: Vec<Key>,
+    over_budget: Vec<SocketKey>,
     /// Connections that have room again after the service found them full.
-    writable: Vec<Key>,
+    writable: Vec<SocketKey>,
     /// Closes not yet reported to the service: at most one per connection, so at most
     /// [`rollcall_core::limits::CONNECTIONS_PER_CORE_MAX`].
-    ended: VecDeque<(Key, EndedBy)>,
-    untaken: UntakenEnds,
+    ended: VecDeque<(SocketKey, SocketEndedBy)>,
+    deferred_closes: DeferredCloses,
     partial_bytes: usize,
-    tls: Tls,
+    tls: CoreTlsState,
     traffic: Traffic,
     framing: PhantomData<F>,
 }
@@ -121,7 +123,7 @@ pub struct Traffic {
 
 /// A snapshot of one connection's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct ConnectionSnapshot {
     /// The remote address.
     pub peer: SocketAddr,
     /// When it was accepted.
@@ -133,7 +135,7 @@ pub struct Facts {
     /// Bytes sent.
     pub bytes_out: u64,
     /// Bytes queued behind the send in flight.
-    pub owed_bytes: usize,
+    pub unsent_bytes: usize,
 }
 
 impl<F: Framing> Net<F> {
@@ -143,44 +145,46 @@ impl<F: Framing> Net<F> {
         core: CoreId,
         kind: TransportKind,
         listeners: Vec<TcpListener>,
-        ringer: &Ringer,
+        wake_handle: &WakeHandle,
         admission: Arc<Admission>,
-        settings: Settings,
+        settings: NetOptions,
     ) -> io::Result<Self> {
-        let mut transport: Box<dyn Transport> = match kind {
-            TransportKind::Ring => {
-                Box::new(NetRing::new(listeners, ringer.descriptor(), &settings)?)
-            }
-            TransportKind::Plain => Box::new(PlainSockets::new(listeners, ringer, &settings)?),
+        let mut transport: Box<dyn SocketTransport> = match kind {
+            TransportKind::Ring => Box::new(NetRing::new(
+                listeners,
+                wake_handle.descriptor(),
+                &settings,
+            )?),
+            TransportKind::Plain => Box::new(PlainSockets::new(listeners, wake_handle, &settings)?),
         };
         transport.accept(true);
-        Ok(Self::over(transport, core, admission, settings))
+        Ok(Self::with_transport(transport, core, admission, settings))
     }
 
-    fn over(
-        transport: Box<dyn Transport>,
+    fn with_transport(
+        transport: Box<dyn SocketTransport>,
         core: CoreId,
         admission: Arc<Admission>,
-        settings: Settings,
+        settings: NetOptions,
     ) -> Self {
         Self {
             core,
-            slots: Slots::new(settings.connections_max),
+            slots: ConnectionSlots::new(settings.connections_max),
             settings,
             transport,
             pool: Pool::default(),
-            accepting: Accepting::new(admission),
+            accepting: AcceptControl::new(admission),
             now: Instant::default(),
             turn: 0,
             dirty: Vec::new(),
-            runway: Runway::default(),
+            long_sends: LongSendQueue::default(),
             resumed: Vec::new(),
             over_budget: Vec::new(),
             writable: Vec::new(),
             ended: VecDeque::new(),
-            untaken: UntakenEnds::default(),
+            deferred_closes: DeferredCloses::default(),
             partial_bytes: 0,
-            tls: Tls::default(),
+            tls: CoreTlsState::default(),
             traffic: Traffic::default(),
             framing: PhantomData,
         }
@@ -188,27 +192,27 @@ impl<F: Framing> Net<F> {
 
     /// Handles pending I/O and timeouts, calling `service`. Returns false if there was nothing to
     /// do.
-    pub fn poll<S: Service<F>>(&mut self, now: Now, service: &mut S) -> bool {
+    pub fn poll<S: FrameService<F>>(&mut self, now: Now, service: &mut S) -> bool {
         self.now = now.monotonic;
         self.turn += 1;
         self.transport.poll();
-        let mut worked = self.launch_waiting();
-        worked |= self.take_ends();
-        worked |= self.take_up_waiting(service);
-        worked |= self.greet_waiting(service);
+        let mut worked = self.start_deferred_sends();
+        worked |= self.handle_due_closes();
+        worked |= self.handle_deferred(service);
+        worked |= self.resume_handshakes(service);
         while let Some(event) = self.transport.next_event() {
             worked = true;
             self.on_event(event, service);
         }
-        worked |= self.meet_deadlines();
-        worked | self.tell_ends(service)
+        worked |= self.handle_deadlines();
+        worked | self.report_closes(service)
     }
 
-    fn on_event<S: Service<F>>(&mut self, event: Event, service: &mut S) {
+    fn on_event<S: FrameService<F>>(&mut self, event: Event, service: &mut S) {
         match event {
             Event::Accepted(socket) => {
                 // The new connection may reuse the slot of one whose close is not reported yet.
-                self.tell_ends(service);
+                self.report_closes(service);
                 let _ = self.on_accepted(socket, service);
             }
             Event::AcceptStopped(error) => self.on_accept_stopped(&error),
@@ -221,12 +225,12 @@ impl<F: Framing> Net<F> {
     }
 
     /// Does the work deferred by earlier turns and by calls between turns.
-    fn take_up_waiting<S: Service<F>>(&mut self, service: &mut S) -> bool {
+    fn handle_deferred<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         let waited =
             !self.over_budget.is_empty() || !self.resumed.is_empty() || !self.writable.is_empty();
         for key in std::mem::take(&mut self.over_budget) {
             if let Some(connection) = self.slots.find(key) {
-                connection.stops.over_budget = false;
+                connection.pauses.over_budget = false;
                 self.update_reading(key);
             }
         }
@@ -237,12 +241,12 @@ impl<F: Framing> Net<F> {
             if self
                 .slots
                 .find(key)
-                .is_some_and(|connection| connection.phase == Phase::Open)
+                .is_some_and(|connection| connection.phase == ConnectionPhase::Open)
             {
                 service.writable(self.id(key));
             }
         }
-        waited | self.tell_ends(service)
+        waited | self.report_closes(service)
     }
 
     /// Sends the appended output and submits all other pending operations.
@@ -257,11 +261,11 @@ impl<F: Framing> Net<F> {
         let connection = self
             .slots
             .find(key)
-            .filter(|connection| connection.phase == Phase::Open)?;
+            .filter(|connection| connection.phase == ConnectionPhase::Open)?;
         if !std::mem::replace(&mut connection.is_dirty, true) {
             self.dirty.push(key);
         }
-        let owed_bytes_max = self.settings.owed_bytes_max;
+        let owed_bytes_max = self.settings.unsent_bytes_max;
         let pool = &mut self.pool;
         Some(
             connection
@@ -275,7 +279,7 @@ impl<F: Framing> Net<F> {
         let Some(key) = self.key(id) else { return };
         let now = self.now;
         if let Some(connection) = self.slots.find(key)
-            && std::mem::replace(&mut connection.stops.paused, false)
+            && std::mem::replace(&mut connection.pauses.paused, false)
         {
             // Restart the idle timer, because the pause was not the client's fault.
             connection.received_at = now;
@@ -285,7 +289,7 @@ impl<F: Framing> Net<F> {
 
     /// Closes a connection. Queued output is still written if `ended_by` allows it. The service's
     /// `closed` is called later.
-    pub fn close(&mut self, id: ConnectId, ended_by: EndedBy) {
+    pub fn close(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
         if let Some(key) = self.key(id) {
             self.end(key, ended_by);
         }
@@ -307,20 +311,20 @@ impl<F: Framing> Net<F> {
         let open = self
             .slots
             .iter()
-            .filter(|(_, connection)| connection.phase == Phase::Open);
+            .filter(|(_, connection)| connection.phase == ConnectionPhase::Open);
         open.map(|(key, _)| self.id(key))
     }
 
     /// The state of a connection, if it still exists.
-    pub fn facts(&mut self, id: ConnectId) -> Option<Facts> {
+    pub fn snapshot(&mut self, id: ConnectId) -> Option<ConnectionSnapshot> {
         let key = self.key(id)?;
-        self.slots.find(key).map(|connection| Facts {
+        self.slots.find(key).map(|connection| ConnectionSnapshot {
             peer: connection.peer,
             opened_at: connection.opened_at,
             received_at: connection.received_at,
             bytes_in: connection.bytes_in,
             bytes_out: connection.bytes_out,
-            owed_bytes: connection.out.as_ref().map_or(0, |out| out.owed()),
+            unsent_bytes: connection.out.as_ref().map_or(0, |out| out.unsent_bytes()),
         })
     }
 
@@ -330,13 +334,13 @@ impl<F: Framing> Net<F> {
     }
 
     /// The transport's error counters.
-    pub fn trouble(&self) -> Trouble {
-        self.transport.trouble()
+    pub fn transport_errors(&self) -> TransportErrors {
+        self.transport.errors()
     }
 
     /// The unsent bytes of all connections. A shared body counts once.
-    pub fn owed_bytes(&self) -> usize {
-        self.pool.owed()
+    pub fn unsent_bytes(&self) -> usize {
+        self.pool.unsent_bytes()
     }
 
     /// The memory held by incomplete frames.
@@ -345,8 +349,8 @@ impl<F: Framing> Net<F> {
     }
 
     /// Adds this table's traffic, errors and buffer sizes to `stats`.
-    pub fn tell_traffic(&self, stats: &mut Stats) {
-        let (traffic, trouble) = (self.traffic, self.transport.trouble());
+    pub fn report_traffic(&self, stats: &mut Stats) {
+        let (traffic, errors) = (self.traffic, self.transport.errors());
         stats.received_bytes += traffic.bytes_in;
         stats.sent_bytes += traffic.bytes_out;
         stats.refused_total_limit += traffic.refused;
@@ -354,24 +358,27 @@ impl<F: Framing> Net<F> {
         stats.refused_without_tls += traffic.refused_plain;
         stats.tls_opened += traffic.tls_opened;
         stats.tls_faults += traffic.tls_faults;
-        stats.dropped_stale_completion += trouble.stale_completions;
-        stats.ring_overflows += trouble.completion_overflows;
-        stats.ring_lost_completions += trouble.lost_completions;
-        stats.connections_abandoned += trouble.abandoned;
-        stats.ring_buffers_exhausted += trouble.no_buffers;
+        stats.dropped_stale_completion += errors.stale_completions;
+        stats.ring_overflows += errors.completion_overflows;
+        stats.ring_lost_completions += errors.lost_completions;
+        stats.connections_abandoned += errors.abandoned;
+        stats.ring_buffers_exhausted += errors.no_buffers;
         stats.queue_partial_bytes += self.partial_bytes as u64;
-        stats.queue_write_bytes += self.pool.owed() as u64;
+        stats.queue_write_bytes += self.pool.unsent_bytes() as u64;
         stats.memory_connections += (self.slots.len() * CONNECTION_BYTES) as u64;
         let shared = u64::from(self.settings.receive_buffers)
             * u64::from(self.settings.receive_buffer_bytes);
-        let own = self.pool.kept() + self.pool.owed() + self.partial_bytes;
+        let own = self.pool.pooled_bytes() + self.pool.unsent_bytes() + self.partial_bytes;
         // The shared buffers become resident only once data is received into them.
         stats.memory_buffers += own as u64 + shared.min(traffic.bytes_in);
     }
 
     /// When to poll if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let others = [self.accepting.retry_at(), self.untaken.caught_up_at()];
+        let others = [
+            self.accepting.retry_at(),
+            self.deferred_closes.caught_up_at(),
+        ];
         let own = self.slots.next_timeout();
         others.into_iter().chain([own]).flatten().min()
     }
@@ -383,12 +390,12 @@ impl<F: Framing> Net<F> {
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
         let waits =
             !self.resumed.is_empty() || !self.over_budget.is_empty() || !self.dirty.is_empty();
-        let ends = self.untaken.is_due() || !self.ended.is_empty();
+        let ends = self.deferred_closes.is_due() || !self.ended.is_empty();
         if waits
             || ends
             || self.tls.has_waiting()
             || !self.writable.is_empty()
-            || !self.runway.is_empty()
+            || !self.long_sends.is_empty()
         {
             return false;
         }
@@ -399,7 +406,7 @@ impl<F: Framing> Net<F> {
         self.transport.prepare_sleep(now.monotonic, deadline)
     }
 
-    fn id(&self, key: Key) -> ConnectId {
+    fn id(&self, key: SocketKey) -> ConnectId {
         ConnectId {
             core: self.core,
             slot: key.slot,
@@ -407,15 +414,15 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    fn key(&self, id: ConnectId) -> Option<Key> {
-        (id.core == self.core).then_some(Key {
+    fn key(&self, id: ConnectId) -> Option<SocketKey> {
+        (id.core == self.core).then_some(SocketKey {
             slot: id.slot,
             generation: id.generation,
         })
     }
 
     /// Schedules a connection for the next flush.
-    fn mark_dirty(&mut self, key: Key) {
+    fn mark_dirty(&mut self, key: SocketKey) {
         if let Some(connection) = self.slots.find(key)
             && !std::mem::replace(&mut connection.is_dirty, true)
         {
@@ -424,7 +431,7 @@ impl<F: Framing> Net<F> {
     }
 
     /// Starts or stops receiving, according to the connection's state.
-    fn update_reading(&mut self, key: Key) {
+    fn update_reading(&mut self, key: SocketKey) {
         if let Some(connection) = self.slots.find(key) {
             let wants_bytes = connection.wants_bytes();
             self.transport.receive(key, wants_bytes);
@@ -432,7 +439,7 @@ impl<F: Framing> Net<F> {
     }
 
     /// Ensures that this deadline of a connection is checked when it passes.
-    fn schedule(&mut self, key: Key, deadline: Deadline) {
+    fn schedule(&mut self, key: SocketKey, deadline: Deadline) {
         let timeout = self.timeout(deadline);
         let Some(connection) = self.slots.find(key) else {
             return;

@@ -8,14 +8,14 @@ use io_uring::{IoUring, Probe, opcode};
 
 use crate::locked_memory::{self, Fit, RingSizes, Shortage};
 use crate::net::TransportKind;
-use crate::runtime::Runtime;
+use crate::runtime::RuntimeBackend;
 use crate::sys::build_ring;
 
-static SELECTED: OnceLock<Runtime> = OnceLock::new();
+static SELECTED: OnceLock<RuntimeBackend> = OnceLock::new();
 
 /// Which runtime the configuration asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Preference {
+pub enum RuntimePreference {
     /// io_uring if it is usable, else epoll.
     Auto,
     /// io_uring, or an error.
@@ -26,7 +26,7 @@ pub enum Preference {
 
 /// What the host offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host {
+pub struct HostCapabilities {
     /// The fastest transport of the selected runtime.
     pub transport: TransportKind,
     /// Why the ring transport is not available although io_uring is.
@@ -35,17 +35,17 @@ pub struct Host {
 
 /// The outcome of [`select`]. Keep it until all executors and their rings exist: it may hold a lock for that.
 #[derive(Debug)]
-pub struct Selection {
+pub struct RuntimeSelection {
     /// The transport.
-    pub host: Host,
+    pub host: HostCapabilities,
     /// Why [`Preference::Auto`] fell back to epoll.
-    pub fallback_reason: Option<HostError>,
+    pub fallback_reason: Option<IoUringError>,
     fit: Option<Fit>,
 }
 
 /// Why io_uring cannot be used. The message says how to get it.
 #[derive(Debug, thiserror::Error)]
-pub enum HostError {
+pub enum IoUringError {
     /// The system call is missing: the kernel was built without it, or a sandbox hides it.
     #[error(
         "io_uring is not available: use a kernel built with CONFIG_IO_URING, outside a sandbox (such as gVisor) or seccomp \
@@ -87,7 +87,7 @@ fn explain_forbidden(disabled: Option<u32>) -> String {
     }
 }
 
-impl From<Shortage> for HostError {
+impl From<Shortage> for IoUringError {
     fn from(shortage: Shortage) -> Self {
         Self::TooLittleLockedMemory {
             limit_bytes: shortage.limit_bytes,
@@ -96,7 +96,7 @@ impl From<Shortage> for HostError {
     }
 }
 
-impl Selection {
+impl RuntimeSelection {
     /// Whether the rings are smaller than usual, to fit the locked-memory limit.
     pub fn has_reduced_rings(&self) -> bool {
         let is_reduced = |fit: &Fit| fit.sizes != RingSizes::FULL;
@@ -106,20 +106,23 @@ impl Selection {
 
 /// Selects the runtime for a process with `cores` data cores. Call it once, before the first
 /// executor starts.
-pub fn select(preference: Preference, cores: usize) -> Result<Selection, HostError> {
+pub fn select(
+    preference: RuntimePreference,
+    cores: usize,
+) -> Result<RuntimeSelection, IoUringError> {
     let (fit, fallback_reason) = match preference {
-        Preference::Epoll => (None, None),
-        Preference::IoUring => (Some(try_io_uring(cores)?), None),
-        Preference::Auto => match try_io_uring(cores) {
+        RuntimePreference::Epoll => (None, None),
+        RuntimePreference::IoUring => (Some(try_io_uring(cores)?), None),
+        RuntimePreference::Auto => match try_io_uring(cores) {
             Ok(fit) => (Some(fit), None),
             Err(reason) => (None, Some(reason)),
         },
     };
     let runtime = *SELECTED.get_or_init(|| runtime_of(fit.as_ref()));
-    Ok(Selection {
+    Ok(RuntimeSelection {
         host: match runtime {
-            Runtime::IoUring(_) => host_with(build_ring(8, 32).map(drop)),
-            Runtime::Epoll => Host {
+            RuntimeBackend::IoUring(_) => host_with(build_ring(8, 32).map(drop)),
+            RuntimeBackend::Epoll => HostCapabilities {
                 transport: TransportKind::Plain,
                 ring_refused: None,
             },
@@ -130,35 +133,37 @@ pub fn select(preference: Preference, cores: usize) -> Result<Selection, HostErr
 }
 
 /// Selects io_uring for a small program, such as an example.
-pub fn probe() -> Result<Host, HostError> {
-    select(Preference::IoUring, 1).map(|selection| selection.host)
+pub fn probe() -> Result<HostCapabilities, IoUringError> {
+    select(RuntimePreference::IoUring, 1).map(|selection| selection.host)
 }
 
 /// The runtime of this process. Without a call of [`select`], it is chosen as for one core.
-pub(crate) fn selected() -> Runtime {
+pub(crate) fn selected() -> RuntimeBackend {
     *SELECTED.get_or_init(|| runtime_of(try_io_uring(1).ok().as_ref()))
 }
 
-fn runtime_of(fit: Option<&Fit>) -> Runtime {
-    fit.map_or(Runtime::Epoll, |fit| Runtime::IoUring(fit.sizes))
+fn runtime_of(fit: Option<&Fit>) -> RuntimeBackend {
+    fit.map_or(RuntimeBackend::Epoll, |fit| {
+        RuntimeBackend::IoUring(fit.sizes)
+    })
 }
 
-fn host_with(network_ring: io::Result<()>) -> Host {
+fn host_with(network_ring: io::Result<()>) -> HostCapabilities {
     match network_ring {
-        Ok(()) => Host {
+        Ok(()) => HostCapabilities {
             transport: TransportKind::Ring,
             ring_refused: None,
         },
-        Err(error) => Host {
+        Err(error) => HostCapabilities {
             transport: TransportKind::Plain,
             ring_refused: Some(format!("the ring transport needs Linux 6.1: {error}")),
         },
     }
 }
 
-fn try_io_uring(cores: usize) -> Result<Fit, HostError> {
+fn try_io_uring(cores: usize) -> Result<Fit, IoUringError> {
     let check = || check_system_calls().map_err(|error| explain(error, io_uring_disabled()));
-    let is_out_of_memory = |error: &HostError| matches!(error, HostError::IoUringFails(error) if error.kind() == io::ErrorKind::OutOfMemory);
+    let is_out_of_memory = |error: &IoUringError| matches!(error, IoUringError::IoUringFails(error) if error.kind() == io::ErrorKind::OutOfMemory);
     let checked = check();
     if checked.as_ref().is_err_and(is_out_of_memory) {
         // `fit` either reports the shortage with its numbers, or waits until memory is free.
@@ -183,12 +188,12 @@ fn check_system_calls() -> io::Result<()> {
     }
 }
 
-fn explain(error: io::Error, disabled: Option<u32>) -> HostError {
+fn explain(error: io::Error, disabled: Option<u32>) -> IoUringError {
     match error.raw_os_error() {
-        Some(libc::ENOSYS) => HostError::NoIoUring,
-        Some(libc::EPERM | libc::EACCES) => HostError::IoUringForbidden { disabled },
-        Some(libc::EOPNOTSUPP) => HostError::KernelTooOld,
-        _ => HostError::IoUringFails(error),
+        Some(libc::ENOSYS) => IoUringError::NoIoUring,
+        Some(libc::EPERM | libc::EACCES) => IoUringError::IoUringForbidden { disabled },
+        Some(libc::EOPNOTSUPP) => IoUringError::KernelTooOld,
+        _ => IoUringError::IoUringFails(error),
     }
 }
 
@@ -208,11 +213,12 @@ mod tests {
     fn a_host_that_runs_the_tests_runs_the_product() {
         let runtime = selected();
 
-        let Selection { host, .. } = select(Preference::Auto, 1).expect("a usable host");
+        let RuntimeSelection { host, .. } =
+            select(RuntimePreference::Auto, 1).expect("a usable host");
 
         assert_eq!(
             host.transport == TransportKind::Ring,
-            runtime != Runtime::Epoll && host.ring_refused.is_none()
+            runtime != RuntimeBackend::Epoll && host.ring_refused.is_none()
         );
     }
 
@@ -225,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_forbids_io_uring_is_told_apart() {
+    fn each_cause_of_unusable_io_uring_has_its_message() {
         let message =
             |errno, disabled| explain(io::Error::from_raw_os_error(errno), disabled).to_string();
 

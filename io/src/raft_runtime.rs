@@ -20,7 +20,7 @@ pub struct ExecutorRuntime;
 pub use ExecutorRuntime as GlommioRuntime;
 
 /// The handle of a task. The task keeps running if it is dropped.
-pub struct JoinHandle<T>(runtime::JoinHandle<T>);
+pub struct JoinHandle<T>(runtime::TaskHandle<T>);
 
 /// The task was dropped with its executor.
 #[derive(Debug, thiserror::Error)]
@@ -141,11 +141,11 @@ mod tests {
     use openraft::async_runtime::AsyncOneshotSendExt;
 
     use super::*;
-    use crate::executor::{Ringer, rt, run_control};
+    use crate::executor::{WakeHandle, rt, run_control};
 
     fn on_an_executor<R: 'static, F: Future<Output = R> + 'static>(main: impl FnOnce() -> F) -> R {
-        let ringer = Ringer::new().expect("a descriptor");
-        run_control(&ringer, |_| main()).expect("an executor")
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        run_control(&wake_handle, |_| main()).expect("an executor")
     }
 
     #[test]
@@ -190,12 +190,12 @@ mod tests {
     #[test]
     fn a_sleep_never_ends_early_and_one_until_the_past_at_once() {
         let (slept, late) = on_an_executor(|| async {
-            let begun = TokioInstant::now();
+            let started_at = TokioInstant::now();
             ExecutorRuntime::sleep(Duration::from_millis(20)).await;
-            let slept = begun.elapsed();
-            ExecutorRuntime::sleep_until(begun + Duration::from_millis(30)).await;
-            let both = begun.elapsed();
-            ExecutorRuntime::sleep_until(begun).await;
+            let slept = started_at.elapsed();
+            ExecutorRuntime::sleep_until(started_at + Duration::from_millis(30)).await;
+            let both = started_at.elapsed();
+            ExecutorRuntime::sleep_until(started_at).await;
             (slept, both)
         });
 

@@ -8,26 +8,26 @@ use rollcall_core::protocol::http::{STATUS_PREFIX_BYTES, parse_status};
 
 use crate::executor::rt;
 use crate::runtime::TcpStream;
-use crate::tls::Trust;
-use crate::wire::Wire;
+use crate::tls::TlsClientFiles;
+use crate::wire::PeerSocket;
 
 /// Whether `address` accepts a connection before the timeout. The connection is closed at once.
-pub async fn answers(address: SocketAddr, within: Duration) -> bool {
-    TcpStream::connect_timeout(address, within).await.is_ok()
+pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> bool {
+    TcpStream::connect_timeout(address, timeout).await.is_ok()
 }
 
 /// Whether a GET of `path` returns status 200 before the timeout.
-pub async fn answers_at(address: SocketAddr, path: &str, within: Duration) -> bool {
+pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> bool {
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    let asked = async {
-        let wire = Dialled::to(&address.to_string(), within).await?;
-        wire.say(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        while answer.len() < STATUS_PREFIX_BYTES && wire.hear(&mut answer).await? > 0 {}
-        io::Result::Ok(answer)
+    let exchange = async {
+        let connection = OutboundConnection::connect(&address.to_string(), timeout).await?;
+        connection.write_all(request.as_bytes()).await?;
+        let mut response = Vec::new();
+        while response.len() < STATUS_PREFIX_BYTES && connection.read(&mut response).await? > 0 {}
+        io::Result::Ok(response)
     };
-    let answer = rt::within(within, asked).await;
-    answer.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
+    let response = rt::timeout(timeout, exchange).await;
+    response.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
 }
 
 /// Resolves `host:port`, without caching. A lookup can be slow, so it runs on its own thread.
@@ -43,19 +43,19 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// An outbound connection, closed on drop. One task may read while another writes.
 #[derive(Debug)]
-pub struct Dialled(Wire);
+pub struct OutboundConnection(PeerSocket);
 
-impl Dialled {
+impl OutboundConnection {
     /// Connects to the first address of `host:port` that accepts. The timeout applies to each
     /// address.
-    pub async fn to(address: &str, within: Duration) -> io::Result<Self> {
+    pub async fn connect(address: &str, timeout: Duration) -> io::Result<Self> {
         let mut last = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         for address in resolve(address).await? {
-            match TcpStream::connect_timeout(address, within).await {
+            match TcpStream::connect_timeout(address, timeout).await {
                 Ok(stream) => {
                     // Otherwise small messages would wait for the acknowledgement of earlier ones.
                     stream.set_nodelay(true)?;
-                    return Ok(Self(Wire::new(stream)));
+                    return Ok(Self(PeerSocket::new(stream)));
                 }
                 Err(error) => last = error,
             }
@@ -64,31 +64,31 @@ impl Dialled {
     }
 
     /// Upgrades the connection to TLS. Fails unless the server's certificate is valid for `host`.
-    pub async fn seal(&self, trust: &Trust, host: &str) -> io::Result<()> {
+    pub async fn start_tls(&self, trust: &TlsClientFiles, host: &str) -> io::Result<()> {
         let (trust, host) = (trust.clone(), host.to_owned());
         // This reads files, so it must not run on the executor.
         let tls = rt::on_thread(move || trust.connection(&host)).await;
         let tls =
             tls.unwrap_or_else(|| Err(io::Error::other("the TLS files could not be read")))?;
-        self.0.greet(tls.into(), &mut Vec::new()).await
+        self.0.start_tls(tls.into(), &mut Vec::new()).await
     }
 
     /// Appends the next received bytes. Returns 0 at the end of the stream.
-    pub async fn hear(&self, into: &mut Vec<u8>) -> io::Result<usize> {
+    pub async fn read(&self, into: &mut Vec<u8>) -> io::Result<usize> {
         self.0.read(into).await
     }
 
     /// Writes all of `bytes`.
-    pub async fn say(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut said = 0;
-        while said < bytes.len() {
-            said += self.0.write(&bytes[said..]).await?;
+    pub async fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
+        let mut written = 0;
+        while written < bytes.len() {
+            written += self.0.write(&bytes[written..]).await?;
         }
         Ok(())
     }
 }
 
-impl Drop for Dialled {
+impl Drop for OutboundConnection {
     fn drop(&mut self) {
         self.0.end();
     }

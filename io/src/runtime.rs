@@ -15,17 +15,17 @@ use std::panic::resume_unwind;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
-pub(crate) use alarm::Alarm;
+pub(crate) use alarm::ReadinessAlarm;
 pub(crate) use counter::Readable;
 pub(crate) use net::{TcpListener, TcpStream, UdpSocket};
-pub(crate) use task::{JoinHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
+pub(crate) use task::{TaskHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
 
 use crate::locked_memory::{REGISTERED_BYTES, RingSizes};
 use crate::sys;
 
 /// A runtime, with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Runtime {
+pub(crate) enum RuntimeBackend {
     /// glommio, with rings of these sizes.
     IoUring(RingSizes),
     /// tokio's single-threaded runtime. Nothing on such a thread may use io_uring.
@@ -33,10 +33,10 @@ pub(crate) enum Runtime {
 }
 
 thread_local! {
-    static CURRENT: Cell<Runtime> = const { Cell::new(Runtime::IoUring(RingSizes::FULL)) };
+    static CURRENT: Cell<RuntimeBackend> = const { Cell::new(RuntimeBackend::IoUring(RingSizes::FULL)) };
 }
 
-impl Runtime {
+impl RuntimeBackend {
     /// The runtime of this thread's executor. A thread without an executor may use io_uring.
     pub(crate) fn current() -> Self {
         CURRENT.get()

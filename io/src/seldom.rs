@@ -14,7 +14,7 @@ use crate::clock::Clock;
 
 /// Allows a fixed number of log lines per interval.
 #[derive(Debug)]
-pub struct Seldom {
+pub struct LogLimiter {
     lines_max: u32,
     interval: Duration,
     /// The time of the first line of the current interval.
@@ -23,7 +23,7 @@ pub struct Seldom {
     suppressed: Cell<u64>,
 }
 
-impl Seldom {
+impl LogLimiter {
     /// Allows `lines_max` lines in each `interval`.
     pub fn new(lines_max: u32, interval: Duration) -> Self {
         Self {
@@ -36,7 +36,7 @@ impl Seldom {
     }
 
     /// Counts a line. If it may be logged, returns how many were suppressed since the last logged one.
-    pub fn pass(&self) -> Option<u64> {
+    pub fn allow(&self) -> Option<u64> {
         self.allow_at(Clock::monotonic())
     }
 
@@ -63,7 +63,7 @@ impl Seldom {
 /// Allows one log line per key and [`limits::COMPLAINTS_TOLD_APART`], for at most
 /// [`limits::COMPLAINTS_MAX`] keys at a time.
 #[derive(Debug)]
-pub struct KeyedLogLimiter<K>(BTreeMap<K, Seldom>);
+pub struct KeyedLogLimiter<K>(BTreeMap<K, LogLimiter>);
 
 impl<K> Default for KeyedLogLimiter<K> {
     fn default() -> Self {
@@ -74,14 +74,14 @@ impl<K> Default for KeyedLogLimiter<K> {
 impl<K: Ord> KeyedLogLimiter<K> {
     /// Counts a line. If it may be logged, returns how many with this key were suppressed before it.
     pub fn allow(&mut self, now: Instant, key: K) -> Option<u64> {
-        if self.0.len() >= limits::COMPLAINTS_MAX && !self.0.contains_key(&key) {
+        if self.0.len() >= limits::REFUSAL_LOG_KEYS_MAX && !self.0.contains_key(&key) {
             self.0.retain(|_, limiter| limiter.is_in_interval(now));
             // This many keys at once are a flood, which the metrics count.
-            if self.0.len() >= limits::COMPLAINTS_MAX {
+            if self.0.len() >= limits::REFUSAL_LOG_KEYS_MAX {
                 return None;
             }
         }
-        let new = || Seldom::new(1, limits::COMPLAINTS_TOLD_APART);
+        let new = || LogLimiter::new(1, limits::REFUSAL_LOG_INTERVAL);
         self.0.entry(key).or_insert_with(new).allow_at(now)
     }
 
@@ -97,20 +97,20 @@ mod tests {
 
     #[test]
     fn a_flood_is_a_few_lines_and_a_number() {
-        let rare = Seldom::new(2, Duration::from_secs(3600));
-        let often = Seldom::new(1, Duration::ZERO);
+        let rare = LogLimiter::new(2, Duration::from_secs(3600));
+        let often = LogLimiter::new(1, Duration::ZERO);
 
-        let passed = [(); 5].map(|()| rare.pass());
+        let passed = [(); 5].map(|()| rare.allow());
 
         assert_eq!(passed, [Some(0), Some(0), None, None, None]);
         assert_eq!(rare.suppressed.get(), 3);
-        assert_eq!([often.pass(), often.pass()], [Some(0), Some(0)]);
+        assert_eq!([often.allow(), often.allow()], [Some(0), Some(0)]);
     }
 
     #[test]
     fn each_key_has_one_line_per_interval_and_a_flood_of_keys_has_none() {
         let start = Instant(1_000_000_000);
-        let later = start + limits::COMPLAINTS_TOLD_APART;
+        let later = start + limits::REFUSAL_LOG_INTERVAL;
         let mut limiter = KeyedLogLimiter::default();
 
         let first = [0, 0, 1].map(|key| limiter.allow(start, key));
@@ -119,6 +119,6 @@ mod tests {
 
         assert_eq!(first, [Some(0), None, Some(0)]);
         assert_eq!(again, Some(1));
-        assert_eq!(flood.count(), limits::COMPLAINTS_MAX - 1);
+        assert_eq!(flood.count(), limits::REFUSAL_LOG_KEYS_MAX - 1);
     }
 }

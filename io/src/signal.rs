@@ -9,13 +9,13 @@ use signal_hook::SigId;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::low_level::{register, unregister};
 
-use crate::wake_handle::Ringer;
+use crate::wake_handle::WakeHandle;
 
 /// The kind of stop that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopRequest {
     /// The first signal: hand off work, then exit.
-    Orderly,
+    Graceful,
     /// A later signal: exit at once.
     Immediate,
 }
@@ -23,9 +23,9 @@ pub enum Stop {
 /// Counts the signals received since its creation. Dropping it removes the handlers.
 pub struct Signals {
     received: Arc<AtomicU32>,
-    told: u32,
-    hung_up: Arc<AtomicU32>,
-    reread: u32,
+    handled: u32,
+    hangups: Arc<AtomicU32>,
+    hangups_handled: u32,
     registered: Vec<SigId>,
 }
 
@@ -35,19 +35,19 @@ impl Signals {
         unsafe_code,
         reason = "what a signal handler may do is ours to promise"
     )]
-    pub fn catch(ringer: &Ringer) -> io::Result<Self> {
+    pub fn catch(wake_handle: &WakeHandle) -> io::Result<Self> {
         let received = Arc::new(AtomicU32::new(0));
-        let hung_up = Arc::new(AtomicU32::new(0));
+        let hangups = Arc::new(AtomicU32::new(0));
         let mut registered = Vec::new();
         for (signal, count) in [
             (SIGTERM, &received),
             (SIGINT, &received),
-            (SIGHUP, &hung_up),
+            (SIGHUP, &hangups),
         ] {
-            let (count, ringer) = (Arc::clone(count), ringer.clone());
+            let (count, wake_handle) = (Arc::clone(count), wake_handle.clone());
             let on_signal = move || {
                 count.fetch_add(1, Ordering::SeqCst);
-                ringer.ring();
+                wake_handle.wake();
             };
             // SAFETY: the handler only does an atomic addition and a write to a descriptor, which
             // are both async-signal-safe.
@@ -55,24 +55,24 @@ impl Signals {
         }
         Ok(Self {
             received,
-            told: 0,
-            hung_up,
-            reread: 0,
+            handled: 0,
+            hangups,
+            hangups_handled: 0,
             registered,
         })
     }
 
     /// The stop requested since the last call. Call it after each wake-up.
-    pub fn take(&mut self) -> Option<Stop> {
+    pub fn take(&mut self) -> Option<StopRequest> {
         let received = self.received.load(Ordering::SeqCst);
-        if received == self.told {
+        if received == self.handled {
             return None;
         }
-        let is_first = std::mem::replace(&mut self.told, received) == 0 && received == 1;
+        let is_first = std::mem::replace(&mut self.handled, received) == 0 && received == 1;
         Some(if is_first {
-            Stop::Orderly
+            StopRequest::Graceful
         } else {
-            Stop::Immediate
+            StopRequest::Immediate
         })
     }
 }
@@ -80,8 +80,8 @@ impl Signals {
 impl Signals {
     /// Whether SIGHUP arrived since the last call.
     pub fn take_hangup(&mut self) -> bool {
-        let hung_up = self.hung_up.load(Ordering::SeqCst);
-        std::mem::replace(&mut self.reread, hung_up) != hung_up
+        let hangups = self.hangups.load(Ordering::SeqCst);
+        std::mem::replace(&mut self.hangups_handled, hangups) != hangups
     }
 }
 
@@ -95,8 +95,8 @@ impl Drop for Signals {
 
 /// Calls `act` on each SIGINT or SIGTERM, instead of terminating the command.
 pub fn on_stop(act: impl Fn() + Send + 'static) -> io::Result<()> {
-    let mut asked = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
-    std::thread::spawn(move || asked.forever().for_each(|_| act()));
+    let mut signals = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
+    std::thread::spawn(move || signals.forever().for_each(|_| act()));
     Ok(())
 }
 
@@ -108,9 +108,9 @@ mod tests {
     use crate::executor::run_control;
 
     #[test]
-    fn a_hangup_stops_nothing_and_is_told_once() {
-        let ringer = Ringer::new().expect("a descriptor");
-        let mut signals = Signals::catch(&ringer).expect("handlers");
+    fn a_hangup_stops_nothing_and_is_reported_once() {
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        let mut signals = Signals::catch(&wake_handle).expect("handlers");
 
         raise(SIGHUP).expect("a signal to ourselves");
 
@@ -120,16 +120,16 @@ mod tests {
 
     #[test]
     fn the_second_signal_asks_for_an_immediate_stop() {
-        let ringer = Ringer::new().expect("a descriptor");
-        let mut signals = Signals::catch(&ringer).expect("handlers");
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        let mut signals = Signals::catch(&wake_handle).expect("handlers");
         assert_eq!(signals.take(), None);
 
-        let stops = run_control(&ringer, |mut bell| async move {
+        let stops = run_control(&wake_handle, |mut wakeup| async move {
             let mut stops = Vec::new();
             for _ in 0..2 {
                 raise(SIGTERM).expect("a signal to ourselves");
                 loop {
-                    bell.wait(|| true).await;
+                    wakeup.wait(|| true).await;
                     if let Some(stop) = signals.take() {
                         stops.push(stop);
                         break;
@@ -141,7 +141,7 @@ mod tests {
 
         assert_eq!(
             stops.expect("an executor"),
-            [Stop::Orderly, Stop::Immediate]
+            [StopRequest::Graceful, StopRequest::Immediate]
         );
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn shut_down(stream: &TcpStream, how: Shutdown) {
 }
 
 /// Duplicates the socket for a new owner, in blocking mode like a newly accepted one.
-pub(crate) fn another_handle(stream: &TcpStream) -> io::Result<OwnedFd> {
+pub(crate) fn duplicate_socket(stream: &TcpStream) -> io::Result<OwnedFd> {
     let socket = stream.as_fd().try_clone_to_owned()?;
     SockRef::from(&socket).set_nonblocking(false)?;
     Ok(socket)

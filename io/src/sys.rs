@@ -69,7 +69,7 @@ pub(crate) fn time_since_boot() -> Duration {
 }
 
 /// The CPU time of this thread.
-pub(crate) fn time_on_cpu() -> Duration {
+pub(crate) fn thread_cpu_time() -> Duration {
     clock(libc::CLOCK_THREAD_CPUTIME_ID)
 }
 
@@ -273,13 +273,13 @@ pub(crate) fn user_id() -> u32 {
 }
 
 /// A zeroed, page-aligned mapping, for memory that the kernel writes to.
-pub(crate) struct Pages {
+pub(crate) struct MappedPages {
     start: NonNull<u8>,
     bytes: usize,
     is_leaked: bool,
 }
 
-impl Pages {
+impl MappedPages {
     /// Maps `bytes` zeroed bytes. A page costs memory only once it is touched.
     pub(crate) fn new(bytes: usize) -> io::Result<Self> {
         let protection = libc::PROT_READ | libc::PROT_WRITE;
@@ -319,7 +319,7 @@ impl Pages {
     }
 }
 
-impl Drop for Pages {
+impl Drop for MappedPages {
     fn drop(&mut self) {
         if self.is_leaked {
             return;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::SystemTime;
 
-use between::BothSides;
+use between::PeerTlsConfigs;
 use futures_rustls::TlsAcceptor;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
@@ -22,10 +22,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig, version};
 
-pub use asking::{Sealed, Trust};
+pub use asking::{BlockingTlsStream, TlsClientFiles};
+pub(crate) use between::CertificateNames;
 pub use between::LinkTls;
-pub(crate) use between::Names;
-pub(crate) use conversation::{Conversation, Fault, Room};
+pub(crate) use conversation::{TlsBuffers, TlsSession, TlsSessionError};
 
 /// The first byte of a TLS handshake. No other supported protocol starts with it.
 pub(crate) const FIRST_BYTE: u8 = 0x16;
@@ -35,7 +35,7 @@ const TICKETS: usize = 1;
 
 /// The TLS files of a node, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Files {
+pub struct TlsFiles {
     /// The node's certificate, followed by any intermediates.
     pub certificate: PathBuf,
     /// The certificate's private key.
@@ -52,36 +52,36 @@ pub struct ClientFiles {
     /// The certificate authorities for clients, and their revocation lists.
     pub authority: PathBuf,
     /// Whether a client without a certificate is accepted.
-    pub lets_strangers_in: bool,
+    pub allows_anonymous: bool,
 }
 
 /// Why a TLS file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{file}: {why}")]
-pub struct Unusable {
+pub struct TlsFileError {
     file: PathBuf,
     why: String,
 }
 
 /// A node's certificate and trusted authorities, as last read from its files.
 #[derive(Debug)]
-pub struct Credentials {
-    files: Files,
-    current: RwLock<Current>,
+pub struct TlsCredentials {
+    files: TlsFiles,
+    current: RwLock<LoadedTls>,
 }
 
 #[derive(Clone, Debug)]
-struct Current {
+struct LoadedTls {
     /// One for each [`Protocol`].
     configs: [Arc<ServerConfig>; 3],
     /// The configuration for peer links, if there is an authority for nodes.
-    between: Option<BothSides>,
-    ends_ms: u64,
+    peer: Option<PeerTlsConfigs>,
+    expires_ms: u64,
 }
 
 /// The protocol inside TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum AlpnProtocol {
     /// Bolt, which has no ALPN name.
     Bolt,
     /// HTTP/2, as gRPC needs it.
@@ -90,7 +90,7 @@ pub enum Protocol {
     Http,
 }
 
-impl Protocol {
+impl AlpnProtocol {
     /// The ALPN names offered. A client that sends none is served too.
     fn names(self) -> Vec<Vec<u8>> {
         match self {
@@ -101,24 +101,24 @@ impl Protocol {
     }
 }
 
-impl Credentials {
+impl TlsCredentials {
     /// Reads the files.
-    pub fn read(files: Files) -> Result<Arc<Self>, Unusable> {
-        let current = RwLock::new(Current::read(&files)?);
+    pub fn read(files: TlsFiles) -> Result<Arc<Self>, TlsFileError> {
+        let current = RwLock::new(LoadedTls::read(&files)?);
         Ok(Arc::new(Self { files, current }))
     }
 
     /// Reloads the files. If any is invalid, the current configuration stays.
-    pub fn read_again(&self) -> Result<(), Unusable> {
-        let current = Current::read(&self.files)?;
+    pub fn reload(&self) -> Result<(), TlsFileError> {
+        let current = LoadedTls::read(&self.files)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         Ok(())
     }
 
     /// The modification time of each file, if available. A replaced file may have an earlier time
     /// than before.
-    pub fn written_at(&self) -> Vec<Option<SystemTime>> {
-        let Files {
+    pub fn modified_at(&self) -> Vec<Option<SystemTime>> {
+        let TlsFiles {
             certificate,
             key,
             clients,
@@ -131,51 +131,52 @@ impl Credentials {
     }
 
     /// When the node's certificate expires, in Unix milliseconds.
-    pub fn ends_ms(&self) -> u64 {
-        self.current().ends_ms
+    pub fn expires_ms(&self) -> u64 {
+        self.current().expires_ms
     }
 
-    fn current(&self) -> Current {
+    fn current(&self) -> LoadedTls {
         let current = self.current.read();
         current.unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Current {
-    fn read(files: &Files) -> Result<Self, Unusable> {
+impl LoadedTls {
+    fn read(files: &TlsFiles) -> Result<Self, TlsFileError> {
         let provider = provider();
         let chain = certificates(&files.certificate)?;
-        let ends_ms = end_of(&files.certificate, &chain[0])?;
+        let expires_ms = expiry_of(&files.certificate, &chain[0])?;
         let key = PrivateKeyDer::from_pem_file(&files.key);
-        let key = key.map_err(|error| unusable(&files.key, error))?;
+        let key = key.map_err(|error| file_error(&files.key, error))?;
         let verifier = match &files.clients {
-            Some(clients) => verifier(&clients.authority, clients.lets_strangers_in, &provider)?,
+            Some(clients) => verifier(&clients.authority, clients.allows_anonymous, &provider)?,
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let nodes = files.nodes.as_deref();
-        let between = nodes.map(|authority| BothSides::read(authority, &chain, &key));
-        let between = between.transpose()?;
+        let peer = nodes.map(|authority| PeerTlsConfigs::read(authority, &chain, &key));
+        let peer = peer.transpose()?;
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
             .expect("the provider knows both versions");
         let config = builder.with_client_cert_verifier(verifier);
         let mut config = config
             .with_single_cert(chain, key)
-            .map_err(|error| unusable(&files.key, error))?;
+            .map_err(|error| file_error(&files.key, error))?;
         config.send_tls13_tickets = TICKETS;
         // Each reload creates new ticket keys, so a client accepted under the old files must
         // present its certificate again.
         let ticketer = aws_lc_rs::Ticketer::new();
-        config.ticketer = ticketer.map_err(|error| unusable(&files.key, error))?;
-        let configs = [Protocol::Bolt, Protocol::Grpc, Protocol::Http].map(|protocol| {
-            let mut config = config.clone();
-            config.alpn_protocols = protocol.names();
-            Arc::new(config)
-        });
+        config.ticketer = ticketer.map_err(|error| file_error(&files.key, error))?;
+        let configs =
+            [AlpnProtocol::Bolt, AlpnProtocol::Grpc, AlpnProtocol::Http].map(|protocol| {
+                let mut config = config.clone();
+                config.alpn_protocols = protocol.names();
+                Arc::new(config)
+            });
         Ok(Self {
             configs,
-            between,
-            ends_ms,
+            peer,
+            expires_ms,
         })
     }
 }
@@ -194,12 +195,12 @@ fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Unusable> {
-    let found = CertificateDer::pem_file_iter(file).map_err(|error| unusable(file, error))?;
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    let found = CertificateDer::pem_file_iter(file).map_err(|error| file_error(file, error))?;
     let found: Result<Vec<_>, _> = found.collect();
-    let found = found.map_err(|error| unusable(file, error))?;
+    let found = found.map_err(|error| file_error(file, error))?;
     if found.is_empty() {
-        Err(unusable(file, "holds no certificate"))
+        Err(file_error(file, "holds no certificate"))
     } else {
         Ok(found)
     }
@@ -211,55 +212,55 @@ type Authorities = (
     Vec<CertificateRevocationListDer<'static>>,
 );
 
-fn authorities(file: &Path) -> Result<Authorities, Unusable> {
+fn authorities(file: &Path) -> Result<Authorities, TlsFileError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(file)? {
         let added = roots.add(certificate);
-        added.map_err(|error| unusable(file, error))?;
+        added.map_err(|error| file_error(file, error))?;
     }
     let revoked = CertificateRevocationListDer::pem_file_iter(file);
-    let revoked: Result<_, _> = revoked.map_err(|error| unusable(file, error))?.collect();
-    let revoked = revoked.map_err(|error| unusable(file, error))?;
+    let revoked: Result<_, _> = revoked.map_err(|error| file_error(file, error))?.collect();
+    let revoked = revoked.map_err(|error| file_error(file, error))?;
     Ok((Arc::new(roots), revoked))
 }
 
 fn verifier(
     file: &Path,
-    lets_strangers_in: bool,
+    allows_anonymous: bool,
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ClientCertVerifier>, Unusable> {
+) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
     let (roots, revoked) = authorities(file)?;
     let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
         .with_crls(revoked)
         .only_check_end_entity_revocation()
         // An authority that has revoked nothing needs no list.
         .allow_unknown_revocation_status();
-    let builder = if lets_strangers_in {
+    let builder = if allows_anonymous {
         builder.allow_unauthenticated()
     } else {
         builder
     };
-    builder.build().map_err(|error| unusable(file, error))
+    builder.build().map_err(|error| file_error(file, error))
 }
 
 /// When a certificate expires, in Unix milliseconds.
-fn end_of(file: &Path, certificate: &CertificateDer<'_>) -> Result<u64, Unusable> {
+fn expiry_of(file: &Path, certificate: &CertificateDer<'_>) -> Result<u64, TlsFileError> {
     let parsed = x509_parser::parse_x509_certificate(certificate);
-    let (_, parsed) = parsed.map_err(|error| unusable(file, error))?;
+    let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
     let seconds = parsed.validity().not_after.timestamp();
     Ok(u64::try_from(seconds).unwrap_or_default() * 1000)
 }
 
 /// The subject of a verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct PeerCertificate {
     /// The common name.
     pub name: Box<str>,
     /// The organizational unit, which `rollcall tls` makes `client` or `operator`.
     pub role: Box<str>,
 }
 
-impl Shown {
+impl PeerCertificate {
     /// Parses the subject of the first certificate.
     pub(crate) fn of(certificates: Option<&[CertificateDer<'_>]>) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificates?.first()?).ok()?;
@@ -275,26 +276,26 @@ impl Shown {
 }
 
 /// The organization in the subject of a file's first certificate.
-pub fn organization(file: &Path) -> Result<String, Unusable> {
+pub fn organization(file: &Path) -> Result<String, TlsFileError> {
     let certificates = certificates(file)?;
     let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
-    let (_, parsed) = parsed.map_err(|error| unusable(file, error))?;
+    let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
     let mut named = parsed.subject().iter_organization();
     let name = named.next().and_then(|name| name.as_str().ok());
-    let name = name.ok_or_else(|| unusable(file, "names no organization"))?;
+    let name = name.ok_or_else(|| file_error(file, "names no organization"))?;
     Ok(name.to_owned())
 }
 
 /// The serial number of a file's first certificate, by which a revocation list names it.
-pub fn serial_number(file: &Path) -> Result<Vec<u8>, Unusable> {
+pub fn serial_number(file: &Path) -> Result<Vec<u8>, TlsFileError> {
     let certificates = certificates(file)?;
     let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
-    let (_, parsed) = parsed.map_err(|error| unusable(file, error))?;
+    let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
     Ok(parsed.raw_serial().to_vec())
 }
 
-fn unusable(file: &Path, why: impl fmt::Display) -> Unusable {
-    Unusable {
+fn file_error(file: &Path, why: impl fmt::Display) -> TlsFileError {
+    TlsFileError {
         file: file.to_owned(),
         why: why.to_string(),
     }
@@ -304,17 +305,17 @@ fn unusable(file: &Path, why: impl fmt::Display) -> Unusable {
 #[derive(Clone, Debug)]
 pub struct PortTls {
     /// The node's certificate, and how clients are verified.
-    pub credentials: Arc<Credentials>,
+    pub credentials: Arc<TlsCredentials>,
     /// The port's protocol.
-    pub protocol: Protocol,
+    pub protocol: AlpnProtocol,
     /// Whether plaintext clients are refused.
     pub is_required: bool,
 }
 
 impl PortTls {
     /// Creates the session for a new client.
-    pub(crate) fn converse(&self) -> Option<Conversation> {
-        Conversation::new(self.config())
+    pub(crate) fn new_session(&self) -> Option<TlsSession> {
+        TlsSession::new(self.config())
     }
 
     /// An acceptor for async streams.
@@ -325,9 +326,9 @@ impl PortTls {
     fn config(&self) -> Arc<ServerConfig> {
         let [bolt, grpc, http] = self.credentials.current().configs;
         match self.protocol {
-            Protocol::Bolt => bolt,
-            Protocol::Grpc => grpc,
-            Protocol::Http => http,
+            AlpnProtocol::Bolt => bolt,
+            AlpnProtocol::Grpc => grpc,
+            AlpnProtocol::Http => http,
         }
     }
 }

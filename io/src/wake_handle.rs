@@ -12,7 +12,7 @@ use crate::sys;
 
 /// Wakes one executor, from any thread.
 #[derive(Clone, Debug)]
-pub struct Ringer(Arc<WakeState>);
+pub struct WakeHandle(Arc<WakeState>);
 
 #[derive(Debug)]
 struct WakeState {
@@ -20,7 +20,7 @@ struct WakeState {
     is_asleep: AtomicBool,
 }
 
-impl Ringer {
+impl WakeHandle {
     /// Creates the waking end. The sleeping end is created on the executor's own thread.
     pub fn new() -> io::Result<Self> {
         let eventfd = sys::eventfd()?;
@@ -31,16 +31,16 @@ impl Ringer {
     }
 
     /// Wakes the executor if it sleeps. The caller must have published the work first.
-    pub fn ring_if_asleep(&self) {
+    pub fn wake_if_asleep(&self) {
         fence(Ordering::SeqCst);
         let is_asleep = &self.0.is_asleep;
         if is_asleep.load(Ordering::Relaxed) && is_asleep.swap(false, Ordering::SeqCst) {
-            self.ring();
+            self.wake();
         }
     }
 
     /// Wakes the executor, or makes its next sleep end at once. Safe to call from a signal handler.
-    pub fn ring(&self) {
+    pub fn wake(&self) {
         // The write fails only when the counter is full, and then the executor wakes anyway.
         let _ = (&self.0.eventfd).write(&1_u64.to_ne_bytes());
     }

@@ -8,32 +8,34 @@ use std::os::fd::AsFd;
 use rustls::Connection;
 use socket2::SockRef;
 
-use rollcall_core::cluster::link::{Frame, Identity, Kind, Reason, TlsFault};
+use rollcall_core::cluster::link::{
+    LinkFrame, LinkFrameKind, LinkRefusalReason, NodeIdentity, TlsMismatch,
+};
 use rollcall_core::limits;
 
 use crate::runtime::TcpStream;
 use crate::stream::{self, shut_down};
-use crate::tls::Names;
+use crate::tls::CertificateNames;
 
 /// The start of a TLS handshake record: its type and major version. As a frame length it would
 /// exceed any hello.
-const GREETING: [u8; 2] = [0x16, 0x03];
+const TLS_HANDSHAKE_PREFIX: [u8; 2] = [0x16, 0x03];
 
 /// A connection with one reader and one writer at a time.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct PeerSocket {
     socket: RefCell<TcpStream>,
     tls: RefCell<Option<Box<Connection>>>,
 }
 
 /// A connection in transit between executors.
 #[derive(Debug)]
-pub(crate) struct Unplugged {
+pub(crate) struct DetachedSocket {
     socket: std::net::TcpStream,
     tls: Option<Box<Connection>>,
 }
 
-impl Wire {
+impl PeerSocket {
     /// Wraps a socket. Every connection starts in plaintext.
     pub(crate) fn new(socket: TcpStream) -> Self {
         Self {
@@ -43,29 +45,33 @@ impl Wire {
     }
 
     /// Whether these first bytes start a TLS handshake. `None` if more bytes are needed.
-    pub(crate) fn is_greeting(first: &[u8]) -> Option<bool> {
+    pub(crate) fn is_tls_handshake(first: &[u8]) -> Option<bool> {
         let [kind, major, minor, ..] = first else {
             return None;
         };
-        Some([*kind, *major] == GREETING && *minor != 0)
+        Some([*kind, *major] == TLS_HANDSHAKE_PREFIX && *minor != 0)
     }
 
     /// Performs the TLS handshake and encrypts all later traffic. `unread` holds the bytes received
     /// so far, and afterwards the plaintext that followed the handshake.
-    pub(crate) async fn greet(&self, mut tls: Connection, unread: &mut Vec<u8>) -> io::Result<()> {
-        let mut came = std::mem::take(unread);
+    pub(crate) async fn start_tls(
+        &self,
+        mut tls: Connection,
+        unread: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        let mut received = std::mem::take(unread);
         loop {
-            let heard = hear(&mut tls, &came, unread);
+            let decrypted = decrypt(&mut tls, &received, unread);
             // Send pending records even after an error, so that the peer gets the alert.
-            let mut words = Vec::new();
-            say(&mut tls, &mut words)?;
-            self.write_all(&words).await?;
-            heard?;
+            let mut records = Vec::new();
+            drain_records(&mut tls, &mut records)?;
+            self.write_all(&records).await?;
+            decrypted?;
             if !tls.is_handshaking() {
                 break;
             }
-            came.clear();
-            if stream::read(&self.socket, &mut came).await? == 0 {
+            received.clear();
+            if stream::read(&self.socket, &mut received).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -74,15 +80,15 @@ impl Wire {
     }
 
     /// Whether the connection uses TLS.
-    pub(crate) fn is_sealed(&self) -> bool {
+    pub(crate) fn is_tls(&self) -> bool {
         self.tls.borrow().is_some()
     }
 
     /// The error if the peer's certificate is not valid for `node`.
-    pub(crate) fn shown_for_another(&self, node: &Identity) -> Option<TlsFault> {
-        let names = Names::of(self.tls.borrow().as_ref()?);
-        let Identity { name, cluster, .. } = node;
-        (!names.have(name, cluster)).then(|| TlsFault::Another {
+    pub(crate) fn certificate_mismatch(&self, node: &NodeIdentity) -> Option<TlsMismatch> {
+        let names = CertificateNames::of(self.tls.borrow().as_ref()?);
+        let NodeIdentity { name, cluster, .. } = node;
+        (!names.covers(name, cluster)).then(|| TlsMismatch::WrongName {
             subject: names.to_string().into(),
             claimed: format!("{name}.{cluster}").into(),
         })
@@ -90,7 +96,7 @@ impl Wire {
 
     /// Appends the next received bytes. Returns 0 at the end of the stream.
     pub(crate) async fn read(&self, into: &mut Vec<u8>) -> io::Result<usize> {
-        if !self.is_sealed() {
+        if !self.is_tls() {
             return stream::read(&self.socket, into).await;
         }
         let (before, mut records) = (into.len(), Vec::new());
@@ -100,7 +106,7 @@ impl Wire {
                 return Ok(0);
             }
             if let Some(tls) = &mut *self.tls.borrow_mut() {
-                hear(tls, &records, into)?;
+                decrypt(tls, &records, into)?;
             }
         }
         Ok(into.len() - before)
@@ -112,7 +118,7 @@ impl Wire {
         let taken = match &mut *self.tls.borrow_mut() {
             Some(tls) => {
                 let taken = tls.writer().write(bytes)?;
-                say(tls, &mut records)?;
+                drain_records(tls, &mut records)?;
                 Some(taken)
             }
             None => None,
@@ -140,7 +146,7 @@ impl Wire {
         let socket = SockRef::from(&*socket);
         let tuned = socket.set_tcp_nodelay(true);
         if let Err(error) =
-            tuned.and_then(|()| socket.set_tcp_user_timeout(Some(limits::LINK_STUCK_MAX)))
+            tuned.and_then(|()| socket.set_tcp_user_timeout(Some(limits::LINK_STALL_TIMEOUT)))
         {
             tracing::debug!(target: "rollcall_io::wire", %error, "cannot set socket options on a peer link");
         }
@@ -152,15 +158,15 @@ impl Wire {
     }
 
     /// Sends a refusal and closes.
-    pub(crate) fn refuse(&self, reason: Reason) {
-        if let Ok(wire) = self.unplug() {
-            wire.refuse(reason);
+    pub(crate) fn refuse(&self, reason: LinkRefusalReason) {
+        if let Ok(detached) = self.detach() {
+            detached.refuse(reason);
         }
     }
 
     /// Detaches the connection for another executor. Later writes through this value are lost.
-    pub(crate) fn unplug(&self) -> io::Result<Unplugged> {
-        Ok(Unplugged {
+    pub(crate) fn detach(&self) -> io::Result<DetachedSocket> {
+        Ok(DetachedSocket {
             socket: self.socket.borrow().as_fd().try_clone_to_owned()?.into(),
             tls: self.tls.take(),
         })
@@ -173,25 +179,25 @@ impl Wire {
     }
 }
 
-impl Unplugged {
+impl DetachedSocket {
     /// Registers the connection with this executor.
-    pub(crate) fn plug(self) -> io::Result<Wire> {
-        Ok(Wire {
+    pub(crate) fn attach(self) -> io::Result<PeerSocket> {
+        Ok(PeerSocket {
             socket: RefCell::new(TcpStream::from_std(self.socket)?),
             tls: RefCell::new(self.tls),
         })
     }
 
     /// Sends a refusal, as far as the socket takes it at once, and closes.
-    pub(crate) fn refuse(mut self, reason: Reason) {
+    pub(crate) fn refuse(mut self, reason: LinkRefusalReason) {
         let mut bytes = Vec::new();
         let body = &[reason as u8];
-        let bare = Frame::bare(1, Kind::Refusal);
-        Frame { body, ..bare }.encode(&mut bytes);
+        let bare = LinkFrame::bare(1, LinkFrameKind::Refusal);
+        LinkFrame { body, ..bare }.encode(&mut bytes);
         if let Some(tls) = &mut self.tls {
             let text = std::mem::take(&mut bytes);
             let _ = tls.writer().write_all(&text);
-            let _ = say(tls, &mut bytes);
+            let _ = drain_records(tls, &mut bytes);
         }
         // A new socket has room for this. If not, the peer just sees the close.
         let _ = self.socket.write_all(&bytes);
@@ -200,7 +206,7 @@ impl Unplugged {
 }
 
 /// Decrypts `records` and appends their plaintext.
-fn hear(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Result<()> {
+fn decrypt(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Result<()> {
     while !records.is_empty() {
         if tls.read_tls(&mut records)? == 0 {
             // The peer has sent `close_notify`.
@@ -215,7 +221,7 @@ fn hear(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Res
 }
 
 /// Appends the pending outgoing records.
-fn say(tls: &mut Connection, out: &mut Vec<u8>) -> io::Result<()> {
+fn drain_records(tls: &mut Connection, out: &mut Vec<u8>) -> io::Result<()> {
     while tls.wants_write() {
         tls.write_tls(out)?;
     }

@@ -26,21 +26,22 @@ pub(crate) mod fake;
 #[cfg(test)]
 mod tests;
 
-pub use crate::runtime::messages::{Departure, Leaving};
-pub use auth::access::Access;
+pub use crate::runtime::messages::{ClientMove, ClientsToMove};
+pub use auth::access::AccessPolicy;
 pub use node::{
-    Advertise, ClusterFacts, Facts, Node, NodeEntry, NotProposed, Pending, Phase, Proposed,
-    RaftFacts, Roles, SlotFacts, Unanswered, Welcome, WholeAnswer,
+    AdminNode, AdvertisedBolt, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeEntry,
+    NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError, RaftFacts, Roles,
+    SlotFacts,
 };
-pub use peer_query::Digest;
-pub use server::Admin;
+pub use peer_query::AdminPeerQuery;
+pub use server::AdminServer;
 
-pub(crate) use api::busiest::{Busiest, Busy};
+pub(crate) use api::busiest::{BusiestServices, BusyService};
 pub(crate) use api::centers::configure as configure_center;
-pub(crate) use api::services::{named as services_named, names as service_names};
+pub(crate) use api::services::{names as service_names, resolve as services_named};
 pub(crate) use gather::counts;
-pub(crate) use routes::is_for_operators;
-pub(crate) use survey::load::Load;
+pub(crate) use routes::is_nacos_admin_path;
+pub(crate) use survey::load::NodeLoad;
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -35,18 +35,18 @@ pub(crate) use advertise::is_host_name;
 pub use centers::DataCenters;
 pub(crate) use centers::center_server;
 pub use cluster::{COPIES, ClusterConfig, LINK_PORT, MetaNode};
-pub use data::{DataConfig, Journal};
+pub use data::{DataConfig, JournalMode};
 pub use dns::DnsConfig;
-pub use error::{ConfigError, ConfigErrors, Place, environment_variable};
+pub use error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
 pub use listen::{Listen, ListenOrOff};
 pub use log::{LogConfig, LogFilter, LogFormat};
 pub use masked::MaskedString;
 pub use meta::MetaConfig;
 pub use nacos::NacosConfig;
-pub use node::{Cores, NodeConfig, Runtime, Transport};
+pub use node::{Cores, NodeConfig, RuntimeSetting, TransportSetting};
 pub use session::{CLIENT_PORT, SessionConfig};
-pub use settings::{FlagValue, Settings};
-pub use tls::{Demand, TlsConfig};
+pub use settings::{FlagValue, RawSettings};
+pub use tls::{TlsConfig, TlsMode};
 
 const ADDRESS: &str = "must be an address with a port, such as 127.0.0.1:9600 or [::1]:9600";
 
@@ -83,7 +83,7 @@ pub struct Config {
 impl Config {
     /// Whether clients connect to this node. A standalone node has all roles.
     pub fn serves_clients(&self) -> bool {
-        !self.cluster.is_on() || self.node.roles.session
+        !self.cluster.is_enabled() || self.node.roles.session
     }
 
     /// Loads the configuration from `file`, the environment and the flags. A later source overrides
@@ -93,7 +93,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = FlagValue>,
     ) -> Result<Self, ConfigErrors> {
-        let mut settings = Settings::default();
+        let mut settings = RawSettings::default();
         if let Some(file) = file {
             settings.add_file(file);
         }
@@ -103,28 +103,28 @@ impl Config {
     }
 
     /// Validates the settings, and returns the configuration or all errors.
-    pub fn read(mut settings: Settings) -> Result<Self, ConfigErrors> {
+    pub fn read(mut settings: RawSettings) -> Result<Self, ConfigErrors> {
         let mut config = Self::read_sections(&mut settings);
         config.imply_open_bolt(&settings);
         config.yield_default_ports(&settings);
         let links_authorized =
-            config.tls.links == Demand::Require || config.access.is_open(Port::Links);
+            config.tls.links == TlsMode::Require || config.access.is_open(Port::Links);
         config
             .cluster
             .check(&config.node, links_authorized, &mut settings);
-        config.refuse_to_let_in_whoever_comes(&mut settings);
-        config.refuse_an_address_used_twice(&mut settings);
+        config.check_access_policy(&mut settings);
+        config.check_address_conflicts(&mut settings);
         settings.finish().map(|()| config)
     }
 
     /// Every configuration key, as section and key.
     pub fn keys() -> Vec<(&'static str, &'static str)> {
-        let mut settings = Settings::default();
+        let mut settings = RawSettings::default();
         Self::read_sections(&mut settings);
         settings.keys().collect()
     }
 
-    fn read_sections(settings: &mut Settings) -> Self {
+    fn read_sections(settings: &mut RawSettings) -> Self {
         let node = NodeConfig::read(settings);
         let bind = node.bind;
         Self {
@@ -155,11 +155,11 @@ impl Config {
     /// Settings that are allowed, but worth a warning at startup.
     pub fn warnings(&self) -> Vec<String> {
         [
-            self.anybody_may_change(),
-            self.nobody_can_be_told(),
-            self.java_cannot_parse(),
-            self.no_cluster(),
-            self.links_can_be_read(),
+            self.open_admin_warning(),
+            self.unreachable_bolt_warning(),
+            self.ipv6_warning(),
+            self.unused_cluster_warning(),
+            self.plaintext_links_warning(),
         ]
         .into_iter()
         .flatten()
@@ -167,7 +167,7 @@ impl Config {
         .collect()
     }
 
-    fn anybody_may_change(&self) -> Option<String> {
+    fn open_admin_warning(&self) -> Option<String> {
         let mut http = self.listeners().into_iter().skip(1);
         let (key, listen) = http.find(|(_, listen)| !listen.is_loopback())?;
         self.open_admin_setting().map(|setting| {
@@ -177,7 +177,7 @@ impl Config {
 
     /// Warns if discovery is reachable from other hosts but the Bolt port is not, so that remote
     /// clients always get an empty list.
-    fn nobody_can_be_told(&self) -> Option<String> {
+    fn unreachable_bolt_warning(&self) -> Option<String> {
         let SessionConfig { listen, http, .. } = self.session;
         let is_hidden = listen.is_loopback() && !http.is_loopback();
         (is_hidden && self.node.advertise.is_none()).then(|| {
@@ -190,7 +190,7 @@ impl Config {
     }
 
     /// Warns of an IPv6 server address, because Java clients split it at the first colon.
-    fn java_cannot_parse(&self) -> Option<String> {
+    fn ipv6_warning(&self) -> Option<String> {
         let listen = self.session.listen;
         let must = "Java clients cannot parse an IPv6 address";
         match &self.node.advertise {
@@ -198,36 +198,36 @@ impl Config {
                 .host()
                 .contains(':')
                 .then(|| format!("[node] advertise = {advertise}: {must}; advertise a host name")),
-            None => listen.is_one_of_ipv6().then(|| {
+            None => listen.is_specific_ipv6().then(|| {
                 format!("[session] listen = {listen}: {must}; set [node] advertise to a host name")
             }),
         }
     }
 
     /// Warns of cluster settings on a standalone node.
-    fn no_cluster(&self) -> Option<String> {
+    fn unused_cluster_warning(&self) -> Option<String> {
         let ClusterConfig {
             name, secret_file, ..
         } = &self.cluster;
-        let is_meant = name.is_some() || secret_file.is_some();
-        (is_meant && !self.cluster.is_on()).then(|| {
+        let has_cluster_settings = name.is_some() || secret_file.is_some();
+        (has_cluster_settings && !self.cluster.is_enabled()).then(|| {
             "[cluster] name and secret_file have no effect without [cluster] meta (--meta): this node is standalone".to_owned()
         })
     }
 
     /// Warns of plaintext peer links. The cluster secret authenticates but does not encrypt.
-    fn links_can_be_read(&self) -> Option<String> {
-        let leaves = self.cluster.is_on() && self.cluster.leaves_this_host();
-        (leaves && self.tls.links == Demand::Off).then(|| {
+    fn plaintext_links_warning(&self) -> Option<String> {
+        let leaves = self.cluster.is_enabled() && self.cluster.leaves_this_host();
+        (leaves && self.tls.links == TlsMode::Off).then(|| {
             "traffic between nodes is not encrypted: set [tls] certificate, key and authority unless the network is trusted"
                 .to_owned()
         })
     }
 
     /// Requires an explicit access policy for every port that other hosts can reach.
-    fn refuse_to_let_in_whoever_comes(&self, settings: &mut Settings) {
+    fn check_access_policy(&self, settings: &mut RawSettings) {
         if let (Some(_), Some(setting)) = (&self.admin.token, self.open_admin_setting()) {
-            settings.clash(format!(
+            settings.conflict(format!(
                 "[admin] token is set and {setting}: remove one of the two"
             ));
         }
@@ -235,12 +235,12 @@ impl Config {
             && !listen.is_loopback()
             && !self.access.is_open(Port::Dns)
         {
-            settings.clash(format!(
+            settings.conflict(format!(
                 "[dns] listen = {listen} is reachable from other hosts and DNS has no authentication: add \"dns\" to [access] open \
                  (--open dns) to expose the services that the key `anonymous` may subscribe to, or all services while no key exists"
             ));
         }
-        if self.access.demands_keys() || !self.serves_clients() {
+        if self.access.requires_keys() || !self.serves_clients() {
             return;
         }
         let TlsConfig { bolt, nacos, .. } = self.tls;
@@ -250,12 +250,14 @@ impl Config {
             ("[nacos] http", self.nacos.http, nacos, Port::Nacos),
             ("[nacos] grpc", self.nacos.grpc, nacos, Port::Nacos),
         ];
-        let unsaid = ports.into_iter().find(|(_, listen, demand, port)| {
+        let unprotected = ports.into_iter().find(|(_, listen, mode, port)| {
             let is_reached = matches!(listen, ListenOrOff::At(listen) if !listen.is_loopback());
-            is_reached && !self.tls.knows_who_comes(*demand) && !self.access.is_open(*port)
+            is_reached
+                && !self.tls.requires_client_certificate(*mode)
+                && !self.access.is_open(*port)
         });
-        if let Some((key, ListenOrOff::At(listen), _, _)) = unsaid {
-            settings.clash(format!(
+        if let Some((key, ListenOrOff::At(listen), _, _)) = unprotected {
+            settings.conflict(format!(
                 "{key} = {listen} is reachable from other hosts and needs an access policy: set [access] open = [\"bolt\", \"nacos\"] \
                  (--open bolt,nacos) to allow all clients, or open = [] to allow only clients with a key (`rollcall access add-key`)"
             ));
@@ -264,15 +266,15 @@ impl Config {
 
     /// Whether remote clients may use the `/v1` API on the session HTTP port. They may only if an
     /// access policy for clients was chosen, so that the API is never exposed by accident.
-    pub(crate) fn takes_clients_by_http(&self) -> bool {
+    pub(crate) fn allows_remote_http_clients(&self) -> bool {
         let is_open = [Port::Bolt, Port::Nacos].map(|port| self.access.is_open(port));
         is_open != [false; 2]
-            || self.access.demands_keys()
-            || self.tls.knows_who_comes(self.tls.http)
+            || self.access.requires_keys()
+            || self.tls.requires_client_certificate(self.tls.http)
     }
 
     /// Describes who may connect to each port, as TOML comments.
-    fn who_may_come(&self) -> String {
+    fn access_summary(&self) -> String {
         let TlsConfig {
             bolt, http, nacos, ..
         } = self.tls;
@@ -282,14 +284,16 @@ impl Config {
         let of_nacos = [
             ("[nacos] http", self.nacos.http, nacos),
             ("[nacos] grpc", self.nacos.grpc, nacos),
-            ("[dns] listen", self.dns.listen, Demand::Off),
+            ("[dns] listen", self.dns.listen, TlsMode::Off),
         ];
         let ports = ports.into_iter().chain(others).chain(of_nacos);
-        let line = |(key, listen, demand)| match listen {
-            ListenOrOff::At(listen) => format!("# {key} = {listen}: {}\n", self.tls.who(demand)),
+        let line = |(key, listen, mode)| match listen {
+            ListenOrOff::At(listen) => {
+                format!("# {key} = {listen}: {}\n", self.tls.describe_access(mode))
+            }
             ListenOrOff::Off => String::new(),
         };
-        let keys = if self.access.demands_keys() {
+        let keys = if self.access.requires_keys() {
             "# without an access key, only server discovery, health checks and metrics are available\n"
         } else {
             "# permissions are set by [admin] and by the access keys (`rollcall access list`)\n"
@@ -306,9 +310,9 @@ impl Config {
         ]
     }
 
-    fn refuse_an_address_used_twice(&self, settings: &mut Settings) {
+    fn check_address_conflicts(&self, settings: &mut RawSettings) {
         let links = ("[cluster] listen", self.cluster.listen);
-        let links = self.cluster.is_on().then_some(links);
+        let links = self.cluster.is_enabled().then_some(links);
         let others = [
             ("[nacos] http", self.nacos.http),
             ("[nacos] grpc", self.nacos.grpc),
@@ -321,11 +325,11 @@ impl Config {
         let others = links.into_iter().chain(others);
         let listeners: Vec<_> = self.listeners().into_iter().chain(others).collect();
         for (index, (key, address)) in listeners.iter().enumerate() {
-            let twin = listeners[..index]
+            let conflict = listeners[..index]
                 .iter()
                 .find(|(_, other)| address.overlaps(*other));
-            if let Some((other_key, other)) = twin {
-                settings.clash(format!(
+            if let Some((other_key, other)) = conflict {
+                settings.conflict(format!(
                     "{other_key} = {other} and {key} = {address}: each listener needs its own port"
                 ));
             }
@@ -335,7 +339,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self::read(Settings::default()).expect("the defaults are within their own ranges")
+        Self::read(RawSettings::default()).expect("the defaults are within their own ranges")
     }
 }
 
@@ -344,7 +348,7 @@ impl fmt::Display for Config {
     /// summarize the node come first.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cluster.summary(&self.node))?;
-        f.write_str(&self.who_may_come())?;
+        f.write_str(&self.access_summary())?;
         f.write_str(&toml::to_string(self).expect("every field is a plain TOML value"))
     }
 }

@@ -7,16 +7,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use rollcall::cli::args::{
-    AccessOrder, CenterOrder, ClientOrder, Command, DoorArgs, Flags, LowArgs, MetaOrder, Moves,
-    ServiceArgs, TlsOrder, manual,
+    AccessCommand, AdminArgs, CenterCommand, ClientCommand, Command, CommandLine, Flags,
+    MetaSubcommand, MovesAction, ServiceArgs, TlsCommand, manual,
 };
-use rollcall::cli::certificates::{Folder, Holder};
+use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::error::Error;
 use rollcall::cli::status::StatusError;
 use rollcall::cli::{completion, demo, journal, status, top};
 use rollcall::config::Config;
 use rollcall::node;
-use rollcall::runtime::admin_client::Door;
+use rollcall::runtime::admin_client::AdminClient;
 use rollcall::runtime::exit::Exit;
 use rollcall::runtime::{host, log};
 use rollcall_io::allocator::SmallPages;
@@ -29,7 +29,7 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: SmallPages<Jemalloc> = SmallPages(Jemalloc);
 
 fn main() -> ExitCode {
-    die_in_one_line();
+    install_panic_hook();
     match run() {
         Ok(()) => {
             log::finish();
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
             error.exit().into()
         }
         Err(error) => {
-            complain(&error.to_string());
+            print_error(&error.to_string());
             error.exit().into()
         }
     }
@@ -50,13 +50,13 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Error> {
     let shell = std::env::var(completion::VARIABLE).ok();
     if let Some(shell) = shell.and_then(|name| name.parse().ok()) {
-        let load = |file| load(Flags::of_file(file)).ok();
-        let told = completion::answer(shell, std::env::args_os(), load);
-        return print(&told.map_err(Error::Output)?);
+        let load = |file| load(Flags::from_file(file)).ok();
+        let candidates = completion::answer(shell, std::env::args_os(), load);
+        return print(&candidates.map_err(Error::Output)?);
     }
-    let args = match LowArgs::from_words(std::env::args_os()) {
-        Err(Error::Usage(asked)) if !asked.use_stderr() => {
-            return print(&asked.render().to_string());
+    let args = match CommandLine::from_words(std::env::args_os()) {
+        Err(Error::Usage(help)) if !help.use_stderr() => {
+            return print(&help.render().to_string());
         }
         parsed => parsed?,
     };
@@ -64,49 +64,53 @@ fn run() -> Result<(), Error> {
         Command::Serve => serve(args.flags),
         Command::CheckConfig => check_config(args.flags),
         Command::Journal { directory, verify } => {
-            let survey = journal::survey(&directory)?;
-            print(&survey.to_string())?;
-            match survey.damages() {
-                places if verify && places > 0 => Err(Error::Damaged(places)),
+            let report = journal::inspect(&directory)?;
+            print(&report.to_string())?;
+            match report.damages() {
+                regions if verify && regions > 0 => Err(Error::Damaged(regions)),
                 _ => Ok(()),
             }
         }
-        Command::Status { door, json, wait } => show_status(
-            &open(args.flags, door)?,
+        Command::Status { admin, json, wait } => show_status(
+            &open(args.flags, admin)?,
             json,
             wait.map(Duration::from_secs),
         ),
-        Command::Top { once, door } => top::show(open(args.flags, door)?, once, print),
-        Command::Drain { node, cancel, door } => {
-            let door = open(args.flags, door)?;
+        Command::Top { once, admin } => top::show(open(args.flags, admin)?, once, print),
+        Command::Drain {
+            node,
+            cancel,
+            admin,
+        } => {
+            let admin = open(args.flags, admin)?;
             if cancel {
-                Ok(door.undrain(&node)?)
+                Ok(admin.undrain(&node)?)
             } else {
-                door.drain(&node, |line| print(&format!("{line}\n")))
+                admin.drain(&node, |line| print(&format!("{line}\n")))
             }
         }
-        Command::Copies { count, door } => Ok(open(args.flags, door)?.set_copies(count)?),
-        Command::Meta { order } => change_meta(args.flags, order),
-        Command::Center { order } => change_centers(args.flags, order),
-        Command::Moves { wish, door } => {
-            Ok(open(args.flags, door)?.pause_moves(wish == Moves::Pause)?)
+        Command::Copies { count, admin } => Ok(open(args.flags, admin)?.set_replica_count(count)?),
+        Command::Meta { subcommand } => change_meta(args.flags, subcommand),
+        Command::Center { subcommand } => change_centers(args.flags, subcommand),
+        Command::Moves { wish, admin } => {
+            Ok(open(args.flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
         }
-        Command::Backup { door } => {
-            let backup = open(args.flags, door)?.back_up()?;
+        Command::Backup { admin } => {
+            let backup = open(args.flags, admin)?.back_up()?;
             print(&format!("{backup}\n"))
         }
-        Command::Restore { file, door } => {
+        Command::Restore { file, admin } => {
             let unread =
                 |error| StatusError::Refused(format!("cannot read {}: {error}", file.display()));
             let backup = std::fs::read_to_string(&file).map_err(unread)?;
-            let done = open(args.flags, door)?.restore(&backup)?;
+            let done = open(args.flags, admin)?.restore(&backup)?;
             let plural = if done == 1 { "" } else { "s" };
             print(&format!("Restored {done} setting{plural}\n"))
         }
-        Command::Tls { order } => print(&certify(order)?),
-        Command::Access { order } => print(&change_access(args.flags, order)?),
-        Command::Client(order) => serve_shell(args.flags, order),
-        Command::Demo { nodes } => demo::show(load(args.flags)?.node.bind, nodes, print),
+        Command::Tls { subcommand } => print(&run_tls_command(subcommand)?),
+        Command::Access { subcommand } => print(&change_access(args.flags, subcommand)?),
+        Command::Client(subcommand) => run_client_command(args.flags, subcommand),
+        Command::Demo { nodes } => demo::run(load(args.flags)?.node.bind, nodes, print),
         Command::Completions { shell } => print(&completion::script(shell).map_err(Error::Output)?),
         Command::Man { out_dir: None } => print(&manual::main_page()?),
         Command::Man {
@@ -118,55 +122,59 @@ fn run() -> Result<(), Error> {
 fn check_config(flags: Flags) -> Result<(), Error> {
     let config = load(flags)?;
     for warning in config.warnings() {
-        complain(&format!("warning: {warning}"));
+        print_error(&format!("warning: {warning}"));
     }
     print(&config.to_string())
 }
 
-fn show_status(door: &Door, json: bool, patience: Option<Duration>) -> Result<(), Error> {
-    let status = match patience {
-        Some(patience) => door.await_rest(patience, |why| complain(&format!("waiting: {why}")))?,
-        None => status::ask(door)?,
+fn show_status(admin: &AdminClient, json: bool, timeout: Option<Duration>) -> Result<(), Error> {
+    let status = match timeout {
+        Some(timeout) => {
+            admin.wait_until_stable(timeout, |why| print_error(&format!("waiting: {why}")))?
+        }
+        None => status::fetch(admin)?,
     };
     if json {
         print(&format!("{}\n", status.json()))?
     } else {
         print(&status.to_string())?
     }
-    match patience.map_or_else(|| status.faults(), |_| status.unrest()) {
+    match timeout.map_or_else(|| status.faults(), |_| status.blockers()) {
         faults if faults.is_empty() => Ok(()),
-        faults => Err(Error::Unwell(faults)),
+        faults => Err(Error::Degraded(faults)),
     }
 }
 
-fn serve_shell(flags: Flags, order: ClientOrder) -> Result<(), Error> {
-    match order {
-        ClientOrder::Publish {
+fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Error> {
+    match subcommand {
+        ClientCommand::Publish {
             service,
             provider,
             command,
         } => {
-            let door = Door::of(service.http.clone(), load(flags)?);
-            let status = door.provide(&service, &provider, command.as_deref())?;
+            let admin = AdminClient::from_config(service.http.clone(), load(flags)?);
+            let status = admin.provide(&service, &provider, command.as_deref())?;
             match status.map(|status| status.code()) {
                 None | Some(Some(0)) => Ok(()),
                 // As in a shell, 128 stands for a command that a signal ended.
                 Some(code) => std::process::exit(code.unwrap_or(128)),
             }
         }
-        ClientOrder::Subscribe { service, once } => {
-            let door = Door::of(service.http.clone(), load(flags)?);
-            watch(&door, &service, once)
+        ClientCommand::Subscribe { service, once } => {
+            let admin = AdminClient::from_config(service.http.clone(), load(flags)?);
+            watch(&admin, &service, once)
         }
-        ClientOrder::Show { service, node } => {
-            print(&Door::of(node.http, load(flags)?).show(&service)?)
+        ClientCommand::Show { service, node } => {
+            print(&AdminClient::from_config(node.http, load(flags)?).show(&service)?)
         }
-        ClientOrder::Clients { node } => print(&Door::of(node.http, load(flags)?).clients()?),
-        ClientOrder::Who { address, node } => {
-            print(&Door::of(node.http, load(flags)?).who(&address)?)
+        ClientCommand::Clients { node } => {
+            print(&AdminClient::from_config(node.http, load(flags)?).clients()?)
         }
-        ClientOrder::List { group, http } => {
-            let names = Door::of(http, load(flags)?).services(&group)?;
+        ClientCommand::Who { address, node } => {
+            print(&AdminClient::from_config(node.http, load(flags)?).who(&address)?)
+        }
+        ClientCommand::List { group, http } => {
+            let names = AdminClient::from_config(http, load(flags)?).services(&group)?;
             names
                 .iter()
                 .try_for_each(|name| print(&format!("{name}\n")))
@@ -174,86 +182,92 @@ fn serve_shell(flags: Flags, order: ClientOrder) -> Result<(), Error> {
     }
 }
 
-fn watch(door: &Door, service: &ServiceArgs, once: bool) -> Result<(), Error> {
-    let mut list = door.providers(service)?;
-    let mut known = list.values();
+fn watch(admin: &AdminClient, service: &ServiceArgs, once: bool) -> Result<(), Error> {
+    let mut list = admin.providers(service)?;
+    let mut previous = list.values();
     if once {
-        return known.iter().try_for_each(|it| print(&format!("{it}\n")));
+        return previous.iter().try_for_each(|it| print(&format!("{it}\n")));
     }
-    let mut came: Vec<_> = known.iter().map(|it| format!("+ {it}\n")).collect();
-    while print_to_reader(&came.concat())? {
-        list = door.next_providers(service, &list)?;
+    let mut lines: Vec<_> = previous.iter().map(|it| format!("+ {it}\n")).collect();
+    while print_to_reader(&lines.concat())? {
+        list = admin.next_providers(service, &list)?;
         let now = list.values();
-        let gone = known.difference(&now).map(|it| format!("- {it}\n"));
-        came = gone
-            .chain(now.difference(&known).map(|it| format!("+ {it}\n")))
+        let gone = previous.difference(&now).map(|it| format!("- {it}\n"));
+        lines = gone
+            .chain(now.difference(&previous).map(|it| format!("+ {it}\n")))
             .collect();
-        known = now;
+        previous = now;
     }
     Ok(())
 }
 
-fn change_access(flags: Flags, order: AccessOrder) -> Result<String, Error> {
-    Ok(match order {
-        AccessOrder::AddKey {
+fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<String, Error> {
+    Ok(match subcommand {
+        AccessCommand::AddKey {
             name,
             publish,
             subscribe,
             may,
             anyway,
-            door,
-        } => open(flags, door)?.add_key(&name, &publish, &subscribe, may, anyway)?,
-        AccessOrder::RemoveKey { name, door } => {
-            open(flags, door)?.remove_key(&name)?;
+            admin,
+        } => open(flags, admin)?.add_key(&name, &publish, &subscribe, may, anyway)?,
+        AccessCommand::RemoveKey { name, admin } => {
+            open(flags, admin)?.remove_key(&name)?;
             String::new()
         }
-        AccessOrder::List { door } => format!("{}\n", open(flags, door)?.keys()?),
+        AccessCommand::List { admin } => format!("{}\n", open(flags, admin)?.keys()?),
     })
 }
 
-fn change_centers(flags: Flags, order: CenterOrder) -> Result<(), Error> {
-    match order {
-        CenterOrder::Add {
+fn change_centers(flags: Flags, subcommand: CenterCommand) -> Result<(), Error> {
+    match subcommand {
+        CenterCommand::Add {
             name,
             servers,
-            door,
-        } => Ok(open(flags, door)?.add_center(&name, &servers)?),
-        CenterOrder::Remove { name, door } => Ok(open(flags, door)?.remove_center(&name)?),
+            admin,
+        } => Ok(open(flags, admin)?.add_center(&name, &servers)?),
+        CenterCommand::Remove { name, admin } => Ok(open(flags, admin)?.remove_center(&name)?),
     }
 }
 
-fn change_meta(flags: Flags, order: MetaOrder) -> Result<(), Error> {
-    match order {
-        MetaOrder::Add { node, door } => Ok(open(flags, door)?.add_meta(&node)?),
-        MetaOrder::Remove { node, door } => Ok(open(flags, door)?.remove_meta(&node)?),
-        MetaOrder::Replace { old, new, door } => Ok(open(flags, door)?.replace_meta(&old, &new)?),
-        MetaOrder::Recover { yes: false, door } => {
-            let status = status::ask(&open(flags, door)?)?;
-            print(&status.of_recovery()?)
+fn change_meta(flags: Flags, subcommand: MetaSubcommand) -> Result<(), Error> {
+    match subcommand {
+        MetaSubcommand::Add { node, admin } => Ok(open(flags, admin)?.add_meta(&node)?),
+        MetaSubcommand::Remove { node, admin } => Ok(open(flags, admin)?.remove_meta(&node)?),
+        MetaSubcommand::Replace { old, new, admin } => {
+            Ok(open(flags, admin)?.replace_meta(&old, &new)?)
         }
-        MetaOrder::Recover { yes: true, door } => print(&open(flags, door)?.recover()?),
+        MetaSubcommand::Recover { yes: false, admin } => {
+            let status = status::fetch(&open(flags, admin)?)?;
+            print(&status.recovery_preview()?)
+        }
+        MetaSubcommand::Recover { yes: true, admin } => print(&open(flags, admin)?.recover()?),
     }
 }
 
 /// A client for the node, with the credentials from the configuration.
-fn open(flags: Flags, door: DoorArgs) -> Result<Door, Error> {
-    Ok(Door::of(door.http, load(flags)?))
+fn open(flags: Flags, admin: AdminArgs) -> Result<AdminClient, Error> {
+    Ok(AdminClient::from_config(admin.http, load(flags)?))
 }
 
-fn certify(order: TlsOrder) -> Result<String, Error> {
-    Ok(match order {
-        TlsOrder::Init {
+fn run_tls_command(subcommand: TlsCommand) -> Result<String, Error> {
+    Ok(match subcommand {
+        TlsCommand::Init {
             name,
             hosts,
             folder,
-        } => Folder::at(folder).begin(&name, &hosts)?,
-        TlsOrder::Sign {
+        } => CertificateFolder::at(folder).init(&name, &hosts)?,
+        TlsCommand::Sign {
             name,
             holder,
             hosts,
             folder,
-        } => Folder::at(folder).sign(&name, holder.unwrap_or(Holder::Client), &hosts)?,
-        TlsOrder::Revoke { name, folder } => Folder::at(folder).revoke(&name)?,
+        } => CertificateFolder::at(folder).sign(
+            &name,
+            holder.unwrap_or(CertificateKind::Client),
+            &hosts,
+        )?,
+        TlsCommand::Revoke { name, folder } => CertificateFolder::at(folder).revoke(&name)?,
     })
 }
 
@@ -304,24 +318,24 @@ fn print_to_reader(text: &str) -> Result<bool, Error> {
 
 /// Makes any panic print its location and end the process, because it may have left shared state
 /// inconsistent.
-fn die_in_one_line() {
+fn install_panic_hook() {
     std::panic::set_hook(Box::new(|panic| {
-        let said = panic
+        let message = panic
             .payload_as_str()
             .unwrap_or("no reason given")
             .replace('\n', " ");
-        let place = panic
+        let location = panic
             .location()
             .map(|at| format!(" at {}:{}", at.file(), at.line()))
             .unwrap_or_default();
-        complain(&format!("internal error{place}: {said}"));
+        print_error(&format!("internal error{location}: {message}"));
         std::process::exit(Exit::Internal as i32);
     }));
 }
 
 /// Writes to standard error after flushing the log. A write error is ignored, since it cannot be
 /// reported.
-fn complain(text: &str) {
+fn print_error(text: &str) {
     log::finish();
     for line in text.lines() {
         let _ = writeln!(std::io::stderr(), "rollcall: {line}");

@@ -20,53 +20,53 @@ use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::{Member, Name, NodeId};
-use rollcall_core::protocol::nacos::Worlds;
-use rollcall_core::session::{Place, Rules};
-use rollcall_core::support::budget::Budget;
+use rollcall_core::model::names::{Name, NodeCore, NodeId};
+use rollcall_core::protocol::nacos::Visibility;
+use rollcall_core::session::{SessionIdentity, SessionOptions};
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
-use rollcall_io::executor::{self, Bell, Ringer, RunningCore, Seat, rt};
+use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, Wakeup, rt};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::host::{memory_bytes, random};
-use rollcall_io::http::{HttpListener, HttpServer, Passage};
-use rollcall_io::links::Local;
+use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
+use rollcall_io::links::LinkEndpoint;
 use rollcall_io::mesh::{self, Mesh};
-use rollcall_io::net::{Admission, Most, Settings, TransportKind};
+use rollcall_io::net::{Admission, ConnectionLimits, NetOptions, TransportKind};
 use rollcall_io::signal;
-use rollcall_io::tls::{LinkTls, PortTls, Trust};
+use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
 
 use crate::admin::console;
-use crate::admin::{self, Access, Admin, Role};
-use crate::config::{Config, Cores, Journal};
+use crate::admin::{self, AccessPolicy, AdminServer, Role};
+use crate::config::{Config, Cores, JournalMode};
 use crate::data::clock;
 use crate::data::recovery::{Journals, RecoveryError};
-use crate::meta::store::Operators;
+use crate::meta::store::SettingsStore;
 use crate::node::admin_settings::AdminSettings;
 use crate::node::control::Control;
 use crate::node::core_client::CoreClient;
-use crate::node::membership::{Cluster, ClusterEndpoints};
-use crate::node::ports::Ports;
-use crate::node::worker::setup::Setup;
+use crate::node::membership::{ClusterEndpoints, ClusterSetup};
+use crate::node::ports::BoundPorts;
+use crate::node::worker::setup::EngineSetup;
 use crate::runtime::exit::Exit;
 use crate::runtime::host;
 use crate::runtime::keys;
-use crate::runtime::memory_shares::Shares;
-use crate::runtime::messages::Message;
+use crate::runtime::memory_shares::MemoryShares;
+use crate::runtime::messages::MeshMessage;
 use crate::runtime::systemd;
-use crate::runtime::tls::Tls;
+use crate::runtime::tls::NodeTls;
 use crate::session::apis::ApiOptions;
-use crate::session::bolt::Roles;
-use crate::session::bolt::cancel::MayCancel;
+use crate::session::bolt::ClientHandler;
+use crate::session::bolt::cancel::CancelPolicy;
 use crate::session::connections::ConnectionLog;
 use crate::session::dns;
-use crate::session::http::is_plain;
-use cores::{Gates, start_cores};
+use crate::session::http::is_v1_path;
+use cores::{StartGate, start_cores};
 
 /// How long open HTTP requests may take at shutdown.
-const HTTP_PATIENCE: Duration = Duration::from_millis(500);
+const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The error for a meta node that was left out when its cluster was recovered.
-const OUTLIVED: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
+const EXCLUDED_BY_RECOVERY: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
 
 /// Why a node failed to start or to stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -96,66 +96,71 @@ impl StartError {
 /// Runs a node until it is stopped.
 pub fn run(config: Config) -> Result<(), StartError> {
     executor::prepare_process();
-    let control = Ringer::new().map_err(StartError::unavailable)?;
+    let control = WakeHandle::new().map_err(StartError::unavailable)?;
     let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
-    let seats = seats(&config)?;
+    let assignments = assign_cores(&config)?;
     // Held until the process ends.
     let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
-    let (operators, set) = operators(&config, &directory)?;
-    let operators_lost = operators.is_new() && directory.was_used();
-    tell_of(&directory, operators_lost);
-    let mut ports = Ports::bind(&config, seats.len()).map_err(StartError::unavailable)?;
+    let (store, admin_state) = open_settings(&config, &directory)?;
+    let settings_lost = store.is_new() && directory.was_used();
+    log_directory_problems(&directory, settings_lost);
+    let mut ports =
+        BoundPorts::bind(&config, assignments.len()).map_err(StartError::unavailable)?;
     if !config.serves_clients() {
-        ports.close_to_clients();
+        ports.close_client_listeners();
     }
     // After binding: a previous process's io_uring rings hold its ports, so they have released
     // their locked memory too.
     let runtime =
-        host::select_runtime(&config.node, seats.len()).map_err(StartError::unavailable)?;
+        host::select_runtime(&config.node, assignments.len()).map_err(StartError::unavailable)?;
 
-    let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
-    let mut meshes = mesh::connect(&ringers, &control);
+    let wake_handles: Vec<_> = assignments
+        .iter()
+        .map(|assignment| assignment.wake_handle.clone())
+        .collect();
+    let mut meshes = mesh::connect(&wake_handles, &control);
     let control_mesh = meshes.pop().expect("the control executor has the last");
-    let former = FormerLife {
-        journals: journals(&config, &directory, seats.len())?,
-        operators: Arc::clone(&set),
-        operators_lost,
-        root: keys::root(&config.cluster, directory.path()).map_err(StartError::unavailable)?,
+    let persisted = PersistedState {
+        journals: find_journals(&config, &directory, assignments.len())?,
+        admin_state: Arc::clone(&admin_state),
+        settings_lost,
+        root: keys::root_secret(&config.cluster, directory.path())
+            .map_err(StartError::unavailable)?,
     };
-    let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, former);
+    let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
     let (data, bolt) = (directory.path(), ports.bolt[0]);
-    let join = |listeners| cluster(&config, data, &mut plan, listeners, bolt);
+    let join = |listeners| prepare_cluster(&config, data, &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
-    let raft = cluster.as_mut().map(Cluster::start_raft);
+    let raft = cluster.as_mut().map(ClusterSetup::start_raft);
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
-    let started = start_cores(&plan, seats, ports.clients, meshes, &mut signals)?;
+    let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
         tracing::info!(target: "rollcall::node", "stopped during startup");
         return Ok(());
     };
     if let Some(cluster) = &mut cluster {
-        cluster.remembers = gates.remember;
+        cluster.is_fully_recovered = gates.is_fully_recovered;
     }
     cores.extend(raft);
-    let served = Served {
+    let served = ControlInputs {
         gates,
         facts: control::initial_facts(&config, plan.cores, bolt, plan.local),
         config,
         bolt: ports.bolt,
-        others: ports.others,
+        other_listeners: ports.other_listeners,
         http: ports.http,
-        to_clients: ports.to_clients,
+        client_handoff: ports.client_handoff,
         mesh: control_mesh,
         cluster,
         signals,
-        operators,
-        set,
+        store,
+        admin_state,
         tls: ports.tls,
         root: plan.nacos.root,
     };
-    let served = executor::run_control(&control, |bell| {
+    let served = executor::run_control(&control, |wakeup| {
         drop(runtime);
-        serve(served, bell)
+        serve(served, wakeup)
     })
     .map_err(StartError::unavailable)?;
     // After an error no core was asked to stop, so they end with the process.
@@ -173,27 +178,27 @@ fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {
 }
 
 /// Prepares cluster mode, and puts the node's id and link identity into `plan`.
-fn cluster(
+fn prepare_cluster(
     config: &Config,
     data: &Path,
     plan: &mut CorePlan,
     listeners: Vec<TcpListener>,
     bolt: SocketAddr,
-) -> Result<Cluster, StartError> {
+) -> Result<ClusterSetup, StartError> {
     let tls = plan.links_tls.take();
     let endpoints = ClusterEndpoints {
         listeners,
         tls,
         bolt,
     };
-    let cluster = Cluster::new(config, data, plan.incarnation, plan.cores, endpoints);
+    let cluster = ClusterSetup::new(config, data, plan.incarnation, plan.cores, endpoints);
     let cluster = cluster.map_err(StartError::unavailable)?;
     plan.node = cluster.local().identity().node;
     plan.local = Some(Arc::clone(cluster.local()));
     Ok(cluster)
 }
 
-fn seats(config: &Config) -> Result<Vec<Seat>, StartError> {
+fn assign_cores(config: &Config) -> Result<Vec<CoreAssignment>, StartError> {
     let cpus = executor::available_cpus();
     let cores = match config.node.cores {
         Cores::All => cpus.count().min(limits::CORES_MAX),
@@ -203,57 +208,59 @@ fn seats(config: &Config) -> Result<Vec<Seat>, StartError> {
 }
 
 /// Opens the admin settings. Outside cluster mode they are marked as standalone.
-fn operators(
+fn open_settings(
     config: &Config,
     directory: &DataDirectory,
-) -> Result<(Operators, Arc<MetaState>), StartError> {
-    let opened = Operators::open(directory.path());
-    let (mut operators, set) = opened.map_err(StartError::unavailable)?;
-    if !config.cluster.is_on() && operators.cluster().is_some() {
-        let alone = operators.replace(&set, None);
-        alone.map_err(StartError::unavailable)?;
+) -> Result<(SettingsStore, Arc<MetaState>), StartError> {
+    let opened = SettingsStore::open(directory.path());
+    let (mut store, admin_state) = opened.map_err(StartError::unavailable)?;
+    if !config.cluster.is_enabled() && store.cluster().is_some() {
+        let written = store.replace(&admin_state, None);
+        written.map_err(StartError::unavailable)?;
     }
-    Ok((operators, Arc::new(set)))
+    Ok((store, Arc::new(admin_state)))
 }
 
-fn journals(
+fn find_journals(
     config: &Config,
     directory: &DataDirectory,
     cores: usize,
 ) -> Result<Journals, StartError> {
     let durability = match config.data.journal {
-        Journal::Interval => Durability::Interval(config.data.journal_sync),
-        Journal::Always => Durability::Always,
-        Journal::Off => Durability::Off,
+        JournalMode::Interval => Durability::Interval(config.data.journal_sync),
+        JournalMode::Always => Durability::Always,
+        JournalMode::Off => Durability::Off,
     };
     let cores = u16::try_from(cores).expect("seats are numbered in 16 bits");
     let journals = Journals::find(directory.path(), cores, durability);
     let journals = journals.map_err(StartError::unavailable)?;
-    journals.make_room().map_err(StartError::unavailable)?;
-    if !journals.has_former() {
-        clock::warn_of_doubts();
+    journals
+        .clear_migration_target()
+        .map_err(StartError::unavailable)?;
+    if !journals.has_previous_run() {
+        clock::warn_if_unreliable();
     }
     Ok(journals)
 }
 
 /// The state that the node finds in its data directory.
-struct FormerLife {
+struct PersistedState {
     journals: Journals,
-    operators: Arc<MetaState>,
+    admin_state: Arc<MetaState>,
     /// The admin settings file is missing from a directory that was used before.
-    operators_lost: bool,
+    settings_lost: bool,
     /// The secret from which the secrets of access keys are derived.
     root: Option<Secret>,
 }
 
 /// Logs the problems of the data directory.
-fn tell_of(directory: &DataDirectory, operators_lost: bool) {
+fn log_directory_problems(directory: &DataDirectory, settings_lost: bool) {
     let path = directory.path().display();
-    if let Some(mode) = directory.is_open_to_others() {
+    if let Some(mode) = directory.insecure_mode() {
         let mode = format!("{mode:o}");
         tracing::warn!(target: "rollcall::node", directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
     }
-    if operators_lost {
+    if settings_lost {
         tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: admin settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
     }
 }
@@ -265,30 +272,35 @@ struct CorePlan {
     node: NodeId,
     incarnation: u64,
     /// The node's identity on peer links; `None` on a standalone node.
-    local: Option<Arc<Local>>,
+    local: Option<Arc<LinkEndpoint>>,
     seed: Seed,
     transport: TransportKind,
-    settings: Settings,
+    settings: NetOptions,
     admission: Arc<Admission>,
     nacos: ApiOptions,
-    dns: dns::Rules,
+    dns: dns::DnsOptions,
     nacos_tls: Option<PortTls>,
     links_tls: Option<LinkTls>,
     /// The certificate authorities for other data centers.
-    trust: Option<Trust>,
-    setup: Setup,
+    trust: Option<TlsClientFiles>,
+    setup: EngineSetup,
 }
 
 impl CorePlan {
-    fn new(config: &Config, transport: TransportKind, ports: &Ports, former: FormerLife) -> Self {
+    fn new(
+        config: &Config,
+        transport: TransportKind,
+        ports: &BoundPorts,
+        persisted: PersistedState,
+    ) -> Self {
         let cores = u16::try_from(ports.clients.len()).expect("seats are numbered in 16 bits");
         let node = NodeId(1);
         let session = &config.session;
-        let worlds = Worlds {
-            are_apart: !config.nacos.shares_services,
+        let visibility = Visibility {
+            is_isolated: !config.nacos.shares_services,
             clusters_are_zones: config.nacos.clusters_are_zones,
         };
-        let memory = Shares::new(config, memory_bytes(), usize::from(cores));
+        let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
         Self {
             cores,
             node,
@@ -296,48 +308,48 @@ impl CorePlan {
             local: None,
             seed: Seed(random()),
             transport,
-            settings: Settings {
+            settings: NetOptions {
                 idle_close: config.session.idle_close,
-                owed_bytes_per_core_max: memory.owed,
+                unsent_bytes_per_core_max: memory.unsent,
                 partial_bytes_max: memory.partial,
                 tls: ports.tls.bolt(),
-                ..Settings::default()
+                ..NetOptions::default()
             },
-            admission: Admission::new(Most {
+            admission: Admission::new(ConnectionLimits {
                 connections: session.connections_max as usize,
                 per_address: session.connections_per_ip_max as usize,
                 per_app: session.connections_per_app_max as usize,
-                of: session.connections_max_of.0.clone(),
+                overrides: session.connections_max_of.0.clone(),
             }),
-            dns: dns::Rules::of(config),
+            dns: dns::DnsOptions::from_config(config),
             nacos_tls: ports.tls.nacos_grpc(),
             links_tls: ports.tls.links(),
             trust: config.tls.trust(),
             nacos: ApiOptions {
                 zone: Name::from(config.node.zone.as_str()),
-                worlds,
-                traced: config.nacos.traced.0.clone().into(),
-                operators_port: ports.of_operators(),
-                root: former.root,
-                demands_keys: config.access.demands_keys(),
+                visibility,
+                traced_clients: config.nacos.traced.0.clone().into(),
+                admin_port: ports.admin_port(),
+                root: persisted.root,
+                requires_keys: config.access.requires_keys(),
             },
-            setup: Setup {
-                rules: Rules {
-                    grace: config.session.grace,
-                    push_floor: config.session.push_floor,
-                    memory: Budget::new(memory.registered),
-                    bodies_bytes_max: memory.bodies,
+            setup: EngineSetup {
+                session_options: SessionOptions {
+                    grace_period: config.session.grace,
+                    push_interval_min: config.session.push_floor,
+                    memory: MemoryBudget::new(memory.registered),
+                    body_cache_bytes_max: memory.bodies,
                     data_center: Name::from(config.node.data_center.as_str()),
-                    worlds,
+                    visibility,
                 },
                 list_bytes_max: config.session.list_bytes_max as usize,
-                journals: former.journals,
+                journals: persisted.journals,
                 return_grace: config.data.return_grace,
                 protect: config.data.protect,
-                operators: former.operators,
-                operators_lost: former.operators_lost,
+                admin_state: persisted.admin_state,
+                settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
-                may_cancel: MayCancel {
+                cancel_policy: CancelPolicy {
                     loopback: config.admin.trust_loopback,
                     others: config.admin.cancel_address_from.clone().into(),
                 },
@@ -346,77 +358,77 @@ impl CorePlan {
         }
     }
 
-    fn roles(&self, seat: &Seat) -> Result<Roles, RecoveryError> {
-        let me = Member {
+    fn recover_core(&self, assignment: &CoreAssignment) -> Result<ClientHandler, RecoveryError> {
+        let me = NodeCore {
             node: self.node,
-            core: seat.core,
+            core: assignment.core,
         };
-        let place = Place::alone(me, self.incarnation, self.cores);
+        let place = SessionIdentity::new(me, self.incarnation, self.cores);
         self.setup.recover(place, self.seed)
     }
 }
 
 /// Everything that the control executor needs to serve.
-struct Served {
-    gates: Gates,
-    facts: crate::admin::Facts,
+struct ControlInputs {
+    gates: StartGate,
+    facts: crate::admin::NodeFacts,
     config: Config,
     bolt: Vec<SocketAddr>,
-    others: Vec<(&'static str, SocketAddr)>,
+    other_listeners: Vec<(&'static str, SocketAddr)>,
     http: Vec<(Role, Vec<HttpListener>)>,
     /// Hands HTTP connections to the core that serves the `/v1` API, if the node serves clients.
-    to_clients: Option<Passage>,
-    mesh: Mesh<Message>,
+    client_handoff: Option<HandoffChannel>,
+    mesh: Mesh<MeshMessage>,
     /// `None` on a standalone node.
-    cluster: Option<Cluster>,
+    cluster: Option<ClusterSetup>,
     signals: signal::Signals,
-    operators: Operators,
+    store: SettingsStore,
     /// The content of the settings file.
-    set: Arc<MetaState>,
-    tls: Tls,
+    admin_state: Arc<MetaState>,
+    tls: NodeTls,
     root: Option<Secret>,
 }
 
 /// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
-async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, StartError> {
-    let Served {
+async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningCore>, StartError> {
+    let ControlInputs {
         gates,
         facts,
         config,
         bolt,
-        others,
+        other_listeners,
         http,
-        to_clients,
+        client_handoff,
         mesh,
         cluster,
         mut signals,
-        operators,
-        set,
+        store,
+        admin_state,
         tls,
         root,
     } = served;
     for address in bolt {
         tracing::info!(target: "rollcall::node", role = "session", protocol = "bolt", %address, cores = facts.cores, "listening");
     }
-    for (protocol, address) in others {
+    for (protocol, address) in other_listeners {
         tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
     }
-    let set = MetaState::clone(&set);
-    let was_alone = operators.cluster().is_none();
+    let admin_state = MetaState::clone(&admin_state);
+    let was_standalone = store.cluster().is_none();
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
-    let settings = AdminSettings::new(Rc::clone(&cores), operators, set);
+    let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state);
     let control = Control::new(cores, settings, facts, config.session.drain, tls);
-    let member = cluster.map(|cluster| cluster.start(control.local_node(), was_alone));
+    let member = cluster.map(|cluster| cluster.start(control.local_node(), was_standalone));
     let member = member.transpose().map_err(StartError::unavailable)?;
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
     }
     // The admin API is available before clients are served.
-    let servers = serve_http(&config, root, &control, http, to_clients)?;
+    let servers = serve_http(&config, root, &control, http, client_handoff)?;
     let can_serve = match &member {
-        Some(member) => member.in_step(&mut signals).await,
+        Some(member) => member.wait_in_sync(&mut signals).await,
         None => true,
     };
     if can_serve {
@@ -426,40 +438,40 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
         for center in config.cluster.data_centers.0 {
             rt::spawn(admin::configure_center(Rc::clone(&control) as _, center));
         }
-        control.run(&mut bell, &mut signals).await;
+        control.run(&mut wakeup, &mut signals).await;
     }
     for server in servers {
-        server.stop(HTTP_PATIENCE).await;
+        server.stop(HTTP_SHUTDOWN_TIMEOUT).await;
     }
     let Some(member) = member else {
         return Ok(Vec::new());
     };
     let cores = member.stop();
-    if member.is_outlived() {
-        return Err(StartError::Unavailable(OUTLIVED.to_owned()));
+    if member.is_excluded_by_recovery() {
+        return Err(StartError::Unavailable(EXCLUDED_BY_RECOVERY.to_owned()));
     }
     Ok(cores)
 }
 
 fn serve_http(
     config: &Config,
-    root: Option<Secret>,
+    root_secret: Option<Secret>,
     control: &Rc<Control>,
     http: Vec<(Role, Vec<HttpListener>)>,
-    mut to_clients: Option<Passage>,
+    mut client_handoff: Option<HandoffChannel>,
 ) -> Result<Vec<HttpServer>, StartError> {
-    let node: Rc<dyn crate::admin::Node> = Rc::clone(control) as _;
-    let access = Access {
-        root,
-        ..Access::of(config)
+    let node: Rc<dyn crate::admin::AdminNode> = Rc::clone(control) as _;
+    let access = AccessPolicy {
+        root_secret,
+        ..AccessPolicy::from_config(config)
     };
-    let admin = Admin::new(node, access);
-    rt::spawn(admin.remember());
+    let admin = AdminServer::new(node, access);
+    rt::spawn(admin.record_history());
     let mut servers = Vec::with_capacity(http.len());
     for (role, listeners) in http {
-        let to_clients = to_clients.take_if(|_| role == Role::Session);
+        let client_handoff = client_handoff.take_if(|_| role == Role::Session);
         let server = admin
-            .serve(role, listeners, to_clients, is_plain)
+            .serve(role, listeners, client_handoff, is_v1_path)
             .map_err(StartError::unavailable)?;
         for address in server.addresses() {
             tracing::info!(target: "rollcall::node", role = role.as_str(), protocol = "http", %address, "listening");

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use rollcall::config::{Config, FlagValue, MaskedString, Settings};
+use rollcall::config::{Config, FlagValue, MaskedString, RawSettings};
 
 #[path = "config/bad_input.rs"]
 mod bad_input;
@@ -29,7 +29,7 @@ fn toml_files(folder: &str) -> Vec<PathBuf> {
 }
 
 fn parse(file: &str, text: &str) -> Result<Config, Vec<String>> {
-    let mut settings = Settings::default();
+    let mut settings = RawSettings::default();
     settings.add_text(file, text);
     Config::read(settings).map_err(|errors| errors.to_string().lines().map(str::to_owned).collect())
 }
@@ -137,7 +137,7 @@ fn a_secret_is_neither_printed_nor_told_in_an_error() {
 
 #[test]
 fn flags_win_over_the_environment_and_the_environment_over_the_file() {
-    let mut settings = Settings::default();
+    let mut settings = RawSettings::default();
     settings.add_text(
         "file",
         "[session]\nidle_close_ms = 1001\ngrace_ms = 1001\ndrain_ms = 1001",
@@ -164,7 +164,7 @@ fn flags_win_over_the_environment_and_the_environment_over_the_file() {
 
 #[test]
 fn an_error_names_the_variable_or_flag_it_comes_from() {
-    let mut settings = Settings::default();
+    let mut settings = RawSettings::default();
     settings.add_environment([
         variable("ROLLCALL__SESSION__IDEL_CLOSE_MS", "1000"),
         variable("ROLLCALL__CORES", "2"),

@@ -7,7 +7,7 @@ mod reference;
 
 use std::process::{Command, Output, Stdio};
 
-use rollcall_core::data::journal::manifest::Current;
+use rollcall_core::data::journal::manifest::CurrentGeneration;
 
 fn rollcall(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rollcall"));
@@ -155,7 +155,11 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
 
     let journal = data.path().join("journal");
     std::fs::create_dir_all(journal.join("0/0")).expect("a directory");
-    let current = Current { era: 0, cores: 1 }.encode();
+    let current = CurrentGeneration {
+        generation: 0,
+        cores: 1,
+    }
+    .encode();
     std::fs::write(journal.join("current"), &current).expect("written");
     let (code, printed, told) = output(&mut rollcall(&["journal", directory, "--verify"]));
     assert_eq!((code, told.as_str()), (Some(0), ""));

@@ -1,6 +1,6 @@
 //! Access keys and the permissions that they give clients and operators.
 
-use rollcall_tests::access::key;
+use rollcall_tests::access::add_key;
 use rollcall_tests::{Options, Rollcall, eventually, http};
 
 #[test]
@@ -12,7 +12,7 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
     };
     assert_eq!(register(""), 403);
 
-    let secret = key(&node, "orders", &["--publish", "orders"]);
+    let secret = add_key(&node, "orders", &["--publish", "orders"]);
 
     let shown = format!("&username=orders&password={secret}");
     eventually("the key counts", || register(&shown) == 200);
@@ -20,7 +20,7 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
 
     // Another key with the same permission on the service may not change an instance that it does
     // not own.
-    let secret = key(&node, "others", &["--publish", "orders"]);
+    let secret = add_key(&node, "others", &["--publish", "orders"]);
     let others = format!("&username=others&password={secret}");
     eventually("it is not let", || register(&others) == 403);
     let elsewhere = others.replace("&username", "0&username");
@@ -31,8 +31,8 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
 #[test]
 fn who_registered_without_a_key_keeps_its_address_whoever_else_speaks_of_it() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
-    key(&node, "anonymous", &["--publish", "*"]);
-    let secret = key(&node, "orders", &["--publish", "orders"]);
+    add_key(&node, "anonymous", &["--publish", "*"]);
+    let secret = add_key(&node, "orders", &["--publish", "orders"]);
     let register = |service: &str, shown: &str| {
         let path = format!("/nacos/v1/ns/instance?serviceName={service}&ip=10.0.0.1&port=80");
         http::request(node.nacos(), "POST", &format!("{path}{shown}"), None).status

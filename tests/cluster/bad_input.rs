@@ -1,9 +1,9 @@
 //! Malformed input. Each case gets the error that a Java server would return, or a closed
 //! connection, and other clients are unaffected.
 
-use rollcall_tests::frame::{Frame, Kind, Layout};
-use rollcall_tests::neighbour::Neighbour;
-use rollcall_tests::{HANG, Registration, Rollcall};
+use rollcall_tests::frame::{Frame, FrameKind, Layout};
+use rollcall_tests::neighbour::Bystander;
+use rollcall_tests::{CLOSE_TIMEOUT, Registration, Rollcall};
 
 const SERVER_EXCEPTION: u16 = 2;
 const DESERIALIZE_EXCEPTION: u16 = 0x12;
@@ -11,14 +11,14 @@ const DESERIALIZE_EXCEPTION: u16 = 0x12;
 /// Sends these bytes and asserts that the session closes the connection without a response.
 fn closes(cores: usize, bytes: &[u8]) {
     let node = Rollcall::start(cores);
-    let mut neighbour = Neighbour::of(&node);
+    let mut neighbour = Bystander::connect(&node);
     for _ in 0..10 {
         let mut client = node.client();
         let _ = client.try_send_bytes(bytes);
-        let heard = client.until_closed(HANG);
+        let heard = client.until_closed(CLOSE_TIMEOUT);
         assert!(heard.is_empty(), "{heard:?}");
     }
-    neighbour.notices_nothing();
+    neighbour.assert_unaffected();
     assert!(
         node.resident_kib() < 200 * 1024,
         "{} KiB",
@@ -30,23 +30,23 @@ fn closes(cores: usize, bytes: &[u8]) {
 /// connection open.
 fn is_answered(cores: usize, status: u16, change: impl Fn(&mut Frame)) {
     let node = Rollcall::start(cores);
-    let mut neighbour = Neighbour::of(&node);
+    let mut neighbour = Bystander::connect(&node);
     let mut client = node.client();
     let mut request =
         client.request(&Registration::new("bad", "p").publish(Some(&["value".into()])));
     change(&mut request);
     for _ in 0..10 {
         client.send_bytes(&request.encode());
-        let answer = client.answer(request.id);
+        let answer = client.response(request.id);
         assert_eq!(
             answer.kind,
-            Kind::Response(status),
+            FrameKind::Response(status),
             "{}",
             String::from_utf8_lossy(&answer.content)
         );
     }
-    client.register_well(&Registration::new("good", "p").publish(Some(&["value".into()])));
-    neighbour.notices_nothing();
+    client.register_ok(&Registration::new("good", "p").publish(Some(&["value".into()])));
+    neighbour.assert_unaffected();
     assert!(
         node.resident_kib() < 200 * 1024,
         "{} KiB",
@@ -123,13 +123,13 @@ on_one_and_two_cores! {
 
     fn announced_bytes_are_no_memory(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut neighbour = Neighbour::of(&node);
+        let mut neighbour = Bystander::connect(&node);
         let frame = Frame::request(1, "a.Class", vec![0; 6 << 20]).encode();
         let before = node.resident_kib();
 
         let mut clients: Vec<_> = (0..200).map(|_| node.client()).collect();
         clients.iter_mut().for_each(|client| client.send_bytes(&frame[..100]));
-        neighbour.notices_nothing();
+        neighbour.assert_unaffected();
 
         let grown = node.resident_kib().saturating_sub(before);
         assert!(grown < 50 * 1024, "200 announced frames of 6 MiB took {grown} KiB");
@@ -219,9 +219,9 @@ on_one_and_two_cores! {
         let nested = Value::Object("com.example.Newer".into(), vec![("deep".into(), Value::List(vec![Value::Map(Vec::new())]))]);
         fields.insert(0, ("addedLater".into(), nested));
 
-        client.register_well(&message);
+        client.register_ok(&message);
 
-        client.register_well(&Registration::new("newer", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("newer", "s").subscribe("zone"));
         client.list_of(&["value"]);
     }
 
@@ -230,8 +230,8 @@ on_one_and_two_cores! {
         let mut client = node.client();
         let unasked = Frame::request(4_711, "", Vec::new());
 
-        client.send_bytes(&unasked.answer(0, "com.alipay.sofa.registry.core.model.Result", b"N".to_vec()).encode());
-        client.send_bytes(&unasked.answer(0, "", vec![0xff; 100]).encode());
+        client.send_bytes(&unasked.response(0, "com.alipay.sofa.registry.core.model.Result", b"N".to_vec()).encode());
+        client.send_bytes(&unasked.response(0, "", vec![0xff; 100]).encode());
 
         client.heartbeat();
     }
@@ -241,7 +241,7 @@ on_one_and_two_cores! {
 #[test]
 fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
     let node = Rollcall::start(1);
-    let mut neighbour = Neighbour::of(&node);
+    let mut neighbour = Bystander::connect(&node);
     let announced = heartbeat_with(18, &(9_i32 << 20).to_be_bytes());
     let before = node.cpu_ticks();
     for _ in 0..50 {
@@ -249,7 +249,7 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
         let _ = client.try_send_bytes(&announced);
         // The connection is closed before all of this is sent.
         let _ = client.try_send_bytes(&[0; 8 << 20]);
-        client.until_closed(HANG);
+        client.until_closed(CLOSE_TIMEOUT);
     }
     let ticks = node.cpu_ticks() - before;
 
@@ -274,5 +274,5 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
     // At 327 reconnects a minute, 50 take 9 s, and 1 % of that is 9 ticks. An unoptimized build
     // takes several times as long.
     assert!(ticks < 100, "{ticks} ticks of 10 ms");
-    neighbour.notices_nothing();
+    neighbour.assert_unaffected();
 }

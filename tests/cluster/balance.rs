@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Cluster, PATIENCE, Random, Registration, Rollcall, http};
+use rollcall_tests::{Cluster, Random, Registration, Rollcall, WAIT_TIMEOUT, http};
 
-use rollcall_tests::truth::settled;
+use rollcall_tests::truth::wait_until_settled;
 
 const CLIENTS: usize = 100;
 const SERVICE: &str = "moving";
@@ -40,7 +40,7 @@ impl Provider {
         let registration = &mut self.registration;
         registration.version += 1;
         let publish = registration.publish(Some(std::slice::from_ref(&registration.regist_id)));
-        self.client.register_well(&publish);
+        self.client.register_ok(&publish);
     }
 
     fn has_lost_its_server(&self) -> bool {
@@ -71,17 +71,17 @@ fn named(node: &Rollcall) -> Vec<SocketAddr> {
 fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_less() {
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let server = |number: usize| nodes[number % 3].addresses.bolt;
     let mut providers: Vec<_> = (0..CLIENTS)
         .map(|number| Provider::new(number, server(number)))
         .collect();
     // The watcher connects last, so the providers are moved before it.
     let mut watcher = nodes[0].client();
-    watcher.register_well(&Registration::new(SERVICE, "watcher").subscribe("global"));
+    watcher.register_ok(&Registration::new(SERVICE, "watcher").subscribe("global"));
     watcher.list_until(|list| list.strings().len() == CLIENTS);
 
-    let new = Rollcall::with(cluster.guest("new"));
+    let new = Rollcall::with(cluster.non_meta_options("new"));
     let address = new.addresses.bolt;
     nodes.push(new);
 
@@ -89,7 +89,7 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
         let there = providers.iter().filter(|it| it.server == address);
         there.count()
     };
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * WAIT_TIMEOUT;
     let mut random = Random::new(7);
     // Discovery lists all nodes again once the load is even.
     while at_new(&providers) == 0 || named(&nodes[0]).len() < nodes.len() {
@@ -110,6 +110,6 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
     let most = providers.iter().map(|provider| provider.moves).max();
     assert_eq!(most, Some(1));
     watcher.heartbeat();
-    let shown = watcher.lists_heard();
+    let shown = watcher.take_received_lists();
     assert!(shown.iter().all(|list| list.strings().len() == CLIENTS));
 }

@@ -13,7 +13,7 @@ fn publish_big(client: &mut RawClient, name: &str, version: i64, letter: char) {
     let text = Text::from(letter.to_string().repeat(64 * 1024));
     let strings = vec![text; 7 * MIB / (64 * 1024)];
     let registration = Registration::new("big", name).version(version);
-    client.register_well(&registration.publish(Some(&strings)));
+    client.register_ok(&registration.publish(Some(&strings)));
 }
 
 /// Reads pushes until one has arrived in each length range. Returns their lengths.
@@ -42,7 +42,7 @@ on_one_and_two_cores! {
         let mut readers: Vec<_> = (0..3).map(|_| node.client()).collect();
         readers.push(RawClient::connect_slowly(node.addresses.bolt, 3 << 20));
         for reader in &mut readers {
-            reader.register_well(&Registration::new("small", "s").subscribe("zone"));
+            reader.register_ok(&Registration::new("small", "s").subscribe("zone"));
             reader.send(&Registration::new("big", "b").subscribe("zone"));
         }
         let fast = readers.len() - 1;
@@ -55,7 +55,7 @@ on_one_and_two_cores! {
         let change = "a change that makes the list longer".repeat(20_000);
         for service in ["big", "small"] {
             let registration = Registration::new(service, "change");
-            other.register_well(&registration.publish(Some(&[change.as_str().into()])));
+            other.register_ok(&registration.publish(Some(&[change.as_str().into()])));
         }
 
         let longer = long + change.len()..22 * MIB;

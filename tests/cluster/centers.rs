@@ -34,7 +34,7 @@ fn has_east(node: &Rollcall) -> bool {
 fn publish(node: &Rollcall, text: &str) -> RawClient {
     let mut publisher = node.client();
     let registration = Registration::new(SERVICE, text);
-    publisher.register_well(&registration.publish(Some(&[text.into()])));
+    publisher.register_ok(&registration.publish(Some(&[text.into()])));
     publisher
 }
 
@@ -48,7 +48,7 @@ impl Observer {
     fn at(node: &Rollcall) -> Self {
         let mut client = node.client();
         let registration = Registration::new(SERVICE, "subscriber");
-        client.register_well(&registration.subscribe("global"));
+        client.register_ok(&registration.subscribe("global"));
         let told = BTreeMap::new();
         Self { client, told }
     }
@@ -65,7 +65,7 @@ impl Observer {
     /// Asserts that no further list has arrived.
     fn hears_nothing(&mut self) {
         self.client.heartbeat();
-        assert_eq!(self.client.lists_heard(), []);
+        assert_eq!(self.client.take_received_lists(), []);
     }
 }
 
@@ -106,7 +106,7 @@ on_one_and_two_cores! {
         let mut subscriber = Observer::at(&east);
         subscriber.sees("west", &["in west"]);
         let mut near = east.client();
-        near.register_well(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
+        near.register_ok(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
         assert_eq!(near.list().segment, "east");
 
         let removed = http::post(east.addresses.meta, "/api/centers/remove?name=west", "");
@@ -134,11 +134,11 @@ fn bundle(own: &Certificates, name: &str, other: &Certificates) -> String {
 fn a_center_that_lets_in_whom_it_knows_is_followed_with_tls() {
     let [of_east, of_west] = ["east", "west"].map(Certificates::of);
     let options = |name| Options::cores(1).with_nacos().set("node.data_center", name);
-    let east = of_east.among_nodes("node", options("east"));
+    let east = of_east.with_peer_tls("node", options("east"));
     let east = east.set("tls.authority", bundle(&of_east, "nodes-ca.pem", &of_west));
     let known = bundle(&of_west, "clients-ca.pem", &of_east);
     let west = of_west
-        .on(options("west"))
+        .with_client_tls(options("west"))
         .set("tls.client_authority", known);
     let [east, west] = [east, west.set("tls.bolt", "require")].map(Rollcall::with);
     let there = format!("https%3A%2F%2F{}", west.addresses.session);

@@ -5,12 +5,12 @@ use rollcall_tests::{RawClient, Registration, Rollcall, Text, eventually};
 
 fn publish(client: &mut RawClient, data_id: &str, name: &str, value: &str) {
     let strings = [Text::from(value)];
-    client.register_well(&Registration::new(data_id, name).publish(Some(&strings)));
+    client.register_ok(&Registration::new(data_id, name).publish(Some(&strings)));
 }
 
 fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     let mut observer = node.client();
-    observer.register_well(&Registration::new(data_id, "observer").subscribe("global"));
+    observer.register_ok(&Registration::new(data_id, "observer").subscribe("global"));
     observer
 }
 

@@ -4,12 +4,12 @@ use rollcall_tests::{RawClient, Registration, Rollcall, Text};
 
 fn publish(client: &mut RawClient, registration: &Registration, strings: &[&str]) {
     let strings: Vec<Text> = strings.iter().map(|text| Text::from(*text)).collect();
-    client.register_well(&registration.publish(Some(&strings)));
+    client.register_ok(&registration.publish(Some(&strings)));
 }
 
 fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     let mut observer = node.client();
-    observer.register_well(&Registration::new(data_id, "observer").subscribe("global"));
+    observer.register_ok(&Registration::new(data_id, "observer").subscribe("global"));
     observer.list();
     observer
 }
@@ -73,7 +73,7 @@ on_one_and_two_cores! {
         observer.list_of(&["value"]);
         let mut new = node.client_on_core(other_core(0, cores));
 
-        new.register_well(&service.clone().version(2).publish(None));
+        new.register_ok(&service.clone().version(2).publish(None));
         assert!(observer.list().zones.is_empty());
         let late = old.register(&service.publish(Some(&["value".into()])));
         let message = late.message.map(|message| message.to_string()).unwrap_or_default();

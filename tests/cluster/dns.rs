@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use rollcall_tests::program::free_port;
-use rollcall_tests::{Options, PATIENCE, RawClient, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually};
 
 /// Starts a node with DNS enabled and returns it with its DNS address.
 fn serving(options: Options) -> (Rollcall, SocketAddr) {
@@ -14,7 +14,7 @@ fn serving(options: Options) -> (Rollcall, SocketAddr) {
 }
 
 fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
-    client.register_well(&registration.publish(Some(&[Text::from(string)])));
+    client.register_ok(&registration.publish(Some(&[Text::from(string)])));
 }
 
 /// A complete DNS query for the A records of `shop.rollcall`.
@@ -56,7 +56,7 @@ fn the_letters_of_a_question_come_back_as_they_were_written() {
 /// The response to `question()` over TCP.
 fn ask_by_tcp(server: SocketAddr) -> Vec<u8> {
     let mut stream = TcpStream::connect(server).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a time");
     let length = u16::try_from(question().len()).expect("a short query");
     let framed = [&length.to_be_bytes()[..], &question()].concat();
     stream.write_all(&framed).expect("room");

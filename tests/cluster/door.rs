@@ -38,7 +38,7 @@ fn hold(server: SocketAddr, is_mute: bool) -> TcpStream {
 /// Whether the node accepts a `CancelAddressRequest` from this Bolt client.
 fn cancels(client: &mut RawClient) -> bool {
     let id = client.send(&cancel_addresses(&["127.0.0.1:1"]));
-    let result = Value::decode(&client.answer(id).content);
+    let result = Value::decode(&client.response(id).content);
     *result.field("success") == Value::Bool(true)
 }
 
@@ -101,7 +101,7 @@ on_one_and_two_cores! {
     fn a_change_is_written_down_with_whom_it_met(cores: usize) {
         let node = Rollcall::start(cores);
         let mut client = node.client();
-        client.register_well(&Registration::new("audited", "p").publish(Some(&["value".into()])));
+        client.register_ok(&Registration::new("audited", "p").publish(Some(&["value".into()])));
         let asked = format!(r#"{{"connectIds":["{}"]}}"#, client.address());
 
         assert_eq!(post(node.addresses.session, "/api/clients/off", &asked).status, 200);

@@ -3,9 +3,9 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::frame::Kind;
+use rollcall_tests::frame::FrameKind;
 use rollcall_tests::{
-    HANG, Options, RawClient, Registration, Rollcall, cpu, eventually, http, timing,
+    CLOSE_TIMEOUT, Options, RawClient, Registration, Rollcall, cpu, eventually, http, timing,
 };
 
 const PAIRS: usize = 100;
@@ -17,11 +17,11 @@ on_one_and_two_cores! {
         let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
         for (number, publisher) in publishers.iter_mut().enumerate() {
             let service = Registration::new(&format!("service {}", number % 10), &format!("p{number}"));
-            publisher.register_well(&service.publish(Some(&[format!("value {number}").into()])));
+            publisher.register_ok(&service.publish(Some(&[format!("value {number}").into()])));
         }
         for (number, subscriber) in subscribers.iter_mut().enumerate() {
             let service = Registration::new(&format!("service {}", number % 10), &format!("s{number}"));
-            subscriber.register_well(&service.subscribe("global"));
+            subscriber.register_ok(&service.subscribe("global"));
             subscriber.list_until(|list| list.strings().len() == PAIRS / 10);
         }
 
@@ -33,7 +33,7 @@ on_one_and_two_cores! {
         let first = ends.iter().min().expect("there are some").duration_since(started);
         let last = ends.iter().max().expect("there are some").duration_since(started);
         assert!(last - first > Duration::from_millis(500), "the closes are spread: {first:?} to {last:?}");
-        assert_eq!(node.ended(HANG).code(), Some(0));
+        assert_eq!(node.wait_for_exit(CLOSE_TIMEOUT).code(), Some(0));
     }
 
     fn a_node_without_clients_ends_at_once(cores: usize) {
@@ -56,7 +56,7 @@ on_one_and_two_cores! {
         let started = Instant::now();
         node.terminate();
 
-        node.ended(HANG);
+        node.wait_for_exit(CLOSE_TIMEOUT);
         timing::report("a second signal stops a draining node", started.elapsed(), Duration::from_secs(5));
     }
 
@@ -70,7 +70,7 @@ on_one_and_two_cores! {
 
         lists_itself_no_more(&node);
         eventually("a draining node takes no connection", || TcpStream::connect(node.addresses.bolt).is_err());
-        clients.iter_mut().for_each(|client| drop(client.until_closed(HANG)));
+        clients.iter_mut().for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
     }
 }
 
@@ -86,11 +86,11 @@ fn lists_itself_no_more(node: &Rollcall) {
 /// push fails the test.
 fn closed_without_a_push(mut client: RawClient) -> std::thread::JoinHandle<Instant> {
     std::thread::spawn(move || {
-        let heard = client.until_closed(HANG);
+        let heard = client.until_closed(CLOSE_TIMEOUT);
         let end = Instant::now();
         let pushes: Vec<_> = heard
             .iter()
-            .filter(|frame| frame.kind == Kind::Request)
+            .filter(|frame| frame.kind == FrameKind::Request)
             .collect();
         assert!(pushes.is_empty(), "pushed while draining: {pushes:?}");
         end

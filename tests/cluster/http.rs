@@ -61,10 +61,10 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let (session, data) = (node.addresses.session, node.addresses.data);
         let mut client = node.client();
-        client.register_well(&Registration::new("counted", "p").publish(Some(&["value".into()])));
-        client.register_well(&Registration::new("counted", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("counted", "p").publish(Some(&["value".into()])));
+        client.register_ok(&Registration::new("counted", "s").subscribe("zone"));
         client.list();
-        client.register_well(&Registration::new("setting", "c").configure());
+        client.register_ok(&Registration::new("setting", "c").configure());
         client.config();
         let counted = "counted%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
 
@@ -93,7 +93,7 @@ on_one_and_two_cores! {
     fn connections_tell_their_facts(cores: usize) {
         let node = Rollcall::start(cores);
         let mut client = node.client_on_core(cores - 1);
-        client.register_well(&Registration::new("facts", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("facts", "s").subscribe("zone"));
 
         let facts = node.addresses.connections(&format!("?address={}", client.address())).pop().expect("it is connected");
 
@@ -121,8 +121,8 @@ on_one_and_two_cores! {
         assert_eq!(post(node.addresses.meta, "/blacklist/update", list).json()["success"], true);
         let mut client = node.client();
 
-        client.register_well(&Registration::new("black", "p").publish(Some(&["value".into()])));
-        client.register_well(&Registration::new("black", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("black", "p").publish(Some(&["value".into()])));
+        client.register_ok(&Registration::new("black", "s").subscribe("zone"));
 
         assert!(client.list().zones.is_empty());
     }
@@ -161,8 +161,8 @@ on_one_and_two_cores! {
     fn metrics_count_what_happens(cores: usize) {
         let node = Rollcall::start(cores);
         let mut client = node.client();
-        client.register_well(&Registration::new("metrics", "p").publish(Some(&["value".into()])));
-        client.register_well(&Registration::new("metrics", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("metrics", "p").publish(Some(&["value".into()])));
+        client.register_ok(&Registration::new("metrics", "s").subscribe("zone"));
         client.list_of(&["value"]);
 
         let text = get(node.addresses.session, "/metrics");
@@ -181,7 +181,7 @@ on_one_and_two_cores! {
         let mut provider = node.client();
         for number in 0..PUBLISHERS {
             let registration = Registration::new(&format!("service {}", number % SERVICES), &format!("p{number}"));
-            provider.register_well(&registration.publish(Some(&["value".into()])));
+            provider.register_ok(&registration.publish(Some(&["value".into()])));
         }
         let provided = good_json(node.addresses.session, "/connections/query").to_string();
         let is_over = AtomicBool::new(false);
@@ -201,13 +201,13 @@ on_one_and_two_cores! {
                 });
             }
             let (mut publisher, mut subscriber) = (node.client(), node.client());
-            subscriber.register_well(&Registration::new("changing", "s").subscribe("zone"));
+            subscriber.register_ok(&Registration::new("changing", "s").subscribe("zone"));
             let mut changes = 0;
             while changes < 50 || answers.load(Ordering::Relaxed) < 16 {
                 changes += 1;
                 let value = changes.to_string();
                 let registration = Registration::new("changing", "p").version(changes);
-                publisher.register_well(&registration.publish(Some(&[value.as_str().into()])));
+                publisher.register_ok(&registration.publish(Some(&[value.as_str().into()])));
                 subscriber.list_of(&[&value]);
             }
             is_over.store(true, Ordering::Relaxed);

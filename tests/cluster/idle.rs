@@ -1,23 +1,23 @@
 //! The idle timeout: a silent connection is closed and its registrations are removed.
 
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::{HANG, Options, Registration, Rollcall, cpu};
+use rollcall_tests::{CLOSE_TIMEOUT, Options, Registration, Rollcall, cpu};
 
 on_one_and_two_cores! {
     fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 2_000));
         let mut silent = node.client();
         let mut lively = node.client();
-        lively.register_well(&Registration::new("silence", "s").subscribe("zone"));
+        lively.register_ok(&Registration::new("silence", "s").subscribe("zone"));
         lively.list();
-        silent.register_well(&Registration::new("silence", "p").publish(Some(&["value".into()])));
+        silent.register_ok(&Registration::new("silence", "p").publish(Some(&["value".into()])));
         lively.list_of(&["value"]);
 
-        let heartbeats = Heartbeats::of(&lively);
+        let heartbeats = Heartbeats::start(&lively);
         cpu::release();
-        silent.until_closed(HANG);
+        silent.until_closed(CLOSE_TIMEOUT);
 
         assert!(lively.list().zones.is_empty());
-        heartbeats.end();
+        heartbeats.stop();
     }
 }

@@ -7,11 +7,11 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rollcall_core::data::journal::File;
-use rollcall_core::data::journal::manifest::{Current, Manifest};
+use rollcall_core::data::journal::JournalFile;
+use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest};
 use rollcall_core::data::journal::record::Record;
-use rollcall_core::data::journal::segment::{BLOCK_BYTES, Expected, Scanned, Scanner, Tail};
-use rollcall_tests::journal::{by_clock, write_journal};
+use rollcall_core::data::journal::segment::{BLOCK_BYTES, ExpectedSegment, Scanned, Scanner, Tail};
+use rollcall_tests::journal::{clock_version, write_journal};
 use rollcall_tests::{Options, Random, Rollcall, Text, cpu};
 
 const DAMAGED: &str = "journal damaged; keeping the intact records";
@@ -23,25 +23,26 @@ const DISK_SLACK_BYTES: u64 = 64 << 20;
 /// A segment that the manifest lists.
 struct Segment {
     path: PathBuf,
-    expected: Expected,
+    expected: ExpectedSegment,
 }
 
 /// The current segments of each shard, oldest first.
 fn segments(data_dir: &Path) -> Vec<Vec<Segment>> {
     let journal = data_dir.join("journal");
     let current = fs::read(journal.join("current")).expect("the era that counts");
-    let Current { era, cores } = Current::decode(&current).expect("a sound one");
+    let CurrentGeneration { generation, cores } =
+        CurrentGeneration::decode(&current).expect("a sound one");
     (0..cores)
-        .map(|shard| segments_of(&journal.join(format!("{era}/{shard}")), shard))
+        .map(|shard| segments_of(&journal.join(format!("{generation}/{shard}")), shard))
         .collect()
 }
 
 fn segments_of(folder: &Path, shard: u16) -> Vec<Segment> {
-    let manifest = fs::read(folder.join(File::Manifest.to_string())).expect("a manifest");
+    let manifest = fs::read(folder.join(JournalFile::Manifest.to_string())).expect("a manifest");
     let manifest = Manifest::decode(&manifest).expect("a sound one");
     let segments = manifest.segments.iter().map(|&segment| Segment {
-        path: folder.join(File::Segment(segment).to_string()),
-        expected: Expected {
+        path: folder.join(JournalFile::Segment(segment).to_string()),
+        expected: ExpectedSegment {
             cluster: None,
             shard,
             segment,
@@ -249,7 +250,7 @@ on_one_and_two_cores! {
             // The last segment may not exist yet, because a snapshot starts after each recovery.
             for segment in segments(node.data_dir()).into_iter().flatten().filter(|it| it.path.exists()) {
                 match round {
-                    0 => overwrite(&segment.path.with_file_name(File::Manifest.to_string()), 12, &[0x5a]),
+                    0 => overwrite(&segment.path.with_file_name(JournalFile::Manifest.to_string()), 12, &[0x5a]),
                     1 => overwrite(&segment.path, 12, &[0x5a]),
                     _ => overwrite(&node.data_dir().join("journal/current"), 12, &[0x5a]),
                 }
@@ -365,9 +366,9 @@ on_one_and_two_cores! {
 
     fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let version = by_clock(HOUR_MS);
-        let ceiling = by_clock(HOUR_MS + 60_000);
-        write_journal(folder.path(), boot_id(), version, ceiling);
+        let version = clock_version(HOUR_MS);
+        let version_limit = clock_version(HOUR_MS + 60_000);
+        write_journal(folder.path(), boot_id(), version, version_limit);
         let mut node = Rollcall::on(Options::cores(cores), folder.path());
         let mut observer = node.client();
         observer.subscribe_all(&["old".to_owned(), "new".to_owned()]);
@@ -375,7 +376,7 @@ on_one_and_two_cores! {
         let old = observer.list_until(|list| list.data_id == "old");
         assert_eq!((old.version, old.strings()), (version.wire(), vec!["before".into()]), "as it was, and at once");
 
-        let mut last = ceiling.wire();
+        let mut last = version_limit.wire();
         for round in 2..=4 {
             let mut publisher = node.client();
             for service in ["old", "new"] {
@@ -394,8 +395,8 @@ on_one_and_two_cores! {
 
     fn a_list_is_held_after_a_loss_of_power_until_its_publishers_are_back(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let (version, ceiling) = (by_clock(0), by_clock(60_000));
-        write_journal(folder.path(), [7; 16], version, ceiling);
+        let (version, version_limit) = (clock_version(0), clock_version(60_000));
+        write_journal(folder.path(), [7; 16], version, version_limit);
         let node = Rollcall::on(Options::cores(cores), folder.path());
         let services = ["old".to_owned()];
         let mut observer = node.client();
@@ -403,18 +404,18 @@ on_one_and_two_cores! {
         // Any push so far, even from another core, would arrive before the heartbeat response.
         assert_eq!(node.metric("rollcall_publishers_awaiting"), 1);
         observer.heartbeat();
-        assert_eq!(observer.lists_heard(), [], "the disk may hold less than subscribers do");
+        assert_eq!(observer.take_received_lists(), [], "the disk may hold less than subscribers do");
 
         node.client().publish_all(&services, "a", 2, "after");
 
         let list = observer.list();
         assert_eq!(list.strings(), ["after"]);
-        assert!(list.version > ceiling.wire(), "whatever was shown last was not above {ceiling:?}");
+        assert!(list.version > version_limit.wire(), "whatever was shown last was not above {version_limit:?}");
     }
 
     fn a_life_without_a_journal_leaves_none_that_is_outdated(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        write_journal(folder.path(), boot_id(), by_clock(0), by_clock(60_000));
+        write_journal(folder.path(), boot_id(), clock_version(0), clock_version(60_000));
         // Even a damaged journal does not prevent the start.
         fs::write(folder.path().join("journal/current"), b"damaged").expect("a folder of ours");
         let mut node = Rollcall::on(Options::cores(cores).set("data.journal", "off"), folder.path());
@@ -431,12 +432,12 @@ on_one_and_two_cores! {
 
     fn a_segment_that_was_never_begun_is_no_trouble(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let version = by_clock(0);
-        write_journal(folder.path(), boot_id(), version, by_clock(60_000));
-        let manifest = folder.path().join("journal/0/0").join(File::Manifest.to_string());
+        let version = clock_version(0);
+        write_journal(folder.path(), boot_id(), version, clock_version(60_000));
+        let manifest = folder.path().join("journal/0/0").join(JournalFile::Manifest.to_string());
         // Simulate a kill after the manifest listed the next segment but before that segment was
         // written.
-        let next = Manifest { key: 1, segments: vec![0, 1], is_last_to_begin: true, next_segment: 2 };
+        let next = Manifest { key: 1, segments: vec![0, 1], is_last_pending: true, next_segment: 2 };
         fs::write(manifest, next.encode()).expect("a folder of ours");
 
         let node = Rollcall::on(Options::cores(cores), folder.path());

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::frame::Frame;
 use rollcall_tests::hessian::Value;
-use rollcall_tests::messages::Registered;
-use rollcall_tests::{HANG, Options, RawClient, Registration, Rollcall, Text, eventually, timing};
+use rollcall_tests::messages::RegisterResult;
+use rollcall_tests::{
+    CLOSE_TIMEOUT, Options, RawClient, Registration, Rollcall, Text, eventually, timing,
+};
 
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
@@ -30,10 +32,10 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
     let started = Instant::now();
     let writing =
         std::thread::spawn(move || writer.write_all(&bytes).expect("the session reads on"));
-    let answers: Vec<_> = ids.into_iter().map(|id| client.answer(id)).collect();
+    let answers: Vec<_> = ids.into_iter().map(|id| client.response(id)).collect();
     let took = started.elapsed();
     for answer in answers {
-        let answer = Registered::of(&Value::decode(&answer.content));
+        let answer = RegisterResult::of(&Value::decode(&answer.content));
         assert!(answer.success && !answer.refused, "{answer:?}");
     }
     writing.join().expect("all was written");
@@ -50,7 +52,7 @@ on_one_and_two_cores! {
 
         let worst = times.into_iter().max().expect("there are some");
         // The one-second target applies to an optimized build.
-        let limit = if cfg!(debug_assertions) { HANG } else { Duration::from_secs(1) };
+        let limit = if cfg!(debug_assertions) { CLOSE_TIMEOUT } else { Duration::from_secs(1) };
         timing::report(&format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"), worst, limit);
     }
 
@@ -58,7 +60,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut subscribers: Vec<_> = (0..20).map(|_| node.client()).collect();
         for (number, subscriber) in subscribers.iter_mut().enumerate() {
-            subscriber.register_well(&Registration::new("storm", &format!("s{number}")).subscribe("zone"));
+            subscriber.register_ok(&Registration::new("storm", &format!("s{number}")).subscribe("zone"));
             subscriber.list();
         }
         let publishers: Vec<_> = (0..8).map(|place| {
@@ -67,7 +69,7 @@ on_one_and_two_cores! {
                 let service = Registration::new("storm", &format!("p{place}"));
                 for round in 1..=50 {
                     let value = Text::from(format!("publisher {place} round {round:02}"));
-                    publisher.register_well(&service.clone().version(round).publish(Some(&[value])));
+                    publisher.register_ok(&service.clone().version(round).publish(Some(&[value])));
                 }
                 publisher
             })
@@ -94,7 +96,7 @@ on_one_and_two_cores! {
         clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
         match RawClient::try_connect(node.addresses.bolt) {
-            Ok(mut fifth) => assert!(fifth.until_closed(HANG).is_empty()),
+            Ok(mut fifth) => assert!(fifth.until_closed(CLOSE_TIMEOUT).is_empty()),
             Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
         }
 

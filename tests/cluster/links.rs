@@ -127,20 +127,24 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
     let nodes = all(&cluster);
     let node = &nodes[0];
 
-    let other_name = Rollcall::left_alone(cluster.guest("elsewhere").set("cluster.name", "test"));
+    let other_name = Rollcall::start_unjoined(
+        cluster
+            .non_meta_options("elsewhere")
+            .set("cluster.name", "test"),
+    );
     let other_secret = cluster
         .secret("another-secret-altogether")
         .display()
         .to_string();
     let other_secret = cluster
-        .guest("spy")
+        .non_meta_options("spy")
         .set("cluster.secret_file", other_secret);
-    let other_secret = Rollcall::left_alone(other_secret);
-    let mut silent = TcpStream::connect(cluster.links[0]).expect("it listens");
+    let other_secret = Rollcall::start_unjoined(other_secret);
+    let mut silent = TcpStream::connect(cluster.peer_addresses[0]).expect("it listens");
     let mut oversize = vec![0xff; 4];
     oversize.extend([1; 60]);
     for bytes in [b"GET / HTTP/1.1\r\nHost: n0\r\n\r\n".to_vec(), oversize] {
-        let mut stranger = TcpStream::connect(cluster.links[0]).expect("it listens");
+        let mut stranger = TcpStream::connect(cluster.peer_addresses[0]).expect("it listens");
         stranger.write_all(&bytes).expect("a fresh socket");
         let mut heard = Vec::new();
         // The node closes with unread bytes, so the close may arrive as a reset.
@@ -178,14 +182,14 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
 fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_not() {
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
-    let guest = Rollcall::with(cluster.guest("guest"));
+    let guest = Rollcall::with(cluster.non_meta_options("guest"));
     eventually("the guest is there", || links(&guest).len() == 3);
     assert_eq!(ends(&guest), ["n0 out", "n1 out", "n2 out"]);
 
     let copy = tempfile::tempdir().expect("a temporary folder");
     let id = nodes[2].data_dir().join("node");
     std::fs::copy(id, copy.path().join("node")).expect("a small file");
-    let twin = Rollcall::left_alone_on(cluster.guest("twin"), copy.path());
+    let twin = Rollcall::start_unjoined_on(cluster.non_meta_options("twin"), copy.path());
 
     eventually("the twin is refused", || {
         (0..3).all(|node| refused(&nodes[node], "us", "twin") >= 1)
@@ -244,10 +248,10 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
     for index in 0..3 {
         // Each node gets its own certificate.
         let name = format!("n{index}");
-        let host = cluster.links[index].ip().to_string();
-        certificates.order("sign", &[&name, "--for", "node", "--hosts", &host]);
+        let host = cluster.peer_addresses[index].ip().to_string();
+        certificates.run_tls("sign", &[&name, "--for", "node", "--hosts", &host]);
         nodes[index].kill();
-        let options = certificates.among_nodes(&name, cluster.options(index));
+        let options = certificates.with_peer_tls(&name, cluster.options(index));
         nodes[index] = Rollcall::on(options, &cluster.data_dir(index));
         all_know_each_other(&nodes);
     }
@@ -255,13 +259,13 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
 
     for index in 0..3 {
         nodes[index].kill();
-        let options = certificates.among_nodes(&format!("n{index}"), cluster.options(index));
+        let options = certificates.with_peer_tls(&format!("n{index}"), cluster.options(index));
         let options = options.set("tls.links", "require");
         nodes[index] = Rollcall::on(options, &cluster.data_dir(index));
         all_know_each_other(&nodes);
     }
     // This node has the shared secret but no certificate.
-    let stranger = Rollcall::left_alone(cluster.guest("n9"));
+    let stranger = Rollcall::start_unjoined(cluster.non_meta_options("n9"));
     eventually("it is refused", || refused(&nodes[0], "us", "tls") > 0);
     assert!(links(&stranger).is_empty());
     assert!(are_under_tls(&nodes));

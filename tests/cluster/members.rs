@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{binary, freeze, signal};
 use rollcall_tests::{
-    Cluster, HANG, Options, Registration, Rollcall, Text, eventually, http, timing,
+    CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
 };
 use serde_json::Value as Json;
 
@@ -81,16 +81,16 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
     let cluster = Cluster::new();
     let mut nodes = start(&cluster);
     // This node is not in the meta list, so it follows the replicated state and forwards commands.
-    nodes.push(Rollcall::with(cluster.guest("guest")));
+    nodes.push(Rollcall::with(cluster.non_meta_options("guest")));
     all_in_step(&nodes);
     let service = Registration::new("service", "pub");
     let wanted = Registration::new("service", "sub");
     let (mut publisher, mut subscriber) = (nodes[2].client(), nodes[2].client());
     let mut configured = nodes[1].client();
-    configured.register_well(&Registration::new("limits", "conf").configure());
+    configured.register_ok(&Registration::new("limits", "conf").configure());
     configured.config();
-    publisher.register_well(&service.publish(Some(&[Text::from("one")])));
-    subscriber.register_well(&wanted.subscribe("dataCenter"));
+    publisher.register_ok(&service.publish(Some(&[Text::from("one")])));
+    subscriber.register_ok(&wanted.subscribe("dataCenter"));
     subscriber.list_of(&["one"]);
 
     nodes[3].put_config("limits", 7, "500");
@@ -101,9 +101,12 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
         eventually("no node pushes", || push_switch(node) == STOPPED);
         assert_eq!(value(node, "limits"), "500");
     }
-    publisher.register_well(&service.version(2).publish(Some(&[Text::from("two")])));
+    publisher.register_ok(&service.version(2).publish(Some(&[Text::from("two")])));
     subscriber.heartbeat();
-    assert!(subscriber.lists_heard().is_empty(), "pushes are stopped");
+    assert!(
+        subscriber.take_received_lists().is_empty(),
+        "pushes are stopped"
+    );
     nodes[0].stop_pushes(false);
     subscriber.list_of(&["two"]);
     let off = http::post_form(
@@ -121,7 +124,7 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
         "ips=127.0.0.1",
     );
     assert_eq!(open.json()["success"], true, "{open:?}");
-    subscriber.until_closed(HANG);
+    subscriber.until_closed(CLOSE_TIMEOUT);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use rollcall_core::limits;
 use rollcall_tests::http::{self, Reply};
 use rollcall_tests::program::free_port;
-use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, eventually};
+use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually};
 use serde_json::{Value as Json, json};
 
 /// Object keys to which optional features of serde_json give a meaning, and text that looks like the JSON around it.
@@ -96,7 +96,9 @@ impl Grpc {
 
     fn connect(at: SocketAddr) -> Self {
         let mut socket = TcpStream::connect(at).expect("the node listens");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        socket
+            .set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("a timeout");
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
         socket.write_all(preface).expect("the node reads");
         let mut client = Self {
@@ -294,7 +296,9 @@ fn a_value_that_looks_like_json_stays_text_over_plain_http_and_dns() {
         http::get(at, "/v1/services/shop").json()["providers"][0]["value"] == *value
     });
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a timeout");
     let txt_query = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x04shop\x08rollcall\0\0\x10\0\x01";
     socket.send_to(txt_query, dns).expect("a datagram");
     let mut answer = [0; 512];

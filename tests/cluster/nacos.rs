@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, cpu, eventually, http};
+use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
 use serde_json::json;
 
 /// The response codes of a heartbeat for a known and an unknown instance.
@@ -247,7 +247,9 @@ fn the_grpc_port_answers_the_http2_preface_with_its_settings() {
     let mut address = node.nacos();
     address.set_port(address.port() + 1_000);
     let mut client = TcpStream::connect(address).expect("it listens");
-    client.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    client
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a socket");
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     client.write_all(preface).expect("it reads");

@@ -7,14 +7,16 @@ use std::time::Instant;
 
 use rollcall_tests::program::{Addresses, binary, wait};
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Certificates, Cluster, PATIENCE, Rollcall, eventually, http};
+use rollcall_tests::{Certificates, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http};
 
-use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
+use rollcall_tests::truth::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
 
 /// Runs an admin command through this node. Returns its standard output, or its standard error on
 /// failure. Retries while there is no Raft leader, as an operator would.
 fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let mut command = Command::new(binary());
         let command = command.args(words.split(' '));
@@ -45,13 +47,13 @@ fn held(asked: &Rollcall, name: &str) -> (u64, u64) {
 fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let mut publishers = [
         publisher(&nodes[0], "first"),
         publisher(&nodes[1], "second"),
     ];
     let mut watching = subscribers(&nodes[..2]);
-    all_see(&mut watching, &["first", "second"]);
+    assert_all_receive(&mut watching, &["first", "second"]);
 
     let told = tell(&nodes[0], "drain n2").expect("others can keep it");
 
@@ -63,18 +65,18 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     // The drained state survives a restart. Only an operator can cancel it.
     nodes[2].stop();
     nodes[2].restart();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     assert_eq!(held(&nodes[1], "n2"), (0, 0));
     tell(&nodes[0], "drain n2 --cancel").expect("it may take part");
     eventually("it has its part", || held(&nodes[1], "n2").0 > 0);
     tell(&nodes[0], "drain n2").expect("it may leave again");
     publishers[0].publish_all(&services(), "first", 2, "meanwhile");
-    all_see(&mut watching, &["meanwhile", "second"]);
+    assert_all_receive(&mut watching, &["meanwhile", "second"]);
     nodes[2].stop();
     nodes.truncate(2);
-    settled(&nodes);
+    wait_until_settled(&nodes);
     publishers[1].publish_all(&services(), "second", 2, "afterwards");
-    all_see(&mut watching, &["meanwhile", "afterwards"]);
+    assert_all_receive(&mut watching, &["meanwhile", "afterwards"]);
     tell(&nodes[0], "drain n1").expect("one is left that can keep it");
     let refused = tell(&nodes[0], "drain n0").expect_err("nobody is left");
     assert!(
@@ -92,23 +94,23 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
 fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they_say() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes);
-    all_see(&mut watching, &["here"]);
+    assert_all_receive(&mut watching, &["here"]);
 
     tell(&nodes[0], "moves pause").expect("it is a switch");
-    nodes.push(Rollcall::with(cluster.guest("new")));
+    nodes.push(Rollcall::with(cluster.non_meta_options("new")));
     eventually("the new node is listed", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
         told["nodes"].as_array().map(Vec::len) == Some(4)
     });
     assert_eq!(held(&nodes[0], "new"), (0, 0));
     tell(&nodes[0], "moves resume").expect("it is a switch");
-    settled(&nodes);
+    wait_until_settled(&nodes);
     assert!(held(&nodes[0], "new").0 > 0);
     publisher.publish_all(&services(), "here", 2, "moved");
-    all_see(&mut watching, &["moved"]);
+    assert_all_receive(&mut watching, &["moved"]);
 
     tell(&nodes[3], "copies 2").expect("a number that may be");
     eventually("each slot has an owner and one copy", || {
@@ -117,7 +119,7 @@ fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they
         owned == all.iter().map(|(_, copied)| copied).sum::<u64>()
     });
     publisher.publish_all(&services(), "here", 3, "fewer copies");
-    all_see(&mut watching, &["fewer copies"]);
+    assert_all_receive(&mut watching, &["fewer copies"]);
 }
 
 /// An operator can trace a change through the logs of the nodes that handled it.
@@ -125,7 +127,7 @@ fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they
 fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed() {
     let cluster = Cluster::new().set("log.follow_one_in", 1);
     let nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let is_of_third = |service: &String| {
         let id = format!("{service}%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP");
         let path = format!("/api/servers/slot?dataInfoId={id}");
@@ -192,11 +194,11 @@ fn metas(asked: &Rollcall) -> Vec<String> {
 fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    nodes.push(Rollcall::with(cluster.guest("new")));
-    settled(&nodes);
+    nodes.push(Rollcall::with(cluster.non_meta_options("new")));
+    wait_until_settled(&nodes);
     let mut publisher = publisher(&nodes[2], "here");
     let mut watching = subscribers(&nodes);
-    all_see(&mut watching, &["here"]);
+    assert_all_receive(&mut watching, &["here"]);
 
     tell(&nodes[1], "meta replace n0 new").expect("both are there");
 
@@ -205,7 +207,7 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
         nodes.iter().all(knows)
     });
     publisher.publish_all(&services(), "here", 2, "replaced");
-    all_see(&mut watching, &["replaced"]);
+    assert_all_receive(&mut watching, &["replaced"]);
     // Two of the three current voters remain, which is a majority.
     let gone = id(&nodes[3], "n1");
     nodes[0].kill();
@@ -214,21 +216,21 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     tell(&nodes[3], &format!("meta remove {gone}")).expect("it is gone for good");
     nodes[3].stop();
     nodes[3].restart();
-    settled(&nodes[2..]);
+    wait_until_settled(&nodes[2..]);
     // The restarted node votes again, although no configured meta list names it.
     eventually("both decide", || metas(&nodes[2]) == ["n2", "new"]);
     publisher.publish_all(&services(), "here", 3, "two are left");
-    all_see(&mut watching[2..3], &["two are left"]);
+    assert_all_receive(&mut watching[2..3], &["two are left"]);
 }
 
 #[test]
 fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes[..1]);
-    all_see(&mut watching, &["here"]);
+    assert_all_receive(&mut watching, &["here"]);
     let refused = tell(&nodes[0], "meta recover --yes").expect_err("nothing is lost");
     assert!(
         refused.contains("the meta nodes have a majority"),
@@ -248,20 +250,20 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     let told = tell(&nodes[0], "meta recover --yes").expect("nobody else is there");
 
     assert!(told.contains("in generation 1"), "{told}");
-    settled(&nodes);
+    wait_until_settled(&nodes);
     publisher.publish_all(&services(), "here", 2, "alone");
-    all_see(&mut watching, &["alone"]);
+    assert_all_receive(&mut watching, &["alone"]);
     // A node that the recovery excluded exits when it learns of that. It can rejoin with an empty
     // data directory.
     let given_up = cluster.options(1);
     let mut given_up = given_up.command(&Addresses::free(), &cluster.data_dir(1));
     let mut given_up = given_up.spawn().expect("the binary");
-    assert_eq!(wait(&mut given_up, PATIENCE).code(), Some(69));
+    assert_eq!(wait(&mut given_up, WAIT_TIMEOUT).code(), Some(69));
     std::fs::remove_dir_all(cluster.data_dir(1)).expect("a folder of ours");
     nodes.push(cluster.start(1));
-    settled(&nodes);
+    wait_until_settled(&nodes);
     publisher.publish_all(&services(), "here", 3, "together");
-    all_see(&mut watching, &["together"]);
+    assert_all_receive(&mut watching, &["together"]);
 }
 
 #[test]
@@ -291,10 +293,12 @@ fn what_operators_have_set_is_put_back_elsewhere() {
 #[test]
 fn all_that_alarms_and_dashboard_ask_for_is_told() {
     let cluster = Cluster::new();
-    let alone = cluster.options(0).set("cluster.meta", cluster.links[0]);
+    let alone = cluster
+        .options(0)
+        .set("cluster.meta", cluster.peer_addresses[0]);
     // Only a node with a certificate exports the expiry metric.
     let certificates = Certificates::new();
-    let alone = certificates.on(alone);
+    let alone = certificates.with_client_tls(alone);
     let told = http::get(Rollcall::with(alone).addresses.data, "/metrics").body;
     let dashboard = include_str!("../../tuning/monitoring/dashboard.json");
     let asked = include_str!("../../tuning/monitoring/alerts.yml").to_owned() + dashboard;

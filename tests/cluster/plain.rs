@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
-use rollcall_tests::events::Stream;
+use rollcall_tests::events::SseStream;
 use rollcall_tests::program::{binary, signal};
 use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
 
@@ -18,15 +18,15 @@ on_one_and_two_cores! {
     fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).with_nacos());
         let mut bolt = node.client();
-        bolt.register_well(&Registration::new("shop", "s").subscribe("dataCenter"));
-        let mut stream = Stream::of(node.addresses.session, SHOP);
+        bolt.register_ok(&Registration::new("shop", "s").subscribe("dataCenter"));
+        let mut stream = SseStream::subscribe(node.addresses.session, SHOP);
         assert_eq!(stream.next(), [""; 0]);
 
         assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
 
         bolt.list_of(&["10.0.0.1:80"]);
         assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        bolt.register_well(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
+        bolt.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
         assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
         let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
         assert_eq!(gone.status, 200);
@@ -35,7 +35,7 @@ on_one_and_two_cores! {
 
     fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut stream = Stream::of(node.nacos(), SHOP);
+        let mut stream = SseStream::subscribe(node.nacos(), SHOP);
         stream.next();
 
         assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
@@ -166,7 +166,7 @@ fn what_is_said_to_one_node_of_a_cluster_is_read_at_another() {
             .map(|it| it.join().expect("it starts"))
             .collect()
     });
-    let mut stream = Stream::of(nodes[1].nacos(), SHOP);
+    let mut stream = SseStream::subscribe(nodes[1].nacos(), SHOP);
     stream.next();
 
     eventually("a node takes it", || {

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::frame::{Kind, Layout};
+use rollcall_tests::frame::{FrameKind, Layout};
 use rollcall_tests::hessian::Value;
-use rollcall_tests::messages::{self, Config};
+use rollcall_tests::messages::{self, PushedConfig};
 use rollcall_tests::{Acknowledge, List, RawClient, Registration, Rollcall, Text, cpu, timing};
 
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
 fn publish(client: &mut RawClient, registration: &Registration, strings: &[&str]) {
     let strings: Vec<Text> = strings.iter().map(|text| Text::from(*text)).collect();
-    client.register_well(&registration.publish(Some(&strings)));
+    client.register_ok(&registration.publish(Some(&strings)));
 }
 
 /// Asserts that a subscriber that fails pushes gets the latest list again. `refusal` selects how it
@@ -23,7 +23,7 @@ fn is_sent_again(cores: usize, refusal: Acknowledge) {
     let mut publisher = node.client();
     let mut subscriber = node.client();
     let service = Registration::new("again", "p");
-    subscriber.register_well(&Registration::new("again", "s").subscribe("zone"));
+    subscriber.register_ok(&Registration::new("again", "s").subscribe("zone"));
     assert!(subscriber.list().zones.is_empty());
 
     subscriber.acknowledge = refusal;
@@ -66,7 +66,7 @@ on_one_and_two_cores! {
         let mut subscriber = node.client();
         subscriber.acknowledge = Acknowledge::Error;
 
-        subscriber.register_well(&Registration::new("first", "s").subscribe("zone"));
+        subscriber.register_ok(&Registration::new("first", "s").subscribe("zone"));
 
         subscriber.list_of(&["value"]);
         subscriber.list_of(&["value"]);
@@ -77,7 +77,7 @@ on_one_and_two_cores! {
         let mut client = node.client();
         publish(&mut client, &Registration::new("service", "p").zone("OTHER"), &["value"]);
 
-        client.register_well(&Registration::new("service", "s").subscribe("dataCenter"));
+        client.register_ok(&Registration::new("service", "s").subscribe("dataCenter"));
 
         let list = client.list();
         let expected = List {
@@ -103,7 +103,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut client = node.client();
 
-        client.register_well(&Registration::new("nobody", "s").subscribe("global"));
+        client.register_ok(&Registration::new("nobody", "s").subscribe("global"));
 
         let list = client.list();
         assert_eq!((list.version, list.zones.len()), (1, 0));
@@ -114,16 +114,16 @@ on_one_and_two_cores! {
         let mut client = node.client();
         let service = Registration::new("leaving", "p");
         publish(&mut client, &service, &["value"]);
-        client.register_well(&Registration::new("leaving", "s").subscribe("global"));
+        client.register_ok(&Registration::new("leaving", "s").subscribe("global"));
         let full = client.list_of(&["value"]);
 
-        client.register_well(&service.version(2).publish(None));
+        client.register_ok(&service.version(2).publish(None));
 
         let empty = client.list();
         assert!(empty.zones.is_empty() && empty.version > full.version, "{empty:?}");
         // A later subscriber gets the same version: the service is known but empty.
         let mut late = node.client();
-        late.register_well(&Registration::new("leaving", "late").subscribe("global"));
+        late.register_ok(&Registration::new("leaving", "late").subscribe("global"));
         assert_eq!(late.list().version, empty.version);
     }
 
@@ -133,7 +133,7 @@ on_one_and_two_cores! {
         let mut subscriber = node.client();
         for number in 0..200 {
             let registration = Registration::new("popular", &format!("s{number}"));
-            subscriber.register_well(&registration.subscribe(SCOPES[number % 3]));
+            subscriber.register_ok(&registration.subscribe(SCOPES[number % 3]));
         }
         for _ in 0..200 {
             assert_eq!(subscriber.list().regist_ids.len(), 1, "a first push is for one");
@@ -147,7 +147,7 @@ on_one_and_two_cores! {
         assert_eq!((scopes.len(), told.len()), (3, 200));
         assert!(lists.iter().all(|list| list.strings() == ["news"] && list.version == lists[0].version));
         subscriber.heartbeat();
-        assert_eq!(subscriber.lists_heard(), [], "nothing is said twice");
+        assert_eq!(subscriber.take_received_lists(), [], "nothing is said twice");
     }
 
     fn a_publisher_that_changes_nothing_pushes_nothing(cores: usize) {
@@ -156,7 +156,7 @@ on_one_and_two_cores! {
         let mut subscriber = node.client();
         let service = Registration::new("same", "p");
         publish(&mut publisher, &service, &["value"]);
-        subscriber.register_well(&Registration::new("same", "s").subscribe("zone"));
+        subscriber.register_ok(&Registration::new("same", "s").subscribe("zone"));
         subscriber.list_of(&["value"]);
 
         let mut again = node.client();
@@ -170,11 +170,11 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut client = node.client();
         let subscriber = Registration::new("service", "s");
-        client.register_well(&subscriber.subscribe("zone"));
+        client.register_ok(&subscriber.subscribe("zone"));
         client.list();
 
-        client.register_well(&subscriber.version(2).unsubscribe("zone"));
-        client.register_well(&Registration::new("service", "other").subscribe("zone"));
+        client.register_ok(&subscriber.version(2).unsubscribe("zone"));
+        client.register_ok(&Registration::new("service", "other").subscribe("zone"));
         client.list();
         publish(&mut client, &Registration::new("service", "p"), &["value"]);
 
@@ -185,7 +185,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut client = node.client();
         let service = Registration::new("order", "p");
-        client.register_well(&Registration::new("order", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("order", "s").subscribe("zone"));
         client.list();
 
         publish(&mut client, &service.clone().version(3), &["third"]);
@@ -200,7 +200,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut client = node.client();
 
-        client.register_well(&Registration::new("setting", "c").version(0).configure());
+        client.register_ok(&Registration::new("setting", "c").version(0).configure());
 
         assert_eq!(client.config().value, None);
         node.put_config("setting", 1, "one");
@@ -212,7 +212,7 @@ on_one_and_two_cores! {
         node.remove_config("setting", 3);
         config_of(&mut client, None);
         let mut late = node.client();
-        late.register_well(&Registration::new("setting", "late").version(0).configure());
+        late.register_ok(&Registration::new("setting", "late").version(0).configure());
         assert_eq!(late.config().value, None);
     }
 
@@ -222,7 +222,7 @@ on_one_and_two_cores! {
         let mut before = node.client();
         let service = Registration::new("stopped", "p");
         publish(&mut publisher, &service, &["0"]);
-        before.register_well(&Registration::new("stopped", "before").subscribe("zone"));
+        before.register_ok(&Registration::new("stopped", "before").subscribe("zone"));
         before.list_of(&["0"]);
 
         node.stop_pushes(true);
@@ -230,11 +230,11 @@ on_one_and_two_cores! {
             publish(&mut publisher, &service.clone().version(1 + round), &[&round.to_string()]);
         }
         let mut during = node.client();
-        during.register_well(&Registration::new("stopped", "during").subscribe("zone"));
-        during.register_well(&Registration::new("stopped", "configurator").version(0).configure());
+        during.register_ok(&Registration::new("stopped", "during").subscribe("zone"));
+        during.register_ok(&Registration::new("stopped", "configurator").version(0).configure());
         for client in [&mut before, &mut during] {
             client.heartbeat();
-            assert_eq!(client.lists_heard(), []);
+            assert_eq!(client.take_received_lists(), []);
         }
         node.stop_pushes(false);
 
@@ -254,13 +254,13 @@ on_one_and_two_cores! {
 
         publish(&mut client, &plain, &["plain"]);
         for other in &others {
-            client.register_well(&other.subscribe("global"));
+            client.register_ok(&other.subscribe("global"));
             assert_eq!(client.list().version, 1, "nothing is known of {other:?}");
             publish(&mut client, other, &["other"]);
             assert_eq!(client.list().strings(), ["other"]);
         }
 
-        client.register_well(&plain.subscribe("global"));
+        client.register_ok(&plain.subscribe("global"));
         assert_eq!(client.list().strings(), ["plain"]);
     }
 
@@ -270,7 +270,7 @@ on_one_and_two_cores! {
 
         let id = client.send(&messages::sync_config());
 
-        let answer = Value::decode(&client.answer(id).content);
+        let answer = Value::decode(&client.response(id).content);
         assert_eq!(answer.field("success"), &Value::Bool(true));
         assert_eq!(answer.field("availableSegments"), &Value::List(vec![Value::Text("DefaultDataCenter".into())]));
         assert_eq!(answer.field("retryInterval").number(), Some(0));
@@ -287,7 +287,7 @@ on_one_and_two_cores! {
 
             client.send_bytes(&request.encode());
 
-            let answer = client.answer(request.id);
+            let answer = client.response(request.id);
             assert_eq!((answer.layout, answer.codec), (layout, 1));
             let push = client.push("ReceivedData");
             assert_eq!(push.layout, layout);
@@ -299,13 +299,13 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut client = node.client();
         let mut request = client.request(&Registration::new("quiet", "s").subscribe("zone"));
-        request.kind = Kind::OneWay;
+        request.kind = FrameKind::OneWay;
 
         client.send_bytes(&request.encode());
 
         client.list();
         client.heartbeat();
-        client.register_well(&Registration::new("quiet", "t").subscribe("zone"));
+        client.register_ok(&Registration::new("quiet", "t").subscribe("zone"));
         client.list();
     }
 
@@ -330,7 +330,7 @@ on_one_and_two_cores! {
         let mut reader = node.client();
         let mut sleepers: Vec<_> = (0..20).map(|_| node.client()).collect();
         let service = Registration::new("loud", "p");
-        reader.register_well(&Registration::new("loud", "reader").subscribe("zone"));
+        reader.register_ok(&Registration::new("loud", "reader").subscribe("zone"));
         reader.list();
         for (number, sleeper) in sleepers.iter_mut().enumerate() {
             sleeper.send(&Registration::new("loud", &format!("sleeper {number}")).subscribe("zone"));
@@ -352,7 +352,7 @@ on_one_and_two_cores! {
     }
 }
 
-fn config_of(client: &mut RawClient, value: Option<&str>) -> Config {
+fn config_of(client: &mut RawClient, value: Option<&str>) -> PushedConfig {
     loop {
         let config = client.config();
         if config.value == value.map(Text::from) {

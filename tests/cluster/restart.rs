@@ -55,8 +55,8 @@ on_one_and_two_cores! {
         for round in 1..=3 {
             let mut client = node.client();
             let service = Registration::new("service", "p").version(round);
-            client.register_well(&service.publish(Some(&[format!("round {round}").into()])));
-            client.register_well(&Registration::new("service", "s").subscribe("zone"));
+            client.register_ok(&service.publish(Some(&[format!("round {round}").into()])));
+            client.register_ok(&Registration::new("service", "s").subscribe("zone"));
 
             let list = client.list_of(&[&format!("round {round}")]);
 
@@ -95,8 +95,8 @@ on_one_and_two_cores! {
         }
         node.stop_pushes(false);
         let mut client = node.client();
-        client.register_well(&Registration::new("black", "p").publish(Some(&["value".into()])));
-        client.register_well(&Registration::new("black", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("black", "p").publish(Some(&["value".into()])));
+        client.register_ok(&Registration::new("black", "s").subscribe("zone"));
         assert!(client.list().zones.is_empty(), "every core knows the blacklist");
     }
 
@@ -105,7 +105,7 @@ on_one_and_two_cores! {
         let publish = |node: &Rollcall, app: &str, version| {
             let mut client = node.client();
             let registration = Registration::new("service", app).app(app).version(version);
-            client.register_well(&registration.publish(Some(&[app.into()])));
+            client.register_ok(&registration.publish(Some(&[app.into()])));
             client
         };
         let observe = |node: &Rollcall| subscriber(node, &["service".to_owned()]);
@@ -130,7 +130,7 @@ on_one_and_two_cores! {
         let (mut pay, _shop) = (publish(&node, "pay", 2), publish(&node, "shop", 2));
         assert_eq!(observe(&node).list().strings(), ["shop"]);
         turn(&node, "clientOpen", "pay");
-        pay.until_closed(rollcall_tests::PATIENCE);
+        pay.until_closed(rollcall_tests::WAIT_TIMEOUT);
         let _pay = publish(&node, "pay", 3);
         observe(&node).list_of(&["pay", "shop"]);
 
@@ -168,7 +168,7 @@ on_one_and_two_cores! {
         assert!(began.elapsed() >= grace, "gone after {:?}", began.elapsed());
         assert_whole(&lists, services.len(), &before);
         subscriber.heartbeat();
-        assert_eq!(subscriber.lists_heard(), []);
+        assert_eq!(subscriber.take_received_lists(), []);
         assert_eq!(node.metric("rollcall_publishers_awaiting"), 0);
     }
 
@@ -204,7 +204,7 @@ on_one_and_two_cores! {
         leaves.publish_all(&services, "leaves", 1, "leaves");
         for service in [unregistered, emptied] {
             let registration = Registration::new(service, &format!("leaves of {service}"));
-            leaves.register_well(&registration.version(2).publish(None));
+            leaves.register_ok(&registration.version(2).publish(None));
         }
         leaves.close();
         let left = [(unregistered, &["stays"][..]), (closed, &["stays"]), (emptied, &[])];

@@ -9,7 +9,7 @@ use std::thread;
 
 use rollcall_tests::program::{Addresses, free_port, wait};
 use rollcall_tests::seccomp::{self, ENOSYS, EPERM, IO_URING_CALLS};
-use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, http};
+use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, http};
 
 const ON_EPOLL: &str = r#"rollcall_runtime_info{runtime="epoll"}"#;
 const FALLBACK: &str = "using the slower epoll runtime";
@@ -44,7 +44,7 @@ fn with_locked_kib(kib: u32, node: &Command) -> Command {
 fn failed_start(command: &mut Command) -> String {
     let log = tempfile::NamedTempFile::new().expect("a temporary file");
     command.stderr(log.reopen().expect("the log file"));
-    let status = wait(&mut command.spawn().expect("a process"), PATIENCE);
+    let status = wait(&mut command.spawn().expect("a process"), WAIT_TIMEOUT);
     let log = std::fs::read_to_string(log.path()).expect("the log file");
     assert_eq!(status.code(), Some(69), "{log}");
     assert!(!log.contains(r#""ready""#), "{log}");
@@ -153,7 +153,9 @@ fn systemd_is_notified_at_an_abstract_socket() {
 }
 
 fn receives_ready(manager: &UnixDatagram) -> bool {
-    manager.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    manager
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a timeout");
     let mut message = [0; 1024];
     while let Ok(length) = manager.recv(&mut message) {
         if message[..length].starts_with(b"READY=1") {

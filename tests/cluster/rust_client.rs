@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rollcall_client::{Change, Client, Error, Event, Scope, Settings, Tls, tokio};
 use rollcall_tests::messages::Registration;
-use rollcall_tests::{Certificates, Cluster, Options, PATIENCE, Rollcall, eventually, http};
+use rollcall_tests::{Certificates, Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, http};
 
-use rollcall_tests::access::key;
-use rollcall_tests::truth::settled;
+use rollcall_tests::access::add_key;
+use rollcall_tests::truth::wait_until_settled;
 
 const SERVICE: &str = "com.example.Echo";
 /// More registrations than the client sends to a server in one batch.
@@ -89,9 +89,9 @@ impl Publisher<'_> {
 impl Subscriber<'_> {
     fn change(&mut self) -> Change {
         match self {
-            Self::Waits(subscriber) => subscriber.next_within(PATIENCE),
+            Self::Waits(subscriber) => subscriber.next_within(WAIT_TIMEOUT),
             Self::Tokio(runtime, subscriber) => {
-                let next = async { ::tokio::time::timeout(PATIENCE, subscriber.next()).await };
+                let next = async { ::tokio::time::timeout(WAIT_TIMEOUT, subscriber.next()).await };
                 runtime.block_on(next).ok().flatten()
             }
         }
@@ -116,7 +116,7 @@ impl Subscriber<'_> {
 fn at(node: &Rollcall) -> Settings {
     Settings::from(node.addresses.session.to_string())
         .app("tests")
-        .patience(PATIENCE)
+        .patience(WAIT_TIMEOUT)
 }
 
 /// Adds an event handler to the settings and returns the receiver of its events.
@@ -128,7 +128,7 @@ fn heard(settings: Settings) -> (Settings, Receiver<Event>) {
 
 fn until<T>(events: &Receiver<Event>, mut wanted: impl FnMut(Event) -> Option<T>) -> T {
     loop {
-        let event = events.recv_timeout(PATIENCE).expect("it happens");
+        let event = events.recv_timeout(WAIT_TIMEOUT).expect("it happens");
         if let Some(found) = wanted(event) {
             return found;
         }
@@ -153,7 +153,7 @@ on_one_and_two_cores! {
 
             // This provider disconnects without unregistering.
             let mut provider = node.client();
-            provider.register_well(&Registration::new(SERVICE, "other").publish(Some(&["10.0.0.2:80".into()])));
+            provider.register_ok(&Registration::new(SERVICE, "other").publish(Some(&["10.0.0.2:80".into()])));
             list.lists_until(&["10.0.0.2:80"]);
             // Resubscribing immediately after unsubscribing delivers the list again.
             drop(list);
@@ -216,8 +216,8 @@ on_one_and_two_cores! {
 
     fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
         let node = Rollcall::start(cores);
-        key(&node, "anonymous", &["--subscribe", "none"]);
-        let secret = key(&node, "orders", &["--publish", "orders*", "--subscribe", "*"]);
+        add_key(&node, "anonymous", &["--subscribe", "none"]);
+        let secret = add_key(&node, "orders", &["--publish", "orders*", "--subscribe", "*"]);
 
         for client in Rust::both(&at(&node).key("orders", &secret)) {
             let _publisher = client.publish("orders", &["10.0.0.1:80"]).expect("taken");
@@ -236,7 +236,7 @@ on_one_and_two_cores! {
     fn it_speaks_tls_and_knows_whom_to(cores: usize) {
         let certificates = Certificates::new();
         let options = Options::cores(cores).set("tls.bolt", "require");
-        let node = Rollcall::with(certificates.on(options));
+        let node = Rollcall::with(certificates.with_client_tls(options));
         let authority = |name: &str| Tls::trusting(certificates.file(name));
         let own = |tls: Tls| tls.showing(certificates.file("client.pem"), certificates.file("client.key"));
 
@@ -275,10 +275,15 @@ on_one_and_two_cores! {
 fn a_node_that_dies_is_replaced_by_another() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let observer = Client::connect(at(&nodes[1])).expect("settings");
     let mut list = observer.subscribe(SERVICE).expect("a name");
-    assert!(list.next_within(PATIENCE).expect("a list").list.is_empty());
+    assert!(
+        list.next_within(WAIT_TIMEOUT)
+            .expect("a list")
+            .list
+            .is_empty()
+    );
     let (settings, events) = heard(at(&nodes[0]));
     let connected = || {
         until(&events, |event| match event {

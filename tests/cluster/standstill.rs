@@ -38,7 +38,7 @@ on_one_and_two_cores! {
             publishes(client, number);
             client.heartbeat();
         }
-        observer.register_well(&Registration::new("standstill", "s").subscribe("zone"));
+        observer.register_ok(&Registration::new("standstill", "s").subscribe("zone"));
         observer.list_until(|list| list.strings().len() == 12);
         let mut dead = node.client();
         publishes(&mut dead, 12);
@@ -55,7 +55,7 @@ on_one_and_two_cores! {
             }
         });
 
-        let _beats: Vec<_> = clients.iter().chain([&observer]).map(Heartbeats::of).collect();
+        let _beats: Vec<_> = clients.iter().chain([&observer]).map(Heartbeats::start).collect();
         // In the end only the dead client is missing, and no live one is ever missing.
         let all: Vec<Text> = (0..12).map(|number| value(number).as_str().into()).collect();
         observer.list_until(|list| {

@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
 use rollcall_core::cluster::link::{
-    Advertised, Handshake, Hello, Identity, Meant, Protocols, Purpose, Roles,
+    Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
 };
 use rollcall_core::model::names::NodeId;
 use rollcall_tests::frame::Frame;
@@ -66,9 +66,9 @@ impl Face {
         let mut tls = tls.expect("a client");
         let socket = TcpStream::connect(port.address).expect("it listens");
         // A flipped bit in a length makes both sides wait for more, so use a short timeout.
-        let patience = turned.map_or(10_000, |_| 100);
+        let timeout = turned.map_or(10_000, |_| 100);
         socket
-            .set_read_timeout(Some(Duration::from_millis(patience)))
+            .set_read_timeout(Some(Duration::from_millis(timeout)))
             .expect("a time");
         let mut wire = Wire { socket, turned };
         let mut stream = rustls::Stream::new(&mut tls, &mut wire);
@@ -186,7 +186,7 @@ fn ports(node: &Rollcall, links: SocketAddr) -> Vec<Port> {
 
 /// The first message of the peer handshake.
 fn hello() -> Vec<u8> {
-    let identity = Identity {
+    let identity = NodeIdentity {
         cluster: "tests".into(),
         cluster_id: None,
         generation: 0,
@@ -194,13 +194,13 @@ fn hello() -> Vec<u8> {
         name: "n9".into(),
         incarnation: 9,
         roles: Roles::ALL,
-        protocols: Protocols::OURS,
+        protocols: ProtocolRange::SUPPORTED,
         advertised: Advertised::default(),
     };
     let hello = Hello {
         identity,
-        meant: Meant::Address("".into()),
-        purpose: Purpose::PRESENCE,
+        target: DialTarget::Address("".into()),
+        purpose: LinkPurpose::PRESENCE,
         highest_stamp: 0,
         wall_ms: 0,
     };
@@ -241,7 +241,7 @@ fn nobody_is_heard_without_a_certificate_that_counts() {
     let certificates = Certificates::new();
     let links = free_port(Ipv4Addr::new(127, 0, 0, 2));
     let options = Options::cores(1).with_nacos();
-    let options = certificates.among_nodes("node", certificates.on(options));
+    let options = certificates.with_peer_tls("node", certificates.with_client_tls(options));
     let options = options
         .set("tls.bolt", "require")
         .set("tls.nacos", "require")
@@ -250,11 +250,11 @@ fn nobody_is_heard_without_a_certificate_that_counts() {
         .set("cluster.meta", links)
         .set("cluster.listen", links);
     let node = Rollcall::with(options);
-    certificates.order("sign", &["lost"]);
+    certificates.run_tls("sign", &["lost"]);
     let lost = Face::new("lost", &certificates, Some(made(&certificates, "lost")));
     let ports = ports(&node, links);
     assert!(lost.is_heard(1, &ports[0], None));
-    certificates.order("revoke", &["lost"]);
+    certificates.run_tls("revoke", &["lost"]);
     signal(node.pid(), "HUP");
     rollcall_tests::eventually("it is revoked", || !lost.is_heard(1, &ports[0], None));
 

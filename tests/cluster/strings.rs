@@ -7,9 +7,9 @@ on_one_and_two_cores! {
     fn strings_of_any_utf_16_reach_a_raw_client_unchanged(cores: usize) {
         let node = Rollcall::start(cores);
         let (mut publisher, mut subscriber) = (node.client(), node.client());
-        publisher.register_well(&Registration::new("hard", "p").publish(Some(&hard_strings())));
+        publisher.register_ok(&Registration::new("hard", "p").publish(Some(&hard_strings())));
 
-        subscriber.register_well(&Registration::new("hard", "s").subscribe("zone"));
+        subscriber.register_ok(&Registration::new("hard", "s").subscribe("zone"));
 
         let list = subscriber.list_until(|list| !list.zones.is_empty());
         assert_eq!(list.zones["DEFAULT_ZONE"], hard_strings());
@@ -19,7 +19,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         let mut publisher = node.client();
         let mut subscriber = node.client();
-        subscriber.register_well(&Registration::new("bytes", "s").subscribe("zone"));
+        subscriber.register_ok(&Registration::new("bytes", "s").subscribe("zone"));
         assert!(subscriber.list().zones.is_empty());
         // Nine units in chunks of 2, 3, 0 and 4. This is valid, but no encoder would write it.
         let chunks = b"s\x00\x02abs\x00\x03cdes\x00\x00S\x00\x04fghi";

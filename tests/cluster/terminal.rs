@@ -13,7 +13,7 @@ const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
 
 fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
     let registration = Registration::new(service, service).version(version);
-    client.register_well(&registration.publish(Some(&[Text::from(value)])));
+    client.register_ok(&registration.publish(Some(&[Text::from(value)])));
 }
 
 /// Runs `rollcall top`. Returns its output and the cells of each row of the service table.
@@ -41,10 +41,10 @@ on_one_and_two_cores! {
         for service in ["quiet", "other"] {
             publish(&mut client, service, 1, "10.0.0.1:80");
         }
-        client.register_well(&Registration::new(ECHO, "sees").subscribe("zone"));
-        node.client().register_well(&Registration::new(ECHO, "sees").subscribe("global"));
+        client.register_ok(&Registration::new(ECHO, "sees").subscribe("zone"));
+        node.client().register_ok(&Registration::new(ECHO, "sees").subscribe("global"));
         let mut other = node.client();
-        other.register_well(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
+        other.register_ok(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
 
         for version in 1..=50 {
             publish(&mut client, ECHO, version, &format!("10.0.0.{version}:80"));
@@ -65,7 +65,7 @@ fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are
     let nodes = cluster.start_all();
     let mut client = nodes[0].client();
     let mut other = nodes[1].client();
-    other.register_well(&Registration::new("shop", "sees").subscribe("global"));
+    other.register_ok(&Registration::new("shop", "sees").subscribe("global"));
     for version in 1..=20 {
         publish(
             &mut client,

@@ -11,25 +11,26 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     let certificates = Certificates::new();
     // Loopback connections get no admin permissions.
     let options = Options::cores(1).set("admin.trust_loopback", "false");
-    let node = Rollcall::with(certificates.on(options));
+    let node = Rollcall::with(certificates.with_client_tls(options));
     let status = |name| {
-        let asked = certificates.operate(name, &["status"], node.addresses.meta);
+        let asked = certificates.run_as_operator(name, &["status"], node.addresses.meta);
         (
             asked.status.success(),
             String::from_utf8_lossy(&asked.stderr).into_owned(),
         )
     };
-    certificates.order("sign", &["another", "--for", "operator"]);
+    certificates.run_tls("sign", &["another", "--for", "operator"]);
     assert!(status("operator").0 && status("another").0);
     let ordered = |name, key| {
-        let asked = certificates.operate(name, &["access", "add-key", key], node.addresses.meta);
+        let asked =
+            certificates.run_as_operator(name, &["access", "add-key", key], node.addresses.meta);
         asked.status.success()
     };
     assert!(ordered("operator", "one") && !ordered("client", "two"));
     // A node certificate identifies the node but gives no access to the admin API.
     assert!(!status("node").0);
 
-    certificates.order("revoke", &["another"]);
+    certificates.run_tls("revoke", &["another"]);
     signal(node.pid(), "HUP");
     eventually("it is refused", || !status("another").0);
     assert!(
@@ -41,7 +42,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     cpu::release();
 
     // The node detects a replaced file without a signal.
-    certificates.order(
+    certificates.run_tls(
         "sign",
         &["node", "--for", "node", "--hosts", "elsewhere.example"],
     );
@@ -56,7 +57,8 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
 #[test]
 fn a_port_that_requires_tls_closes_a_plaintext_connection() {
     let certificates = Certificates::new();
-    let node = Rollcall::with(certificates.on(Options::cores(1).set("tls.bolt", "require")));
+    let node =
+        Rollcall::with(certificates.with_client_tls(Options::cores(1).set("tls.bolt", "require")));
     let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
 
     plain.write_all(&[1, 0, 1, 0]).expect("room");

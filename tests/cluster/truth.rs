@@ -4,12 +4,14 @@
 use std::net::TcpStream;
 
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
+use rollcall_tests::truth::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
 
 fn start(cluster: &Cluster) -> Vec<Rollcall> {
     let nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     nodes
 }
 
@@ -41,10 +43,10 @@ fn what_is_published_at_any_node_is_listed_at_all() {
     let second = publisher(&nodes[1], "second");
     let _third = publisher(&nodes[2], "third");
     let mut subscribers = subscribers(&nodes);
-    all_see(&mut subscribers, &["first", "second", "third"]);
+    assert_all_receive(&mut subscribers, &["first", "second", "third"]);
 
     first.publish_all(&services(), "first", 2, "changed");
-    all_see(&mut subscribers, &["changed", "second", "third"]);
+    assert_all_receive(&mut subscribers, &["changed", "second", "third"]);
 
     second.close();
     for subscriber in &mut subscribers {
@@ -52,7 +54,7 @@ fn what_is_published_at_any_node_is_listed_at_all() {
     }
     let mut late = nodes[1].client();
     late.subscribe_all(&services());
-    all_see(std::slice::from_mut(&mut late), &["changed", "third"]);
+    assert_all_receive(std::slice::from_mut(&mut late), &["changed", "third"]);
 }
 
 #[test]
@@ -62,18 +64,18 @@ fn a_killed_owner_is_followed_by_its_copies_and_nobody_is_shown_less() {
     let mut first = publisher(&nodes[0], "first");
     let _second = publisher(&nodes[1], "second");
     let mut watching = subscribers(&nodes[..2]);
-    all_see(&mut watching, &["first", "second"]);
+    assert_all_receive(&mut watching, &["first", "second"]);
 
     nodes[2].kill();
     first.publish_all(&services(), "first", 2, "after");
 
-    all_see(&mut watching, &["after", "second"]);
+    assert_all_receive(&mut watching, &["after", "second"]);
     nodes[2].restart();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     first.publish_all(&services(), "first", 3, "later");
-    all_see(&mut watching, &["later", "second"]);
+    assert_all_receive(&mut watching, &["later", "second"]);
     let mut back = subscribers(&nodes[2..]);
-    all_see(&mut back, &["later", "second"]);
+    assert_all_receive(&mut back, &["later", "second"]);
 }
 
 #[test]
@@ -83,20 +85,20 @@ fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
     let mut first = publisher(&nodes[0], "first");
     let mut second = publisher(&nodes[2], "second");
     let mut watching = subscribers(&nodes);
-    all_see(&mut watching, &["first", "second"]);
+    assert_all_receive(&mut watching, &["first", "second"]);
 
     freeze(nodes[2].pid());
     let served = |node: &Rollcall| http::get(node.addresses.session, "/api/servers/query").body;
     let frozen = nodes[2].addresses.bolt.to_string();
     eventually("it is missed", || !served(&nodes[0]).contains(&frozen));
     first.publish_all(&services(), "first", 2, "meanwhile");
-    all_see(&mut watching[..2], &["meanwhile", "second"]);
+    assert_all_receive(&mut watching[..2], &["meanwhile", "second"]);
     signal(nodes[2].pid(), "CONT");
 
-    all_see(&mut watching[2..], &["meanwhile", "second"]);
-    settled(&nodes);
+    assert_all_receive(&mut watching[2..], &["meanwhile", "second"]);
+    wait_until_settled(&nodes);
     second.publish_all(&services(), "second", 2, "again");
-    all_see(&mut watching, &["meanwhile", "again"]);
+    assert_all_receive(&mut watching, &["meanwhile", "again"]);
 }
 
 #[test]
@@ -108,7 +110,7 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
         let publishers = nodes.iter().zip(all);
         let publishers: Vec<_> = publishers.map(|(node, it)| publisher(node, it)).collect();
         let mut watching = subscribers(&nodes);
-        all_see(&mut watching, &all);
+        assert_all_receive(&mut watching, &all);
 
         nodes.iter_mut().for_each(Rollcall::kill);
         drop((publishers, watching));
@@ -124,12 +126,12 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
         for node in back {
             let mut early = node.client();
             early.subscribe_all(&services());
-            all_see(std::slice::from_mut(&mut early), &all);
+            assert_all_receive(std::slice::from_mut(&mut early), &all);
         }
         nodes[order[2]].restart();
         let _second = publisher(&nodes[order[2]], "second");
         let mut late = subscribers(&nodes);
-        all_see(&mut late, &all);
+        assert_all_receive(&mut late, &all);
     }
 }
 
@@ -142,10 +144,10 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
     let quiet = publisher(&nodes[0], "quiet");
     nodes[2].kill();
     nodes[2].restart();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     drop(nodes.remove(1));
-    settled(&nodes);
-    all_see(&mut subscribers(&nodes), &["quiet"]);
+    wait_until_settled(&nodes);
+    assert_all_receive(&mut subscribers(&nodes), &["quiet"]);
 
     nodes.iter_mut().for_each(Rollcall::kill);
     drop(quiet);
@@ -155,14 +157,14 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
         }
     });
 
-    all_see(&mut subscribers(&nodes), &["quiet"]);
+    assert_all_receive(&mut subscribers(&nodes), &["quiet"]);
 }
 
 #[test]
 fn nodes_that_have_one_role_each_show_one_truth() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.start_apart(3, 2);
-    settled(&nodes);
+    let mut nodes = cluster.start_single_role_nodes(3, 2);
+    wait_until_settled(&nodes);
     for node in &nodes[..6] {
         let refused = TcpStream::connect(node.addresses.bolt);
         assert!(refused.is_err(), "it serves no clients");
@@ -170,14 +172,14 @@ fn nodes_that_have_one_role_each_show_one_truth() {
     let mut first = publisher(&nodes[6], "first");
     let _second = publisher(&nodes[7], "second");
     let mut watching = subscribers(&nodes[6..]);
-    all_see(&mut watching, &["first", "second"]);
+    assert_all_receive(&mut watching, &["first", "second"]);
     nodes.iter().for_each(tells_of_the_whole_cluster);
 
     nodes[3].kill();
     first.publish_all(&services(), "first", 2, "after");
-    all_see(&mut watching, &["after", "second"]);
+    assert_all_receive(&mut watching, &["after", "second"]);
 
     nodes[..3].iter_mut().for_each(Rollcall::kill);
     first.publish_all(&services(), "first", 3, "without meta");
-    all_see(&mut watching, &["without meta", "second"]);
+    assert_all_receive(&mut watching, &["without meta", "second"]);
 }

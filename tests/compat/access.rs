@@ -1,22 +1,23 @@
 //! Access keys, with third-party clients.
 
-use rollcall_tests::access::{done, key, order};
-use rollcall_tests::{Client, Options, Published, Rollcall, eventually, http};
+use rollcall_tests::access::{add_key, run_access, run_access_ok};
+use rollcall_tests::{ClientKind, Options, Rollcall, SimClient, eventually, http};
 
 /// The clients that accept a user name and a password.
-const WITH_PASSWORD: [Published; 5] = [
-    Published::Nacos("3.2.1"),
-    Published::Nacos("1.4.8"),
-    Published::NacosPython,
-    Published::NacosGo,
-    Published::NacosNode,
+const WITH_PASSWORD: [ClientKind; 5] = [
+    ClientKind::Nacos("3.2.1"),
+    ClientKind::Nacos("1.4.8"),
+    ClientKind::NacosPython,
+    ClientKind::NacosGo,
+    ClientKind::NacosNode,
 ];
 
 /// Starts a client with an access key.
-fn client(kind: Published, node: &Rollcall, name: &str, secret: &str) -> Client {
+fn client(kind: ClientKind, node: &Rollcall, name: &str, secret: &str) -> SimClient {
     let shown = [("ACCESS_KEY", name), ("SECRET_KEY", secret)];
-    let mut client = Client::told(kind, shown.map(|(key, value)| (key.into(), value.into())));
-    let endpoint = match kind.is_of_nacos() {
+    let mut client =
+        SimClient::start_with_env(kind, shown.map(|(key, value)| (key.into(), value.into())));
+    let endpoint = match kind.is_nacos() {
         true => node.nacos(),
         false => node.addresses.session,
     };
@@ -27,20 +28,20 @@ fn client(kind: Published, node: &Rollcall, name: &str, secret: &str) -> Client 
 on_one_and_two_cores! {
     fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut stranger = Client::of(Published::Java("6.5.6"), &node);
+        let mut stranger = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         stranger.subscribe("sees", "orders", "dataCenter");
 
         eventually("the stranger is here", || node.metric("rollcall_connections") == 1);
 
         // The first key would lock out anonymous clients, so the command refuses to do that by
         // accident.
-        let refused = order(&node, &["add-key", "orders", "--publish", "orders*"]);
+        let refused = run_access(&node, &["add-key", "orders", "--publish", "orders*"]);
         let why = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && why.contains("anonymous"), "{why}");
-        key(&node, "anonymous", &["--subscribe", "*"]);
-        let secret = key(&node, "orders", &["--publish", "orders*"]);
+        add_key(&node, "anonymous", &["--subscribe", "*"]);
+        let secret = add_key(&node, "orders", &["--publish", "orders*"]);
 
-        let mut provider = client(Published::Java("5.4.2"), &node, "orders", &secret);
+        let mut provider = client(ClientKind::Java("5.4.2"), &node, "orders", &secret);
         provider.publish("serves", "orders", &["10.0.0.1:80".into()]);
         stranger.lists_until_strings("sees", &["10.0.0.1:80"]);
         stranger.publish("pretends", "orders", &["10.0.0.66:80".into()]);
@@ -62,7 +63,7 @@ on_one_and_two_cores! {
         assert_eq!(http::request(node.nacos(), "POST", instance, None).status, 403);
         assert_eq!(http::request(node.nacos(), "POST", &format!("{instance}&rollcall.who=orders"), None).status, 403);
 
-        done(&node, &["remove-key", "orders"]);
+        run_access_ok(&node, &["remove-key", "orders"]);
         stranger.lists_until("sees", |seen| seen.strings().is_empty());
     }
 }

@@ -1,14 +1,14 @@
 //! The deadline for an incomplete frame, in real time.
 
 use rollcall_tests::frame::Frame;
-use rollcall_tests::neighbour::Neighbour;
-use rollcall_tests::{HANG, Rollcall, cpu};
+use rollcall_tests::neighbour::Bystander;
+use rollcall_tests::{CLOSE_TIMEOUT, Rollcall, cpu};
 
 on_one_and_two_cores! {
     fn half_a_frame_for_ever_is_closed(cores: usize) {
         let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
         let node = Rollcall::start(cores);
-        let mut neighbour = Neighbour::of(&node);
+        let mut neighbour = Bystander::connect(&node);
         cpu::release();
         // A part of the header, the whole header, and a part of the content.
         let mut clients: Vec<_> = [1, 10, 22, frame.len() - 1].into_iter().map(|length| {
@@ -17,8 +17,8 @@ on_one_and_two_cores! {
             client
         }).collect();
 
-        clients.iter_mut().for_each(|client| assert!(client.until_closed(HANG).is_empty()));
+        clients.iter_mut().for_each(|client| assert!(client.until_closed(CLOSE_TIMEOUT).is_empty()));
 
-        neighbour.notices_nothing();
+        neighbour.assert_unaffected();
     }
 }

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_tests::{Client, ONE_OF_EACH, Options, RawClient, Registration, Rollcall, cpu, http};
+use rollcall_tests::{
+    ONE_OF_EACH, Options, RawClient, Registration, Rollcall, SimClient, cpu, http,
+};
 
 const SERVICE: &str = "everywhere";
 /// SOFARegistry clients fetch the list of available segments (data centers) every 30 s.
@@ -26,7 +28,7 @@ fn name(node: &Rollcall, other: &str, servers: &[SocketAddr]) {
 fn publish(node: &Rollcall, text: &str) -> RawClient {
     let mut publisher = node.client();
     let registration = Registration::new(SERVICE, text);
-    publisher.register_well(&registration.publish(Some(&[text.into()])));
+    publisher.register_ok(&registration.publish(Some(&[text.into()])));
     publisher
 }
 
@@ -35,7 +37,7 @@ fn published_clients_show_all_centers_together_and_go_on_to_do_so() {
     let [east, west] = ["east", "west"].map(|name| center(name, 1));
     name(&east, "west", &[west.addresses.bolt]);
     let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
-    let mut clients = ONE_OF_EACH.map(|kind| Client::of(kind, &east));
+    let mut clients = ONE_OF_EACH.map(|kind| SimClient::connected_to(kind, &east));
 
     for client in &mut clients {
         client.subscribe("all", SERVICE, "global");

@@ -1,7 +1,7 @@
 //! One registration on several connections, with third-party clients.
 
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::{Client, Published, Relay, Rollcall, eventually};
+use rollcall_tests::{ClientKind, Relay, Rollcall, SimClient, eventually};
 
 /// Asserts that a new subscriber sees the one publisher of each of these services.
 fn all_listed(node: &Rollcall, services: &[String]) {
@@ -12,10 +12,10 @@ fn all_listed(node: &Rollcall, services: &[String]) {
 
 on_one_and_two_cores! {
     fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
-        for kind in [Published::Java("6.5.6"), Published::Node] {
+        for kind in [ClientKind::Java("6.5.6"), ClientKind::Node] {
             let node = Rollcall::start(cores);
             let relay = Relay::to(node.addresses);
-            let mut client = Client::start(kind);
+            let mut client = SimClient::start(kind);
             client.connect(relay.endpoint, "DEFAULT_ZONE", None);
             let services: Vec<String> = (0..36).map(|number| format!("still {number}")).collect();
             for service in &services {
@@ -28,7 +28,7 @@ on_one_and_two_cores! {
             freeze(node.pid());
             for _ in 0..3 {
                 relay.cut_clients();
-                eventually("the client is at the relay again", || relay.ways() > 0);
+                eventually("the client is at the relay again", || relay.connections() > 0);
             }
             signal(node.pid(), "CONT");
             relay.release();

@@ -4,13 +4,16 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::{
-    Client, EVERY_CLIENT, ONE_OF_EACH, Options, Published, Rollcall, Text, timing,
+    ClientKind, EVERY_CLIENT, ONE_OF_EACH, Options, Rollcall, SimClient, Text, timing,
 };
 
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
-fn connected(node: &Rollcall, kinds: &[Published]) -> Vec<Client> {
-    kinds.iter().map(|kind| Client::of(*kind, node)).collect()
+fn connected(node: &Rollcall, kinds: &[ClientKind]) -> Vec<SimClient> {
+    kinds
+        .iter()
+        .map(|kind| SimClient::connected_to(*kind, node))
+        .collect()
 }
 
 /// The strings that the client with this index publishes. Their number equals the index.
@@ -26,7 +29,7 @@ fn everyones_strings(count: usize, round: usize) -> Vec<Text> {
         .collect()
 }
 
-fn all_see(clients: &mut [Client], strings: &[Text]) {
+fn all_see(clients: &mut [SimClient], strings: &[Text]) {
     for client in clients {
         for scope in SCOPES {
             client.lists_until_strings(scope, strings);
@@ -43,11 +46,11 @@ on_one_and_two_cores! {
             SCOPES.iter().for_each(|scope| client.subscribe(scope, "shared", scope));
             SCOPES.iter().for_each(|scope| assert!(client.list(scope).zones.is_empty(), "the first push is empty"));
         }
-        let publish = |(place, client): (usize, &mut Client)| client.publish("shared", "shared", &strings_of(place, 0));
+        let publish = |(place, client): (usize, &mut SimClient)| client.publish("shared", "shared", &strings_of(place, 0));
         clients.iter_mut().enumerate().map(publish).for_each(drop);
         all_see(&mut clients, &everyones_strings(EVERY_CLIENT.len(), 0));
 
-        let republish = |(place, client): (usize, &mut Client)| client.republish("shared", &strings_of(place, 1));
+        let republish = |(place, client): (usize, &mut SimClient)| client.republish("shared", &strings_of(place, 1));
         clients.iter_mut().enumerate().map(republish).for_each(drop);
         all_see(&mut clients, &everyones_strings(EVERY_CLIENT.len(), 1));
 
@@ -59,16 +62,16 @@ on_one_and_two_cores! {
 
     fn a_subscriber_that_comes_late_is_told_at_once(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut publisher = Client::of(Published::Java("6.5.6"), &node);
+        let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         publisher.publish("service", "service", &["one".into(), "two".into()]);
-        publisher.acknowledged("service", "service");
+        publisher.wait_for_ack("service", "service");
 
         for mut client in connected(&node, &EVERY_CLIENT) {
             SCOPES.iter().for_each(|scope| client.subscribe(scope, "service", scope));
             for scope in SCOPES {
                 let lists = client.lists_until_strings(scope, &["one", "two"]);
                 // A push for one scope makes the Node client call the observers of all.
-                assert!(lists.len() == 1 || client.kind == Published::Node, "{:?}: {lists:?}", client.kind);
+                assert!(lists.len() == 1 || client.kind == ClientKind::Node, "{:?}: {lists:?}", client.kind);
             }
             assert_eq!(client.peek("zone")["DEFAULT_ZONE"], ["one", "two"]);
         }
@@ -77,8 +80,8 @@ on_one_and_two_cores! {
     fn scope_zone_shows_the_subscribers_own_zone_and_wider_scopes_show_all(cores: usize) {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
-            let mut here = Client::in_zone(kind, &node, "ZONE_HERE");
-            let mut there = Client::in_zone(kind, &node, "ZONE_THERE");
+            let mut here = SimClient::in_zone(kind, &node, "ZONE_HERE");
+            let mut there = SimClient::in_zone(kind, &node, "ZONE_THERE");
             let service = format!("zones of {kind:?}");
 
             here.publish("service", service.as_str(), &["here".into()]);
@@ -100,8 +103,8 @@ on_one_and_two_cores! {
         // Both outlast the test, so only the close can remove the publisher.
         let node = Rollcall::with(Options::cores(cores).set("session.grace_ms", 600_000).set("session.idle_close_ms", 600_000));
         for kind in ONE_OF_EACH {
-            let mut observers = connected(&node, &[Published::Java("5.4.2"), Published::Node]);
-            let mut victim = Client::of(kind, &node);
+            let mut observers = connected(&node, &[ClientKind::Java("5.4.2"), ClientKind::Node]);
+            let mut victim = SimClient::connected_to(kind, &node);
             let service = format!("killed {kind:?}");
             observers[1].publish("stays", service.as_str(), &["stays".into()]);
             observers.iter_mut().for_each(|client| client.subscribe("list", service.as_str(), "global"));
@@ -120,15 +123,15 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in EVERY_CLIENT {
             let setting = format!("setting of {kind:?}");
-            let mut client = Client::of(kind, &node);
+            let mut client = SimClient::connected_to(kind, &node);
 
             client.configure("early", setting.as_str());
             assert_eq!(client.config("early"), None, "nothing was put yet");
             node.put_config(&setting, 1, "first");
-            if kind == Published::Node {
+            if kind == ClientKind::Node {
                 // The Node client caches the first value forever, so read the new one from another
                 // process.
-                let mut client = Client::of(kind, &node);
+                let mut client = SimClient::connected_to(kind, &node);
                 client.configure("late", setting.as_str());
                 assert_eq!(client.config("late"), Some("first".into()));
                 continue;
@@ -145,8 +148,8 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
             let service = format!("republished by {kind:?}");
-            let mut publisher = Client::of(kind, &node);
-            let mut observer = Client::of(Published::Java("6.5.6"), &node);
+            let mut publisher = SimClient::connected_to(kind, &node);
+            let mut observer = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
             observer.subscribe("list", service.as_str(), "zone");
             publisher.publish("service", service.as_str(), &["0".into()]);
 
@@ -163,8 +166,8 @@ on_one_and_two_cores! {
 
     fn two_hundred_subscribers_of_one_client_are_all_told(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut publisher = Client::of(Published::Java("6.5.6"), &node);
-        let mut client = Client::of(Published::Java("5.4.2"), &node);
+        let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
+        let mut client = SimClient::connected_to(ClientKind::Java("5.4.2"), &node);
         let names: Vec<_> = (0..200).map(|number| format!("subscriber {number}")).collect();
         for (number, name) in names.iter().enumerate() {
             client.subscribe(name, "popular", SCOPES[number % 3]);
@@ -178,11 +181,11 @@ on_one_and_two_cores! {
 
     fn a_tenant_sees_only_its_own(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut tenant = Client::start(Published::Java("6.5.6"));
+        let mut tenant = SimClient::start(ClientKind::Java("6.5.6"));
         tenant.connect(node.addresses.session, "DEFAULT_ZONE", Some("TENANT"));
-        let mut other = Client::of(Published::Java("6.5.6"), &node);
+        let mut other = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         tenant.publish("service", "tenants", &["of the tenant".into()]);
-        tenant.acknowledged("service", "tenants");
+        tenant.wait_for_ack("service", "tenants");
 
         tenant.subscribe("list", "tenants", "global");
         other.subscribe("list", "tenants", "global");
@@ -197,7 +200,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
             let service = format!("a#@#b#@#{kind:?}");
-            let mut client = Client::of(kind, &node);
+            let mut client = SimClient::connected_to(kind, &node);
             client.subscribe("list", service.as_str(), "zone");
 
             client.publish("service", service.as_str(), &["delivered".into()]);

@@ -1,17 +1,17 @@
 //! Closed connections, with third-party clients and the write timeout in real time.
 
 use rollcall_tests::{
-    Client, Options, Published, RawClient, Registration, Relay, Rollcall, Text, cpu, eventually,
+    ClientKind, Options, RawClient, Registration, Relay, Rollcall, SimClient, Text, cpu, eventually,
 };
 
 fn publish(client: &mut RawClient, registration: &Registration, strings: &[&str]) {
     let strings: Vec<Text> = strings.iter().map(|text| Text::from(*text)).collect();
-    client.register_well(&registration.publish(Some(&strings)));
+    client.register_ok(&registration.publish(Some(&strings)));
 }
 
 fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     let mut observer = node.client();
-    observer.register_well(&Registration::new(data_id, "observer").subscribe("global"));
+    observer.register_ok(&Registration::new(data_id, "observer").subscribe("global"));
     observer.list();
     observer
 }
@@ -24,11 +24,11 @@ fn other_core(core: usize, cores: usize) -> usize {
 on_one_and_two_cores! {
     fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
         let node = Rollcall::start(cores);
-        for kind in [Published::Java("5.4.2"), Published::Java("6.5.6"), Published::Node] {
+        for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node] {
             let service = format!("cut {kind:?}");
             let relay = Relay::to(node.addresses);
             relay.land_on(0);
-            let mut client = Client::start(kind);
+            let mut client = SimClient::start(kind);
             client.connect(relay.endpoint, "DEFAULT_ZONE", None);
             let mut observer = observer_of(&node, &service);
             client.publish("service", service.as_str(), &["mine".into()]);
@@ -44,13 +44,13 @@ on_one_and_two_cores! {
             client.lists_until_strings("list", &["mine", "after the cut"]);
             client.republish("service", &["mine again".into()]);
             let seen = observer.list_until(|list| list.strings().contains(&"mine again".into()));
-            assert_eq!(relay.ways(), 1);
+            assert_eq!(relay.connections(), 1);
             relay.release();
             publish(&mut other, &Registration::new(&service, "other").version(2), &["after the release"]);
 
             let after = observer.list_of(&["mine again", "after the release"]);
             assert!(after.version > seen.version);
-            assert_eq!(observer.lists_heard(), []);
+            assert_eq!(observer.take_received_lists(), []);
             client.lists_until_strings("list", &["mine again", "after the release"]);
         }
     }
@@ -61,7 +61,7 @@ on_one_and_two_cores! {
         let mut slow = node.client();
         publish(&mut slow, &Registration::new("of the slow", "p"), &["value"]);
         observer.list_of(&["value"]);
-        slow.register_well(&Registration::new("loud", "slow").subscribe("zone"));
+        slow.register_ok(&Registration::new("loud", "slow").subscribe("zone"));
         slow.list();
         let address = slow.address();
 

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::process::Command;
 
 use rollcall_tests::program::{binary, free_port};
-use rollcall_tests::{Options, PATIENCE, RawClient, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually};
 
 const ECHO: &str = "com.example.Echo";
 
@@ -16,7 +16,7 @@ fn serving(options: Options) -> (Rollcall, SocketAddr) {
 }
 
 fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
-    client.register_well(&registration.publish(Some(&[Text::from(string)])));
+    client.register_ok(&registration.publish(Some(&[Text::from(string)])));
 }
 
 /// Runs `dig` and returns its full output.
@@ -110,7 +110,7 @@ on_one_and_two_cores! {
         let mut client = node.client();
         let service = Registration::new("many", "all");
         let strings: Vec<_> = (0..1_000).map(|it| Text::from(format!("10.0.{}.{}:80", it / 250, it % 250).as_str())).collect();
-        client.register_well(&service.publish(Some(&strings)));
+        client.register_ok(&service.publish(Some(&strings)));
 
         let cut = dig(at, &["+ignore", "many.rollcall"]);
         assert!(cut.contains(" tc ") && cut.contains("ANSWER: 0"), "{cut}");
@@ -176,7 +176,7 @@ fn strangers_who_say_anything_keep_nobody_from_an_answer() {
     let (node, at) = serving(Options::cores(1));
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     socket.connect(at).expect("an address");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a time");
     let question = question();
     for end in 0..question.len() {
         socket.send(&question[..end]).expect("room");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::{Client, ONE_OF_EACH, Options, Published, Registration, Rollcall, cpu};
+use rollcall_tests::{ClientKind, ONE_OF_EACH, Options, Registration, Rollcall, SimClient, cpu};
 
 /// Longer than the default idle timeout of 90 s, and than three rounds of the clients' periodic
 /// traffic.
@@ -16,9 +16,9 @@ fn an_idle_publisher_stays() {
     let node = Rollcall::start(2);
     let mut publishers: Vec<_> = ONE_OF_EACH
         .iter()
-        .map(|kind| Client::of(*kind, &node))
+        .map(|kind| SimClient::connected_to(*kind, &node))
         .collect();
-    let mut observer = Client::of(Published::Java("5.4.3"), &node);
+    let mut observer = SimClient::connected_to(ClientKind::Java("5.4.3"), &node);
     observer.subscribe("list", "idle", "global");
     observer.subscribe("empty", "nobody publishes this", "global");
     for (place, publisher) in publishers.iter_mut().enumerate() {
@@ -53,18 +53,18 @@ on_one_and_two_cores! {
     fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
         let mut observer = node.client();
-        observer.register_well(&Registration::new("frozen", "s").subscribe("zone"));
+        observer.register_ok(&Registration::new("frozen", "s").subscribe("zone"));
         observer.list();
-        let mut publisher = Client::of(Published::Java("6.5.6"), &node);
+        let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         publisher.publish("service", "frozen", &["value".into()]);
         observer.list_of(&["value"]);
 
-        let heartbeats = Heartbeats::of(&observer);
+        let heartbeats = Heartbeats::start(&observer);
         publisher.freeze();
         assert!(observer.list().zones.is_empty());
         publisher.thaw();
 
         observer.list_of(&["value"]);
-        heartbeats.end();
+        heartbeats.stop();
     }
 }

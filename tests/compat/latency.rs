@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rollcall_tests::{Client, Published, Rollcall, timing};
+use rollcall_tests::{ClientKind, Rollcall, SimClient, timing};
 
 const ROUNDS: usize = 50;
 /// The target is a median under 5 ms on an idle machine. This limit catches a built-in delay.
@@ -11,10 +11,10 @@ const MEDIAN_MAX: Duration = Duration::from_millis(100);
 on_one_and_two_cores! {
     fn a_publish_reaches_another_process_without_any_built_in_wait(cores: usize) {
         let node = Rollcall::start(cores);
-        for kind in [Published::Java("5.4.2"), Published::Java("6.5.6")] {
+        for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6")] {
             let service = format!("quick {kind:?}");
-            let mut publisher = Client::of(kind, &node);
-            let mut observer = Client::of(kind, &node);
+            let mut publisher = SimClient::connected_to(kind, &node);
+            let mut observer = SimClient::connected_to(kind, &node);
             observer.subscribe("list", service.as_str(), "zone");
             observer.list("list");
             publisher.publish("service", service.as_str(), &["start".into()]);

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::program::free_port;
 use rollcall_tests::{
-    Client, Cluster, EVERY_NACOS_CLIENT, Options, Published, Rollcall, Text, cpu, eventually,
+    ClientKind, Cluster, EVERY_NACOS_CLIENT, Options, Rollcall, SimClient, Text, cpu, eventually,
     timing,
 };
 
-const NEWEST: Published = Published::Nacos("3.2.1");
-const OTHERS: Published = Published::Java("6.5.6");
+const NEWEST: ClientKind = ClientKind::Nacos("3.2.1");
+const OTHERS: ClientKind = ClientKind::Java("6.5.6");
 
 fn node(cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).with_nacos())
 }
 
-fn all_see<T: Clone + Into<Text>>(clients: &mut [Client], instances: &[T]) {
+fn all_see<T: Clone + Into<Text>>(clients: &mut [SimClient], instances: &[T]) {
     for client in clients {
         client.lists_until_strings("sees", instances);
     }
@@ -28,7 +28,7 @@ fn all_see<T: Clone + Into<Text>>(clients: &mut [Client], instances: &[T]) {
 on_one_and_two_cores! {
     fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
         let node = node(cores);
-        let clients = EVERY_NACOS_CLIENT.map(|kind| Client::of(kind, &node));
+        let clients = EVERY_NACOS_CLIENT.map(|kind| SimClient::connected_to(kind, &node));
         let mut clients: Vec<_> = clients.into();
         clients.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
 
@@ -49,7 +49,7 @@ on_one_and_two_cores! {
         for client in &mut clients {
             assert_eq!(client.peek("sees")["DEFAULT"].len(), second.len());
             // The older Python client cannot list services.
-            if client.kind != Published::NacosPythonHttp {
+            if client.kind != ClientKind::NacosPythonHttp {
                 assert_eq!(client.services(), ["shop"]);
             }
         }
@@ -66,9 +66,9 @@ on_one_and_two_cores! {
 
     fn clients_of_both_worlds_find_each_other(cores: usize) {
         let node = node(cores);
-        let mut nacos = Client::of(NEWEST, &node);
-        let mut provider = Client::of(NEWEST, &node);
-        let mut other = Client::of(OTHERS, &node);
+        let mut nacos = SimClient::connected_to(NEWEST, &node);
+        let mut provider = SimClient::connected_to(NEWEST, &node);
+        let mut other = SimClient::connected_to(OTHERS, &node);
         nacos.subscribe("sees", "shop", "");
         other.subscribe("sees", "shop", "dataCenter");
 
@@ -88,9 +88,9 @@ on_one_and_two_cores! {
         let mut node = node(cores);
         let mut providers = Vec::new();
         for kind in EVERY_NACOS_CLIENT {
-            providers.push(Client::of(kind, &node));
+            providers.push(SimClient::connected_to(kind, &node));
         }
-        let mut observer = Client::of(NEWEST, &node);
+        let mut observer = SimClient::connected_to(NEWEST, &node);
         observer.subscribe("sees", "shop", "");
         for (number, provider) in (1..).zip(&mut providers) {
             provider.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
@@ -120,12 +120,12 @@ on_one_and_two_cores! {
 
 /// The Node client and the older clients either have no API for persistent instances or use the
 /// same one as these.
-const PERSISTENT: [Published; 5] = [
-    Published::Nacos("2.5.1"),
-    Published::Nacos("3.2.1"),
-    Published::NacosPython,
-    Published::NacosGo,
-    Published::NacosRust,
+const PERSISTENT: [ClientKind; 5] = [
+    ClientKind::Nacos("2.5.1"),
+    ClientKind::Nacos("3.2.1"),
+    ClientKind::NacosPython,
+    ClientKind::NacosGo,
+    ClientKind::NacosRust,
 ];
 
 #[test]
@@ -133,9 +133,9 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
     let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
-        .map(|(&kind, node)| Client::of(kind, node))
+        .map(|(&kind, node)| SimClient::connected_to(kind, node))
         .collect();
-    let mut observer = Client::of(NEWEST, &nodes[0]);
+    let mut observer = SimClient::connected_to(NEWEST, &nodes[0]);
     observer.subscribe("sees", "shop", "");
     let instances: Vec<_> = (1..=clients.len())
         .map(|number| format!("provider-{number}:80?persistent=true"))
@@ -148,7 +148,7 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
     observer.lists_until_strings("sees", &instances);
     let last = clients.pop().expect("five");
     last.kill();
-    clients.drain(..3).for_each(Client::kill);
+    clients.drain(..3).for_each(SimClient::kill);
     // Wait longer than the grace period for the clients of a lost node.
     nodes.remove(1).kill();
     let seen = observer.lists_during("sees", Duration::from_secs(20));
@@ -164,32 +164,32 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
 
 #[test]
 fn dubbo_always_finds_a_provider_also_while_the_node_restarts() {
-    always_finds_a_provider(Published::Dubbo);
+    always_finds_a_provider(ClientKind::Dubbo);
 }
 
 #[test]
 fn spring_cloud_always_finds_a_provider_also_while_the_node_restarts() {
-    always_finds_a_provider(Published::Spring);
+    always_finds_a_provider(ClientKind::Spring);
 }
 
-fn always_finds_a_provider(kind: Published) {
+fn always_finds_a_provider(kind: ClientKind) {
     let mut node = node(1);
     let provider = |node: &Rollcall| {
-        let mut client = Client::of(kind, node);
+        let mut client = SimClient::connected_to(kind, node);
         let address = free_port(Ipv4Addr::LOCALHOST).to_string();
         client.publish("echo", "echo", &[address.as_str().into()]);
         (client, address)
     };
     let (_first, first_at) = provider(&node);
-    let mut consumer = Client::of(kind, &node);
+    let mut consumer = SimClient::connected_to(kind, &node);
     consumer.subscribe("echo", "echo", "");
-    consumer.called("echo", &first_at);
+    consumer.wait_for_call("echo", &first_at);
 
     node.kill();
     node.restart();
 
     let (_second, second_at) = provider(&node);
-    consumer.called("echo", &second_at);
+    consumer.wait_for_call("echo", &second_at);
     let calls = consumer.calls("echo");
     assert!(calls.answered > 0 && calls.failures.is_empty(), "{calls:?}");
 }
@@ -197,8 +197,8 @@ fn always_finds_a_provider(kind: Published) {
 #[test]
 fn one_open_port_is_enough_for_clients_that_are_told_so() {
     let node = Rollcall::with(Options::cores(2).with_nacos().set("nacos.grpc", "off"));
-    let clients = [Published::NacosOnePort, Published::NacosNode];
-    let clients = clients.map(|kind| Client::of(kind, &node));
+    let clients = [ClientKind::NacosOnePort, ClientKind::NacosNode];
+    let clients = clients.map(|kind| SimClient::connected_to(kind, &node));
     let mut clients: Vec<_> = clients.into();
     for (number, client) in (1..).zip(&mut clients) {
         client.subscribe("sees", "shop", "");
@@ -213,8 +213,8 @@ fn one_open_port_is_enough_for_clients_that_are_told_so() {
 #[test]
 fn a_frozen_nacos_client_leaves_the_lists() {
     let node = node(1);
-    let mut observer = Client::of(NEWEST, &node);
-    let mut frozen = Client::of(NEWEST, &node);
+    let mut observer = SimClient::connected_to(NEWEST, &node);
+    let mut frozen = SimClient::connected_to(NEWEST, &node);
     observer.subscribe("sees", "shop", "");
     frozen.publish("serves", "shop", &["10.0.0.1:80".into()]);
     observer.lists_until_strings("sees", &["10.0.0.1:80"]);
@@ -238,7 +238,7 @@ fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
     let mut clients: Vec<_> = (EVERY_NACOS_CLIENT.iter().zip(nodes.iter().cycle()))
-        .map(|(&kind, node)| Client::of(kind, node))
+        .map(|(&kind, node)| SimClient::connected_to(kind, node))
         .collect();
 
     clients
@@ -259,7 +259,7 @@ fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
         clients[place].publish(name, *name, &["10.0.0.3:80".into()]);
     }
     // The older Python client cannot list services.
-    clients.retain(|client| client.kind != Published::NacosPythonHttp);
+    clients.retain(|client| client.kind != ClientKind::NacosPythonHttp);
     for client in &mut clients {
         assert_eq!(client.services(), ["a", "b", "c", "d", "e", "shop"]);
     }
@@ -270,7 +270,7 @@ fn whoever_speaks_no_http2_is_closed_and_others_notice_nothing() {
     let node = node(1);
     let mut address = node.nacos();
     address.set_port(address.port() + 1_000);
-    let mut client = Client::of(NEWEST, &node);
+    let mut client = SimClient::connected_to(NEWEST, &node);
     client.subscribe("sees", "shop", "");
 
     for garbage in [

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use rollcall_tests::events::{Stream, values};
-use rollcall_tests::{Certificates, Client, Options, Published, Rollcall, http};
+use rollcall_tests::events::{SseStream, values};
+use rollcall_tests::{Certificates, ClientKind, Options, Rollcall, SimClient, http};
 
 const SHOP: &str = "/v1/services/shop";
 
@@ -16,9 +16,9 @@ on_one_and_two_cores! {
     fn whoever_speaks_http_is_listed_and_told_like_anybody_else(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).with_nacos());
         let (at, too) = (node.nacos(), node.addresses.session);
-        let mut client = Client::of(Published::Java("6.5.6"), &node);
+        let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         client.subscribe("sees", "shop", "dataCenter");
-        let mut stream = Stream::of(too, SHOP);
+        let mut stream = SseStream::subscribe(too, SHOP);
         assert_eq!(stream.next(), [""; 0]);
 
         assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
@@ -49,7 +49,7 @@ on_one_and_two_cores! {
 
         // A resumed stream receives only the changes that it has not seen.
         let (version, known) = (stream.version.clone(), stream.values.clone());
-        let mut again = Stream::from(at, SHOP, &version, known);
+        let mut again = SseStream::resume(at, SHOP, &version, known);
         assert_eq!(put(at, "10.0.0.3:80", "").status, 200);
         assert_eq!(again.next(), ["10.0.0.2:80?version=1", "10.0.0.3:80"]);
     }
@@ -57,7 +57,7 @@ on_one_and_two_cores! {
     /// The Nacos port is off here, so the session port serves both APIs, from different executors.
     fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
         let certificates = Certificates::new();
-        let node = Rollcall::with(certificates.on(Options::cores(cores)));
+        let node = Rollcall::with(certificates.with_client_tls(Options::cores(cores)));
         let at = node.addresses.session;
         assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
         let paths = [SHOP, "/livez", "/api/servers/query", "/v1/services", "/v1/openapi.json", "/livez", SHOP];

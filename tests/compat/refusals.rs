@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use rollcall_tests::program::Options;
-use rollcall_tests::{Client, EVERY_CLIENT, ONE_OF_EACH, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{
+    EVERY_CLIENT, ONE_OF_EACH, Registration, Rollcall, SimClient, Text, eventually,
+};
 
 const REFUSED: &str = r#"rollcall_responses_total{outcome="refused"}"#;
 const TOO_LONG: &str = r#"rollcall_registrations_refused_total{bound="name_length"}"#;
@@ -11,8 +13,8 @@ const TOO_LONG: &str = r#"rollcall_registrations_refused_total{bound="name_lengt
 on_one_and_two_cores! {
     fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {
         let node = Rollcall::start(cores);
-        let of = |kind: &_| Client::of(*kind, &node);
-        let mut clients: Vec<Client> = EVERY_CLIENT.iter().map(of).collect();
+        let of = |kind: &_| SimClient::connected_to(*kind, &node);
+        let mut clients: Vec<SimClient> = EVERY_CLIENT.iter().map(of).collect();
         let long = Text::from("x".repeat(5_000));
 
         for client in &mut clients {
@@ -36,13 +38,13 @@ on_one_and_two_cores! {
 
     fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).set("session.list_bytes_max", 1 << 20));
-        let of = |kind: &_| Client::of(*kind, &node);
-        let clients: Vec<Client> = ONE_OF_EACH.iter().map(of).collect();
+        let of = |kind: &_| SimClient::connected_to(*kind, &node);
+        let clients: Vec<SimClient> = ONE_OF_EACH.iter().map(of).collect();
         for mut client in clients {
             let mut first = node.client();
             let large = [Text::from("x".repeat(600_000))];
             let registration = Registration::new("service", "first");
-            first.register_well(&registration.publish(Some(&large)));
+            first.register_ok(&registration.publish(Some(&large)));
             let refused = node.metric(REFUSED);
 
             client.publish("mine", "service", &large);

@@ -1,6 +1,6 @@
 //! Third-party clients across a restart of the node.
 
-use rollcall_tests::{Client, EVERY_CLIENT, Rollcall, Text};
+use rollcall_tests::{EVERY_CLIENT, Rollcall, SimClient, Text};
 
 fn value_of(place: usize) -> Text {
     Text::from(format!("client {place}"))
@@ -12,7 +12,7 @@ fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
     let mut node = Rollcall::start(cores);
     let mut clients: Vec<_> = EVERY_CLIENT
         .iter()
-        .map(|kind| Client::of(*kind, &node))
+        .map(|kind| SimClient::connected_to(*kind, &node))
         .collect();
     let values: Vec<_> = (0..clients.len()).map(value_of).collect();
     for (place, client) in clients.iter_mut().enumerate() {
@@ -62,10 +62,10 @@ on_one_and_two_cores! {
     }
 
     fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
-        use rollcall_tests::{Published, Relay};
+        use rollcall_tests::{ClientKind, Relay};
         let node = Rollcall::start(cores);
         let relay = Relay::to(node.addresses);
-        let mut client = Client::start(Published::Java("6.5.6"));
+        let mut client = SimClient::start(ClientKind::Java("6.5.6"));
         client.connect(relay.endpoint, "DEFAULT_ZONE", None);
         client.configure("setting", "setting");
         assert_eq!(client.config("setting"), None);

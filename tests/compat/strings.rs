@@ -1,15 +1,15 @@
 //! Third-party clients deliver any string unchanged.
 
 use rollcall_tests::text::hard_strings;
-use rollcall_tests::{Client, Published, Rollcall, Text};
+use rollcall_tests::{ClientKind, Rollcall, SimClient, Text};
 
 on_one_and_two_cores! {
     fn strings_of_any_utf_16_arrive_in_order_as_they_were_sent(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut observer = Client::of(Published::Java("6.5.6"), &node);
-        for kind in [Published::Java("5.4.2"), Published::Java("6.3.0"), Published::Node] {
+        let mut observer = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
+        for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.3.0"), ClientKind::Node] {
             let service = format!("hard strings of {kind:?}");
-            let mut publisher = Client::of(kind, &node);
+            let mut publisher = SimClient::connected_to(kind, &node);
             observer.subscribe(&service, service.as_str(), "zone");
 
             publisher.publish("service", service.as_str(), &hard_strings());
@@ -21,9 +21,9 @@ on_one_and_two_cores! {
 
     fn a_publisher_without_strings_leaves_its_zone_with_an_empty_list(cores: usize) {
         let node = Rollcall::start(cores);
-        for kind in [Published::Java("5.4.2"), Published::Java("6.5.6"), Published::Node] {
+        for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node] {
             let service = format!("no strings of {kind:?}");
-            let mut client = Client::of(kind, &node);
+            let mut client = SimClient::connected_to(kind, &node);
             client.subscribe("list", service.as_str(), "zone");
             assert!(client.list("list").zones.is_empty());
 
@@ -38,7 +38,7 @@ on_one_and_two_cores! {
 
     fn a_megabyte_of_text_arrives(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut client = Client::of(Published::Java("6.5.6"), &node);
+        let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         client.subscribe("list", "large", "zone");
         let large = [Text::from("x".repeat(1 << 20)), Text::from("漢".repeat((1 << 20) / 3))];
 

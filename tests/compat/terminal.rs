@@ -13,7 +13,7 @@ const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
 
 fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
     let registration = Registration::new(service, service).version(version);
-    client.register_well(&registration.publish(Some(&[Text::from(value)])));
+    client.register_ok(&registration.publish(Some(&[Text::from(value)])));
 }
 
 /// A `PATH` that includes the directory of `rollcall`.

@@ -3,24 +3,24 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use rollcall_tests::{Certificates, Client, Options, Published, Rollcall, Tunnel};
+use rollcall_tests::{Certificates, ClientKind, Options, Rollcall, SimClient, Tunnel};
 
 /// The clients with native TLS support.
-const OF_NACOS: [Published; 5] = [
-    Published::Nacos("2.2.4"),
-    Published::Nacos("2.5.1"),
-    Published::Nacos("3.2.1"),
-    Published::NacosPython,
-    Published::NacosGo,
+const OF_NACOS: [ClientKind; 5] = [
+    ClientKind::Nacos("2.2.4"),
+    ClientKind::Nacos("2.5.1"),
+    ClientKind::Nacos("3.2.1"),
+    ClientKind::NacosPython,
+    ClientKind::NacosGo,
 ];
-const OF_SOFAREGISTRY: [Published; 2] = [Published::Java("6.5.6"), Published::Node];
+const OF_SOFAREGISTRY: [ClientKind; 2] = [ClientKind::Java("6.5.6"), ClientKind::Node];
 
 fn node(cores: usize, certificates: &Certificates) -> Rollcall {
     let options = Options::cores(cores).with_nacos();
     let options = options
         .set("tls.bolt", "require")
         .set("tls.nacos", "require");
-    Rollcall::with(certificates.on(options))
+    Rollcall::with(certificates.with_client_tls(options))
 }
 
 on_one_and_two_cores! {
@@ -33,7 +33,7 @@ on_one_and_two_cores! {
             clients.push(certificates.client(kind, &node));
         }
         for kind in OF_SOFAREGISTRY {
-            let mut client = Client::start(kind);
+            let mut client = SimClient::start(kind);
             client.connect(tunnel.endpoint, "DEFAULT_ZONE", None);
             clients.push(client);
         }
@@ -78,11 +78,13 @@ on_one_and_two_cores! {
 fn where_clients_need_no_certificate_the_one_for_rust_speaks_tls_too() {
     let certificates = Certificates::new();
     let options = Options::cores(1).with_nacos().set("tls.nacos", "require");
-    let options = certificates.on(options).set("tls.lets_strangers_in", true);
+    let options = certificates
+        .with_client_tls(options)
+        .set("tls.lets_strangers_in", true);
     let node = Rollcall::with(options);
     let authority = certificates.file("nodes-ca.pem").display().to_string();
     let known_by = [("NACOS_CLIENT_TLS_CA_CERT".to_owned(), authority)];
-    let mut client = Client::told(Published::NacosRustTls, known_by);
+    let mut client = SimClient::start_with_env(ClientKind::NacosRustTls, known_by);
     client.connect(node.nacos(), "DEFAULT_ZONE", None);
     client.subscribe("sees", "shop", "");
 

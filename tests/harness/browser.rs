@@ -33,51 +33,51 @@ impl Browser {
 
     /// Opens a URL.
     pub fn open(&mut self, url: &str) {
-        self.obey(json!({ "do": "open", "url": url }));
+        self.execute(json!({ "do": "open", "url": url }));
     }
 
     /// Types `value` into the field with this label.
     pub fn fill(&mut self, label: &str, value: &str) {
-        self.obey(json!({ "do": "fill", "text": label, "value": value }));
+        self.execute(json!({ "do": "fill", "text": label, "value": value }));
     }
 
     /// Clicks the first link or button with this text.
     pub fn click(&mut self, text: &str) {
-        self.obey(json!({ "do": "click", "text": text }));
+        self.execute(json!({ "do": "click", "text": text }));
     }
 
     /// Waits for an element that matches `selector` and has this text.
-    pub fn see(&mut self, selector: &str, text: &str) {
-        self.obey(json!({ "do": "see", "selector": selector, "text": text }));
+    pub fn wait_for(&mut self, selector: &str, text: &str) {
+        self.execute(json!({ "do": "see", "selector": selector, "text": text }));
     }
 
     /// Counts the elements that match `selector` and have this text, without waiting.
     pub fn count(&mut self, selector: &str, text: &str) -> u64 {
-        let told = self.obey(json!({ "do": "count", "selector": selector, "text": text }));
-        told[0]["answered"].as_u64().expect("a number")
+        let events = self.execute(json!({ "do": "count", "selector": selector, "text": text }));
+        events[0]["answered"].as_u64().expect("a number")
     }
 
     /// Returns the errors, policy violations and requests to other origins since the last call.
-    pub fn faults(&mut self) -> Vec<String> {
-        let told = self.obey(json!({ "do": "faults" }));
-        let faults = told.iter().map(|event| event["message"].as_str());
+    pub fn take_errors(&mut self) -> Vec<String> {
+        let events = self.execute(json!({ "do": "faults" }));
+        let faults = events.iter().map(|event| event["message"].as_str());
         faults.map(|it| it.expect("a text").to_owned()).collect()
     }
 
     /// Sends a command and returns the events up to its completion. The driver enforces the
     /// timeout.
-    fn obey(&mut self, command: Json) -> Vec<Json> {
+    fn execute(&mut self, command: Json) -> Vec<Json> {
         let commands = self.commands.as_mut().expect("open until the end");
         writeln!(commands, "{command}").expect("the driver reads its commands");
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         loop {
             let line = self.events.next().expect("the driver lives").expect("text");
             let event: Json = serde_json::from_str(&line).expect("JSON");
             match event["event"].as_str() {
                 Some("ready") => {}
-                Some("done") => return told,
+                Some("done") => return events,
                 Some("failed") => panic!("{command}: {}", event["message"]),
-                _ => told.push(event),
+                _ => events.push(event),
             }
         }
     }

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use crate::PATIENCE;
-use crate::drivers::Published;
+use crate::WAIT_TIMEOUT;
+use crate::drivers::ClientKind;
 use crate::messages::{Zones, sorted_strings};
 use crate::program::{Rollcall, freeze, signal};
 use crate::text::Text;
@@ -18,7 +18,7 @@ use crate::text::Text;
 /// One line of a driver's JSON output.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Event {
+struct DriverEvent {
     event: String,
     at: u64,
     id: Option<u64>,
@@ -35,7 +35,7 @@ struct Event {
 
 /// The results of the calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Calls {
+pub struct CallResults {
     /// The number of successful calls.
     pub answered: u64,
     /// The error message of each failed call.
@@ -44,7 +44,7 @@ pub struct Calls {
 
 /// A list that the client passed to a subscriber's observer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedList {
     /// The time of the callback, in nanoseconds on the clock that all processes share.
     pub at: u64,
     /// The client's zone, as reported by the server.
@@ -53,7 +53,7 @@ pub struct Seen {
     pub zones: Zones,
 }
 
-impl Seen {
+impl ObservedList {
     /// The strings of all zones, sorted.
     pub fn strings(&self) -> Vec<Text> {
         sorted_strings(&self.zones)
@@ -62,26 +62,29 @@ impl Seen {
 
 /// A client process. It is killed when dropped.
 #[derive(Debug)]
-pub struct Client {
+pub struct SimClient {
     /// The client library that the process runs.
-    pub kind: Published,
+    pub kind: ClientKind,
     process: Child,
     commands: Option<ChildStdin>,
-    events: Receiver<Event>,
-    unread: VecDeque<Event>,
+    events: Receiver<DriverEvent>,
+    unread: VecDeque<DriverEvent>,
     next_id: u64,
     /// The number of publishes by each publisher, which is the version of its registration.
     publications: BTreeMap<String, i64>,
 }
 
-impl Client {
+impl SimClient {
     /// Starts a driver.
-    pub fn start(kind: Published) -> Self {
-        Self::told(kind, [])
+    pub fn start(kind: ClientKind) -> Self {
+        Self::start_with_env(kind, [])
     }
 
     /// Starts a driver with extra environment variables.
-    pub fn told(kind: Published, variables: impl IntoIterator<Item = (String, String)>) -> Self {
+    pub fn start_with_env(
+        kind: ClientKind,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Self {
         crate::cpu::claim();
         let mut command = kind.command();
         command.envs(variables);
@@ -93,7 +96,8 @@ impl Client {
             .spawn()
             .expect("the driver's runtime was there a moment ago");
         let commands = process.stdin.take();
-        let events = follow(BufReader::new(process.stdout.take().expect("it was piped")));
+        let events =
+            spawn_event_reader(BufReader::new(process.stdout.take().expect("it was piped")));
         let mut client = Self {
             kind,
             process,
@@ -103,19 +107,19 @@ impl Client {
             next_id: 0,
             publications: BTreeMap::new(),
         };
-        client.expect("its start", |event| event.event == "ready");
+        client.wait_for_event("its start", |event| event.event == "ready");
         client
     }
 
     /// Starts a driver and connects it to a node, from the default zone.
-    pub fn of(kind: Published, node: &Rollcall) -> Self {
+    pub fn connected_to(kind: ClientKind, node: &Rollcall) -> Self {
         Self::in_zone(kind, node, "DEFAULT_ZONE")
     }
 
     /// Starts a driver and connects it to a node, from a zone.
-    pub fn in_zone(kind: Published, node: &Rollcall, zone: &str) -> Self {
+    pub fn in_zone(kind: ClientKind, node: &Rollcall, zone: &str) -> Self {
         let mut client = Self::start(kind);
-        let endpoint = match kind.is_of_nacos() {
+        let endpoint = match kind.is_nacos() {
             true => node.nacos(),
             false => node.addresses.session,
         };
@@ -131,7 +135,7 @@ impl Client {
         );
         let instance = instance.map_or("null".to_owned(), |instance| Text::from(instance).json());
         let zone = Text::from(zone).json();
-        self.done(
+        self.send_command(
             "connect",
             &format!(
                 r#""host":{host},"port":{port},"zone":{zone},"app":"tests","instance":{instance}"#
@@ -143,7 +147,7 @@ impl Client {
     pub fn publish(&mut self, name: &str, data_id: impl Into<Text>, strings: &[Text]) -> u64 {
         let data_id = data_id.into().json();
         self.publications.insert(name.to_owned(), 1);
-        self.order(
+        self.send_named_command(
             "publish",
             name,
             &format!(r#","dataId":{data_id},"values":{}"#, json(strings)),
@@ -153,7 +157,7 @@ impl Client {
     /// Replaces a publisher's strings. Returns the time, in nanoseconds.
     pub fn republish(&mut self, name: &str, strings: &[Text]) -> u64 {
         *self.publications.entry(name.to_owned()).or_default() += 1;
-        self.order(
+        self.send_named_command(
             "republish",
             name,
             &format!(r#","values":{}"#, json(strings)),
@@ -163,7 +167,7 @@ impl Client {
     /// Registers a subscriber under a name.
     pub fn subscribe(&mut self, name: &str, data_id: impl Into<Text>, scope: &str) {
         let data_id = data_id.into().json();
-        self.order(
+        self.send_named_command(
             "subscribe",
             name,
             &format!(r#","dataId":{data_id},"scope":"{scope}""#),
@@ -173,33 +177,33 @@ impl Client {
     /// Registers a configurator under a name.
     pub fn configure(&mut self, name: &str, data_id: impl Into<Text>) {
         let data_id = data_id.into().json();
-        self.order("configure", name, &format!(r#","dataId":{data_id}"#));
+        self.send_named_command("configure", name, &format!(r#","dataId":{data_id}"#));
     }
 
     /// Removes a registration.
     pub fn unregister(&mut self, name: &str) {
-        self.order("unregister", name, "");
+        self.send_named_command("unregister", name, "");
     }
 
     /// Waits until the server has acknowledged the latest version of a publisher's registration.
-    pub fn acknowledged(&mut self, name: &str, data_id: &str) {
-        if self.kind == Published::Node {
+    pub fn wait_for_ack(&mut self, name: &str, data_id: &str) {
+        if self.kind == ClientKind::Node {
             let version = self.publications[name];
-            self.expect(&format!("the acknowledgement of {name}"), |event| {
+            self.wait_for_event(&format!("the acknowledgement of {name}"), |event| {
                 event.event == "acknowledged"
                     && event.class == "PublisherRegister"
                     && event.data_id == data_id
                     && event.version >= version
             });
         } else {
-            self.order("acknowledged", name, "");
+            self.send_named_command("acknowledged", name, "");
         }
     }
 
     /// Returns the list that the client has cached for a subscriber.
     pub fn peek(&mut self, name: &str) -> Zones {
-        self.order("peek", name, "");
-        let event = self.expect(&format!("what {name} holds"), |event| {
+        self.send_named_command("peek", name, "");
+        let event = self.wait_for_event(&format!("what {name} holds"), |event| {
             event.event == "peek" && event.name == name
         });
         event.zones.unwrap_or_default()
@@ -207,8 +211,8 @@ impl Client {
 
     /// The names of all services of the default group, as a Nacos client lists them.
     pub fn services(&mut self) -> Vec<Text> {
-        self.order("services", "all", "");
-        let event = self.expect("all services", |event| event.event == "services");
+        self.send_named_command("services", "all", "");
+        let event = self.wait_for_event("all services", |event| event.event == "services");
         event
             .zones
             .and_then(|mut zones| zones.remove("all"))
@@ -216,22 +220,26 @@ impl Client {
     }
 
     /// Waits for the next list that a subscriber's observer receives.
-    pub fn list(&mut self, name: &str) -> Seen {
-        seen(self.expect(&format!("a list for {name}"), |event| {
+    pub fn list(&mut self, name: &str) -> ObservedList {
+        to_observed_list(self.wait_for_event(&format!("a list for {name}"), |event| {
             event.event == "data" && event.name == name
         }))
     }
 
     /// Waits for the next list of any subscriber. Returns the subscriber's name and the list.
-    pub fn any_list(&mut self) -> (String, Seen) {
-        let event = self.expect("a list", |event| event.event == "data");
-        (event.name.clone(), seen(event))
+    pub fn any_list(&mut self) -> (String, ObservedList) {
+        let event = self.wait_for_event("a list", |event| event.event == "data");
+        (event.name.clone(), to_observed_list(event))
     }
 
     /// Reads a subscriber's lists until one matches. Returns all of them, with the match last.
-    pub fn lists_until(&mut self, name: &str, fits: impl Fn(&Seen) -> bool) -> Vec<Seen> {
+    pub fn lists_until(
+        &mut self,
+        name: &str,
+        is_match: impl Fn(&ObservedList) -> bool,
+    ) -> Vec<ObservedList> {
         let mut lists = vec![self.list(name)];
-        while !fits(lists.last().expect("there is one")) {
+        while !is_match(lists.last().expect("there is one")) {
             lists.push(self.list(name));
         }
         lists
@@ -243,7 +251,7 @@ impl Client {
         &mut self,
         name: &str,
         strings: &[T],
-    ) -> Vec<Seen> {
+    ) -> Vec<ObservedList> {
         let mut wanted: Vec<Text> = strings.iter().cloned().map(Into::into).collect();
         wanted.sort();
         self.lists_until(name, |seen| seen.strings() == wanted)
@@ -251,7 +259,7 @@ impl Client {
 
     /// Waits for the next value that a configurator's observer receives.
     pub fn config(&mut self, name: &str) -> Option<Text> {
-        self.expect(&format!("a value for {name}"), |event| {
+        self.wait_for_event(&format!("a value for {name}"), |event| {
             event.event == "config" && event.name == name
         })
         .value
@@ -264,7 +272,7 @@ impl Client {
     }
 
     /// Collects the lists that a subscriber's observer receives during `time`.
-    pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<Seen> {
+    pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<ObservedList> {
         let deadline = Instant::now() + time;
         loop {
             match self
@@ -276,27 +284,27 @@ impl Client {
                 Err(RecvTimeoutError::Disconnected) => panic!("{:?} ended", self.kind),
             }
         }
-        let lists = self.all_unread("data", name).into_iter();
-        lists.map(seen).collect()
+        let lists = self.take_unread("data", name).into_iter();
+        lists.map(to_observed_list).collect()
     }
 
     /// Waits until the provider at this address has answered a subscriber's call.
-    pub fn called(&mut self, name: &str, address: &str) {
+    pub fn wait_for_call(&mut self, name: &str, address: &str) {
         let address = Some(Text::from(address));
-        self.expect(&format!("an answer from {address:?}"), |event| {
+        self.wait_for_event(&format!("an answer from {address:?}"), |event| {
             event.event == "called" && event.name == name && event.value == address
         });
     }
 
     /// Returns the results of a subscriber's calls since they were last requested.
-    pub fn calls(&mut self, name: &str) -> Calls {
-        self.order("calls", name, "");
-        let told = self.expect(&format!("the calls of {name}"), |event| {
+    pub fn calls(&mut self, name: &str) -> CallResults {
+        self.send_named_command("calls", name, "");
+        let summary = self.wait_for_event(&format!("the calls of {name}"), |event| {
             event.event == "calls" && event.name == name
         });
-        let failures = self.all_unread("failure", name).into_iter();
-        Calls {
-            answered: told.answered,
+        let failures = self.take_unread("failure", name).into_iter();
+        CallResults {
+            answered: summary.answered,
             failures: failures.filter_map(|failure| failure.message).collect(),
         }
     }
@@ -318,18 +326,18 @@ impl Client {
     }
 
     /// Sends a command about the registration with this name.
-    fn order(&mut self, what: &str, name: &str, rest: &str) -> u64 {
+    fn send_named_command(&mut self, what: &str, name: &str, rest: &str) -> u64 {
         let name = Text::from(name).json();
-        self.done(what, &format!(r#""name":{name}{rest}"#))
+        self.send_command(what, &format!(r#""name":{name}{rest}"#))
     }
 
-    fn done(&mut self, what: &str, rest: &str) -> u64 {
+    fn send_command(&mut self, what: &str, rest: &str) -> u64 {
         self.next_id += 1;
         let id = self.next_id;
         let commands = self.commands.as_mut().expect("open until the end");
         writeln!(commands, r#"{{"id":{id},"do":"{what}",{rest}}}"#)
             .expect("the driver reads its commands");
-        let answer = self.expect(&format!("the answer to {what}"), |event| {
+        let answer = self.wait_for_event(&format!("the answer to {what}"), |event| {
             event.id == Some(id)
         });
         assert_eq!(answer.event, "done", "{what} {rest}: {:?}", answer.message);
@@ -337,7 +345,7 @@ impl Client {
     }
 
     /// Removes and returns the unread events of this kind and name.
-    fn all_unread(&mut self, kind: &str, name: &str) -> VecDeque<Event> {
+    fn take_unread(&mut self, kind: &str, name: &str) -> VecDeque<DriverEvent> {
         let (wanted, others) = self
             .unread
             .drain(..)
@@ -346,17 +354,21 @@ impl Client {
         wanted
     }
 
-    fn expect(&mut self, wanted: &str, fits: impl Fn(&Event) -> bool) -> Event {
-        if let Some(place) = self.unread.iter().position(&fits) {
-            return self.unread.remove(place).expect("it was just found");
+    fn wait_for_event(
+        &mut self,
+        wanted: &str,
+        is_match: impl Fn(&DriverEvent) -> bool,
+    ) -> DriverEvent {
+        if let Some(index) = self.unread.iter().position(&is_match) {
+            return self.unread.remove(index).expect("it was just found");
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             match self
                 .events
                 .recv_timeout(deadline.saturating_duration_since(Instant::now()))
             {
-                Ok(event) if fits(&event) => return event,
+                Ok(event) if is_match(&event) => return event,
                 Ok(event) => self.unread.push_back(event),
                 Err(why) => panic!(
                     "{:?}: {wanted} did not come ({why}); unread: {:#?}",
@@ -367,7 +379,7 @@ impl Client {
     }
 }
 
-impl Drop for Client {
+impl Drop for SimClient {
     fn drop(&mut self) {
         // SIGKILL also kills a frozen process.
         let _ = self.process.kill();
@@ -375,13 +387,13 @@ impl Drop for Client {
     }
 }
 
-fn follow(lines: impl BufRead + Send + 'static) -> Receiver<Event> {
-    let (tell, events) = mpsc::channel();
+fn spawn_event_reader(lines: impl BufRead + Send + 'static) -> Receiver<DriverEvent> {
+    let (sender, events) = mpsc::channel();
     std::thread::spawn(move || {
         for line in lines.lines().map_while(Result::ok) {
             let event = serde_json::from_str(&line)
                 .unwrap_or_else(|error| panic!("{error} in {line:.300}"));
-            if tell.send(event).is_err() {
+            if sender.send(event).is_err() {
                 return;
             }
         }
@@ -389,8 +401,8 @@ fn follow(lines: impl BufRead + Send + 'static) -> Receiver<Event> {
     events
 }
 
-fn seen(event: Event) -> Seen {
-    Seen {
+fn to_observed_list(event: DriverEvent) -> ObservedList {
+    ObservedList {
         at: event.at,
         local_zone: event.local_zone,
         zones: event.zones.unwrap_or_default(),

@@ -11,7 +11,7 @@ use crate::network::{Host, Network};
 use crate::program::{Options, Rollcall, free_port};
 
 /// The peer port of a node that has its own host.
-const LINKS: u16 = 9614;
+const PEER_PORT: u16 = 9614;
 /// A small slot table settles in seconds, even in an unoptimized build.
 const FEW_SLOTS: u16 = 64;
 const SECRET: &str = "correct-horse-battery-staple";
@@ -20,7 +20,7 @@ const SECRET: &str = "correct-horse-battery-staple";
 #[derive(Debug)]
 pub struct Cluster {
     /// The peer addresses of the meta nodes.
-    pub links: Vec<SocketAddr>,
+    pub peer_addresses: Vec<SocketAddr>,
     /// The hosts of the meta nodes. Empty if they all run on the local host.
     hosts: Vec<Host>,
     settings: Vec<(&'static str, String)>,
@@ -44,14 +44,14 @@ impl Cluster {
     /// Prepares a cluster in which each node has its own host.
     pub fn on(network: &Network) -> Self {
         let hosts = network.hosts.iter();
-        let links = hosts.map(|host| SocketAddr::from((host.ip, LINKS)));
+        let links = hosts.map(|host| SocketAddr::from((host.ip, PEER_PORT)));
         Self::at(links.collect(), network.hosts.clone())
     }
 
-    fn at(links: Vec<SocketAddr>, hosts: Vec<Host>) -> Self {
+    fn at(peer_addresses: Vec<SocketAddr>, hosts: Vec<Host>) -> Self {
         crate::cpu::claim();
         let cluster = Self {
-            links,
+            peer_addresses,
             hosts,
             settings: Vec::new(),
             slots: FEW_SLOTS,
@@ -86,7 +86,11 @@ impl Cluster {
 
     /// The options of meta node `index`.
     pub fn options(&self, index: usize) -> Options {
-        let list: Vec<_> = self.links.iter().map(ToString::to_string).collect();
+        let list: Vec<_> = self
+            .peer_addresses
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let options = match self.hosts.get(index) {
             Some(host) => Options::cores(1).on_host(host),
             None => Options::cores(1),
@@ -97,7 +101,7 @@ impl Cluster {
             .variable("ROLLCALL_TEST_SLOTS", self.slots)
             .set("cluster.name", "prod")
             .set("cluster.meta", list.join(","))
-            .set("cluster.listen", self.links[index])
+            .set("cluster.listen", self.peer_addresses[index])
             .set(
                 "cluster.secret_file",
                 self.folder.path().join(SECRET).display(),
@@ -106,7 +110,7 @@ impl Cluster {
     }
 
     /// The options of a session and data node that is not in the meta list.
-    pub fn guest(&self, name: &str) -> Options {
+    pub fn non_meta_options(&self, name: &str) -> Options {
         self.options(0)
             .set("node.roles", "session,data")
             .set("node.name", name)
@@ -126,25 +130,25 @@ impl Cluster {
 
     /// Starts all three nodes concurrently.
     pub fn start_all(&self) -> Vec<Rollcall> {
-        at_once((0..3).map(|index| move || self.start(index)))
+        start_concurrently((0..3).map(|index| move || self.start(index)))
     }
 
     /// Starts all three nodes concurrently, with their Nacos ports enabled.
     pub fn start_all_with_nacos(&self) -> Vec<Rollcall> {
         let start = |index| Rollcall::on(self.options(index).with_nacos(), &self.data_dir(index));
-        at_once((0..3).map(|index| move || start(index)))
+        start_concurrently((0..3).map(|index| move || start(index)))
     }
 
     /// Starts single-role nodes: three meta nodes, then `data` data nodes and `sessions` session
     /// nodes.
-    pub fn start_apart(&self, data: usize, sessions: usize) -> Vec<Rollcall> {
+    pub fn start_single_role_nodes(&self, data: usize, sessions: usize) -> Vec<Rollcall> {
         let metas = (0..3).map(|index| self.options(index).set("node.roles", "meta"));
         let guests = [("data", data), ("session", sessions)];
         let guests = guests.into_iter().flat_map(|(role, count)| {
-            let guest = move |number| self.guest(&format!("{role}-{number}"));
+            let guest = move |number| self.non_meta_options(&format!("{role}-{number}"));
             (0..count).map(move |number| guest(number).set("node.roles", role))
         });
-        at_once(
+        start_concurrently(
             metas
                 .chain(guests)
                 .map(|options| move || Rollcall::with(options)),
@@ -152,7 +156,9 @@ impl Cluster {
     }
 }
 
-fn at_once<S: FnOnce() -> Rollcall + Send>(starts: impl Iterator<Item = S>) -> Vec<Rollcall> {
+fn start_concurrently<S: FnOnce() -> Rollcall + Send>(
+    starts: impl Iterator<Item = S>,
+) -> Vec<Rollcall> {
     std::thread::scope(|scope| {
         let starting: Vec<_> = starts.map(|start| scope.spawn(start)).collect();
         let started = starting.into_iter().map(|node| node.join());

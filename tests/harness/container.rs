@@ -9,16 +9,16 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::drivers::{require, require_root, run};
-use crate::network::enter;
+use crate::network::enter_namespace;
 use crate::program::binary;
-use crate::{PATIENCE, eventually};
+use crate::{WAIT_TIMEOUT, eventually};
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The container documentation explains each flag. The ulimits are explicit because some hosts
 /// cannot grant the engine's defaults.
 const FLAGS: &str = "--network none --cap-drop ALL --read-only --read-only-tmpfs=false --security-opt no-new-privileges \
     --ulimit nofile=16384:16384 --ulimit nproc=4096:4096 --volume data:/var/lib/rollcall --env ROLLCALL__ACCESS__OPEN=bolt,nacos";
-const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9600);
+const BOLT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9600);
 
 /// An image and a volume for its containers, in a private Podman store.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Image(TempDir);
 
 impl Image {
     /// Builds the image.
-    pub fn built() -> Self {
+    pub fn build() -> Self {
         // `runc` supports every cgroup version.
         require("the container image", &["podman", "runc"]);
         require_root("the container image");
@@ -61,42 +61,43 @@ impl Image {
             "run --detach --name rollcall {FLAGS} {flags} rollcall"
         ));
         let process = self.podman("inspect --format {{.State.Pid}} rollcall");
-        let home = File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+        let original_namespace =
+            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
         let network = File::open(format!("/proc/{process}/ns/net"));
-        enter(&network.unwrap_or_else(|_| panic!("{}", self.podman("logs rollcall"))));
+        enter_namespace(&network.unwrap_or_else(|_| panic!("{}", self.podman("logs rollcall"))));
         let container = Container {
             image: self,
             process,
-            home,
+            original_namespace,
         };
-        eventually("it serves", || TcpStream::connect(CLIENTS).is_ok());
+        eventually("it serves", || TcpStream::connect(BOLT_ADDRESS).is_ok());
         container
     }
 
-    fn podman(&self, words: &str) -> String {
-        self.ask(words)
-            .unwrap_or_else(|why| panic!("podman {words}: {why}"))
+    fn podman(&self, args: &str) -> String {
+        self.try_podman(args)
+            .unwrap_or_else(|why| panic!("podman {args}: {why}"))
     }
 
-    fn ask(&self, words: &str) -> Result<String, String> {
+    fn try_podman(&self, args: &str) -> Result<String, String> {
         let mut podman = Command::new("podman");
         podman.args(["--runtime", "runc", "--cgroup-manager", "cgroupfs"]);
         for (flag, folder) in [("--root", "store"), ("--runroot", "state")] {
             podman.arg(flag).arg(self.0.path().join(folder));
         }
-        let said = podman.args(words.split_whitespace()).output();
-        let said = said.map_err(|error| error.to_string())?;
+        let output = podman.args(args.split_whitespace()).output();
+        let output = output.map_err(|error| error.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        match said.status.success() {
-            true => Ok(text(&said.stdout)),
-            false => Err(text(&said.stderr)),
+        match output.status.success() {
+            true => Ok(text(&output.stdout)),
+            false => Err(text(&output.stderr)),
         }
     }
 }
 
 impl Drop for Image {
     fn drop(&mut self) {
-        let _ = self.ask("rm --all --force");
+        let _ = self.try_podman("rm --all --force");
         // The overlay storage driver leaves its directory mounted.
         let store = self.0.path().join("store/overlay");
         let _ = Command::new("umount").arg(store).output();
@@ -110,7 +111,7 @@ pub struct Container<'a> {
     /// The server's process ID on the host.
     process: String,
     /// The thread's original network namespace.
-    home: File,
+    original_namespace: File,
 }
 
 impl Container<'_> {
@@ -135,9 +136,9 @@ impl Container<'_> {
 
     /// Stops the container through the engine and returns its exit code.
     pub fn stop(self) -> String {
-        let patience = PATIENCE.as_secs();
+        let timeout_secs = WAIT_TIMEOUT.as_secs();
         self.image
-            .podman(&format!("stop --time {patience} rollcall"));
+            .podman(&format!("stop --time {timeout_secs} rollcall"));
         self.image
             .podman("inspect --format {{.State.ExitCode}} rollcall")
     }
@@ -145,7 +146,7 @@ impl Container<'_> {
 
 impl Drop for Container<'_> {
     fn drop(&mut self) {
-        enter(&self.home);
-        let _ = self.image.ask("rm --force rollcall");
+        enter_namespace(&self.original_namespace);
+        let _ = self.image.try_podman("rm --force rollcall");
     }
 }

@@ -8,17 +8,18 @@ use tempfile::TempDir;
 
 /// A mounted overlay. The host's other mounts appear as empty directories in it.
 #[derive(Debug)]
-pub(crate) struct CopiedRoot(TempDir);
+pub(crate) struct OverlayRoot(TempDir);
 
-impl CopiedRoot {
+impl OverlayRoot {
     /// Mounts an overlay, or returns the reason why this host cannot.
     pub(crate) fn new() -> Result<Self, String> {
         let copy = Self(tempfile::tempdir().map_err(|error| error.to_string())?);
-        let [memory, changed, work, root] = ["", "changed", "work", "root"].map(|it| copy.at(it));
-        tell("mount", &["-t", "tmpfs", "tmpfs", &memory])?;
-        tell("mkdir", &[&changed, &work, &root])?;
+        let [memory, changed, work, root] =
+            ["", "changed", "work", "root"].map(|it| copy.subpath(it));
+        run_command("mount", &["-t", "tmpfs", "tmpfs", &memory])?;
+        run_command("mkdir", &[&changed, &work, &root])?;
         let layers = format!("lowerdir=/,upperdir={changed},workdir={work}");
-        tell("mount", &["-t", "overlay", "overlay", "-o", &layers, &root])?;
+        run_command("mount", &["-t", "overlay", "overlay", "-o", &layers, &root])?;
         Ok(copy)
     }
 
@@ -26,25 +27,25 @@ impl CopiedRoot {
         self.0.path().join("root")
     }
 
-    fn at(&self, what: &str) -> String {
+    fn subpath(&self, what: &str) -> String {
         let path: &Path = self.0.path();
         path.join(what).display().to_string()
     }
 }
 
-impl Drop for CopiedRoot {
+impl Drop for OverlayRoot {
     fn drop(&mut self) {
         // Either mount may be missing if the setup failed partway.
-        let _ = tell("umount", &[&self.at("root")]);
-        let _ = tell("umount", &[&self.at("")]);
+        let _ = run_command("umount", &[&self.subpath("root")]);
+        let _ = run_command("umount", &[&self.subpath("")]);
     }
 }
 
-fn tell(program: &str, words: &[&str]) -> Result<(), String> {
-    let said = Command::new(program).args(words).output();
-    let said = said.map_err(|error| format!("{program}: {error}"))?;
-    match said.status.success() {
+fn run_command(program: &str, args: &[&str]) -> Result<(), String> {
+    let output = Command::new(program).args(args).output();
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
+    match output.status.success() {
         true => Ok(()),
-        false => Err(String::from_utf8_lossy(&said.stderr).into_owned()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     }
 }

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 
 /// A third-party client library, as published in its package registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Published {
+pub enum ClientKind {
     /// `com.alipay.sofa:registry-client-all` of this version.
     Java(&'static str),
     /// `com.alipay.sofa:sofa-rpc-all`, which calls services that it discovers through a
@@ -44,12 +44,12 @@ pub enum Published {
 }
 
 /// All supported SOFARegistry clients.
-pub const EVERY_CLIENT: [Published; 5] = [
-    Published::Java("5.4.2"),
-    Published::Java("5.4.3"),
-    Published::Java("6.3.0"),
-    Published::Java("6.5.6"),
-    Published::Node,
+pub const EVERY_CLIENT: [ClientKind; 5] = [
+    ClientKind::Java("5.4.2"),
+    ClientKind::Java("5.4.3"),
+    ClientKind::Java("6.3.0"),
+    ClientKind::Java("6.5.6"),
+    ClientKind::Node,
 ];
 
 const JAVA_MODULES: [&str; 11] = [
@@ -67,29 +67,29 @@ const JAVA_MODULES: [&str; 11] = [
 ];
 
 /// All supported Nacos clients: first those that use gRPC, then those that use HTTP.
-pub const EVERY_NACOS_CLIENT: [Published; 9] = [
-    Published::Nacos("2.2.4"),
-    Published::Nacos("2.5.1"),
-    Published::Nacos("3.2.1"),
-    Published::NacosPython,
-    Published::NacosGo,
-    Published::NacosRust,
-    Published::Nacos("1.4.8"),
-    Published::NacosNode,
-    Published::NacosPythonHttp,
+pub const EVERY_NACOS_CLIENT: [ClientKind; 9] = [
+    ClientKind::Nacos("2.2.4"),
+    ClientKind::Nacos("2.5.1"),
+    ClientKind::Nacos("3.2.1"),
+    ClientKind::NacosPython,
+    ClientKind::NacosGo,
+    ClientKind::NacosRust,
+    ClientKind::Nacos("1.4.8"),
+    ClientKind::NacosNode,
+    ClientKind::NacosPythonHttp,
 ];
 
 /// The oldest and newest Java clients and the Node client, for tests that gain nothing from running
 /// all five.
-pub const ONE_OF_EACH: [Published; 3] = [
-    Published::Java("5.4.2"),
-    Published::Java("6.5.6"),
-    Published::Node,
+pub const ONE_OF_EACH: [ClientKind; 3] = [
+    ClientKind::Java("5.4.2"),
+    ClientKind::Java("6.5.6"),
+    ClientKind::Node,
 ];
 
-impl Published {
+impl ClientKind {
     /// Whether this is a Nacos client.
-    pub fn is_of_nacos(self) -> bool {
+    pub fn is_nacos(self) -> bool {
         matches!(
             self,
             Self::Dubbo | Self::Spring | Self::NacosOnePort | Self::NacosRustTls
@@ -238,13 +238,13 @@ fn build_python(folder: &Path) {
         run(pip.args(locked).args(what).current_dir(folder));
     };
     install(&["requirements.txt"]);
-    for (what, place) in [("nacos-2.0.11.txt", PYTHON_HTTP), ("sslyze.txt", SCANNER)] {
-        install(&[what, "--no-deps", "--upgrade", "--target", place]);
+    for (what, directory) in [("nacos-2.0.11.txt", PYTHON_HTTP), ("sslyze.txt", SCANNER)] {
+        install(&[what, "--no-deps", "--upgrade", "--target", directory]);
     }
 }
 
 /// A driver that is compiled to a native executable.
-struct Program {
+struct NativeDriver {
     what: &'static str,
     /// The required tools. The first one runs the build.
     tools: &'static [&'static str],
@@ -255,7 +255,7 @@ struct Program {
     built: OnceLock<()>,
 }
 
-static NACOS_GO: Program = Program {
+static NACOS_GO: NativeDriver = NativeDriver {
     what: "the Go client",
     tools: &["go"],
     folder: "go",
@@ -265,7 +265,7 @@ static NACOS_GO: Program = Program {
     built: OnceLock::new(),
 };
 
-static NACOS_RUST: Program = Program {
+static NACOS_RUST: NativeDriver = NativeDriver {
     what: "the Rust client",
     tools: &["cargo"],
     folder: "rust",
@@ -275,7 +275,7 @@ static NACOS_RUST: Program = Program {
     built: OnceLock::new(),
 };
 
-static NACOS_RUST_TLS: Program = Program {
+static NACOS_RUST_TLS: NativeDriver = NativeDriver {
     what: "the Rust client with TLS",
     tools: &["cargo", "pkg-config"],
     build: &[
@@ -292,7 +292,7 @@ static NACOS_RUST_TLS: Program = Program {
     ..NACOS_RUST
 };
 
-fn program(program: &'static Program) -> Command {
+fn program(program: &'static NativeDriver) -> Command {
     let folder = clients().join(program.folder);
     program.built.get_or_init(|| {
         require(program.what, program.tools);
@@ -312,7 +312,7 @@ fn clients() -> PathBuf {
 
 /// Fails the test unless all of these tools are installed.
 pub(crate) fn require(what: &str, tools: &[&str]) {
-    let missing: Vec<_> = tools.iter().filter(|tool| !answers(tool)).collect();
+    let missing: Vec<_> = tools.iter().filter(|tool| !is_installed(tool)).collect();
     assert!(
         missing.is_empty(),
         "cannot test {what}: {missing:?} is not installed; `.ci/run compat` and `.ci/run system` install what they need"
@@ -327,21 +327,21 @@ pub fn require_root(what: &str) {
     );
 }
 
-fn answers(tool: &str) -> bool {
-    let question: &[&str] = match tool {
+fn is_installed(tool: &str) -> bool {
+    let args: &[&str] = match tool {
         "go" => &["version"],
         "stunnel" => &["-version"],
         // `pkg-config` is needed only to find OpenSSL.
         "pkg-config" => &["--exists", "openssl"],
         _ => &["--version"],
     };
-    let asked = Command::new(tool)
-        .args(question)
+    let result = Command::new(tool)
+        .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    asked.is_ok_and(|status| status.success())
+    result.is_ok_and(|status| status.success())
 }
 
 /// Runs `make` unless all outputs exist and were built from the current sources.
@@ -390,12 +390,12 @@ pub(crate) fn run(command: &mut Command) {
         .stdin(Stdio::null())
         .output()
         .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(
         output.status.success(),
         "{command:?}: {}\n{}\n{}",
         output.status,
-        said(&output.stdout),
-        said(&output.stderr)
+        text(&output.stdout),
+        text(&output.stderr)
     );
 }

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value as Json;
 
-use crate::PATIENCE;
+use crate::WAIT_TIMEOUT;
 
 /// The sorted values of a list of providers.
 pub fn values(providers: &Json) -> Vec<&str> {
@@ -18,7 +18,7 @@ pub fn values(providers: &Json) -> Vec<&str> {
 
 /// An event stream of one service.
 #[derive(Debug)]
-pub struct Stream {
+pub struct SseStream {
     socket: BufReader<TcpStream>,
     /// The provider values after applying all events received so far.
     pub values: Vec<String>,
@@ -26,16 +26,18 @@ pub struct Stream {
     pub version: String,
 }
 
-impl Stream {
+impl SseStream {
     /// Subscribes without a known version.
-    pub fn of(node: SocketAddr, path: &str) -> Self {
-        Self::from(node, path, "", Vec::new())
+    pub fn subscribe(node: SocketAddr, path: &str) -> Self {
+        Self::resume(node, path, "", Vec::new())
     }
 
     /// Resumes a stream from `version`, at which the providers were `values`.
-    pub fn from(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
+    pub fn resume(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
         let mut socket = TcpStream::connect(node).expect("it listens");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        socket
+            .set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("a socket");
         let head = format!(
             "GET {path} HTTP/1.1\r\nHost: {node}\r\nAccept: text/event-stream\r\nLast-Event-ID: {version}\r\n\r\n"
         );
@@ -55,12 +57,12 @@ impl Stream {
     pub fn next(&mut self) -> Vec<&str> {
         let mut lines = self.socket.by_ref().lines().map(|line| line.expect("more"));
         let json = lines.find_map(|line| line.strip_prefix("data: ").map(str::to_owned));
-        let told: Json = serde_json::from_str(&json.expect("an event")).expect("JSON");
-        let named = |what: &str| told[what].as_array().map(|_| values(&told[what]));
+        let event: Json = serde_json::from_str(&json.expect("an event")).expect("JSON");
+        let named = |what: &str| event[what].as_array().map(|_| values(&event[what]));
         match named("providers") {
             Some(all) => self.values = all.into_iter().map(str::to_owned).collect(),
             None => {
-                assert_eq!(told["after"], *self.version);
+                assert_eq!(event["after"], *self.version);
                 let gone = named("gone").expect("a list");
                 self.values.retain(|value| !gone.contains(&value.as_str()));
                 let came = named("came").expect("a list");
@@ -68,7 +70,7 @@ impl Stream {
             }
         }
         self.values.sort_unstable();
-        self.version = told["version"].as_str().expect("a text").to_owned();
+        self.version = event["version"].as_str().expect("a text").to_owned();
         self.values.iter().map(String::as_str).collect()
     }
 }

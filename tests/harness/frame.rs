@@ -18,7 +18,7 @@ pub enum Layout {
 
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FrameKind {
     /// A request that expects a response.
     Request,
     /// A request that expects no response.
@@ -40,7 +40,7 @@ pub struct Frame {
     /// The wire layout.
     pub layout: Layout,
     /// The frame type.
-    pub kind: Kind,
+    pub kind: FrameKind,
     /// The command code.
     pub command: u16,
     /// The ID that matches a response to its request.
@@ -76,7 +76,7 @@ impl Frame {
         let class = class.to_owned();
         Self {
             layout: Layout::V1,
-            kind: Kind::Request,
+            kind: FrameKind::Request,
             command: REQUEST,
             id,
             codec: 1,
@@ -96,14 +96,14 @@ impl Frame {
     }
 
     /// Builds the response to this request.
-    pub fn answer(&self, status: u16, class: &str, content: Vec<u8>) -> Self {
+    pub fn response(&self, status: u16, class: &str, content: Vec<u8>) -> Self {
         let command = if self.command == HEARTBEAT {
             HEARTBEAT
         } else {
             RESPONSE
         };
         Self {
-            kind: Kind::Response(status),
+            kind: FrameKind::Response(status),
             command,
             class: class.to_owned(),
             content,
@@ -119,9 +119,9 @@ impl Frame {
             Layout::V2Crc => vec![2, 2],
         };
         out.push(match self.kind {
-            Kind::Response(_) => 0,
-            Kind::Request => 1,
-            Kind::OneWay => 2,
+            FrameKind::Response(_) => 0,
+            FrameKind::Request => 1,
+            FrameKind::OneWay => 2,
         });
         out.extend(self.command.to_be_bytes());
         out.push(1);
@@ -131,7 +131,7 @@ impl Frame {
             out.push(u8::from(self.layout == Layout::V2Crc));
         }
         match self.kind {
-            Kind::Response(status) => out.extend(status.to_be_bytes()),
+            FrameKind::Response(status) => out.extend(status.to_be_bytes()),
             _ => out.extend(self.timeout_ms.to_be_bytes()),
         }
         out.extend(
@@ -195,9 +195,9 @@ impl Frame {
         let frame = Self {
             layout,
             kind: match bytes[start] {
-                0 => Kind::Response(narrow(codec_end)),
-                1 => Kind::Request,
-                _ => Kind::OneWay,
+                0 => FrameKind::Response(narrow(codec_end)),
+                1 => FrameKind::Request,
+                _ => FrameKind::OneWay,
             },
             command: narrow(start + 1),
             id: number(start + 4, 4),
@@ -252,7 +252,7 @@ mod tests {
                 layout,
                 ..Frame::request(7, "a.Class", vec![1, 2, 3])
             };
-            let answer = request.answer(2, "b.Class", vec![9; 40]);
+            let answer = request.response(2, "b.Class", vec![9; 40]);
             let bytes = [request.encode(), answer.encode()].concat();
             let first = request.encode().len();
 

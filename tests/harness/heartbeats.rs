@@ -8,7 +8,7 @@ use crate::RawClient;
 use crate::frame::Frame;
 
 /// Short enough for the shortest idle timeout in the tests.
-const HEARTBEATS_APART: Duration = Duration::from_millis(300);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Keeps a raw client's connection alive while the test waits for something else.
 #[derive(Debug)]
@@ -16,11 +16,11 @@ pub struct Heartbeats(Sender<()>);
 
 impl Heartbeats {
     /// Sends heartbeats on this connection until it is dropped.
-    pub fn of(client: &RawClient) -> Self {
+    pub fn start(client: &RawClient) -> Self {
         let (end, ended) = mpsc::channel();
         let mut writer = client.writer();
         std::thread::spawn(move || {
-            while ended.recv_timeout(HEARTBEATS_APART) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if writer
                     .write_all(&Frame::heartbeat(1_000_000).encode())
                     .is_err()
@@ -33,7 +33,7 @@ impl Heartbeats {
     }
 
     /// Stops the heartbeats.
-    pub fn end(self) {
+    pub fn stop(self) {
         drop(self.0);
     }
 }

@@ -82,7 +82,7 @@ impl Value {
             bytes,
             at: 0,
             classes: Vec::new(),
-            seen: Vec::new(),
+            references: Vec::new(),
         }
         .value()
     }
@@ -184,7 +184,7 @@ struct Reader<'a> {
     at: usize,
     classes: Vec<(String, Vec<String>)>,
     /// Lists, maps and objects in order of appearance, for back references; null while still open.
-    seen: Vec<Value>,
+    references: Vec<Value>,
 }
 
 impl Reader<'_> {
@@ -200,7 +200,7 @@ impl Reader<'_> {
             0x38..=0x3f => Value::Long(((i64::from(tag) - 0x3c) << 16) + self.unsigned(2)),
             b'w' => Value::Long(i64::from(self.i32())),
             b'L' => Value::Long(i64::from_be_bytes(self.array())),
-            0x00..=0x1f | b's' | b'S' => Value::Text(Text::of_units(self.units_after(tag))),
+            0x00..=0x1f | b's' | b'S' => Value::Text(Text::from_units(self.units_after(tag))),
             b'V' | b'v' => self.list(tag),
             b'M' => self.map(),
             b'O' => {
@@ -208,8 +208,8 @@ impl Reader<'_> {
                 self.value()
             }
             b'o' => self.object(),
-            b'J' => self.referred(1),
-            b'K' => self.referred(2),
+            b'J' => self.back_reference(1),
+            b'K' => self.back_reference(2),
             other => panic!(
                 "tag {other:#04x} at {} begins no value the tests know",
                 self.at - 1
@@ -218,7 +218,7 @@ impl Reader<'_> {
     }
 
     fn list(&mut self, tag: u8) -> Value {
-        let place = self.open();
+        let reference = self.open();
         let mut items = Vec::new();
         if tag == b'v' {
             self.int();
@@ -236,11 +236,11 @@ impl Reader<'_> {
             }
             self.at += 1;
         }
-        self.close(place, Value::List(items))
+        self.close(reference, Value::List(items))
     }
 
     fn map(&mut self) -> Value {
-        let place = self.open();
+        let reference = self.open();
         self.skip_type();
         let mut pairs = Vec::new();
         while self.peek() != b'z' {
@@ -248,7 +248,7 @@ impl Reader<'_> {
             pairs.push((key, self.value()));
         }
         self.at += 1;
-        self.close(place, Value::Map(pairs))
+        self.close(reference, Value::Map(pairs))
     }
 
     fn class_definition(&mut self) {
@@ -262,23 +262,23 @@ impl Reader<'_> {
     fn object(&mut self) -> Value {
         let index = usize::try_from(self.int()).expect("a class index");
         let (class, names) = self.classes[index].clone();
-        let place = self.open();
+        let reference = self.open();
         let fields = names.into_iter().map(|name| (name, self.value())).collect();
-        self.close(place, Value::Object(class, fields))
+        self.close(reference, Value::Object(class, fields))
     }
 
-    fn referred(&mut self, bytes: usize) -> Value {
+    fn back_reference(&mut self, bytes: usize) -> Value {
         let index = usize::try_from(self.unsigned(bytes)).expect("two bytes at most");
-        self.seen[index].clone()
+        self.references[index].clone()
     }
 
     fn open(&mut self) -> usize {
-        self.seen.push(Value::Null);
-        self.seen.len() - 1
+        self.references.push(Value::Null);
+        self.references.len() - 1
     }
 
-    fn close(&mut self, place: usize, value: Value) -> Value {
-        self.seen[place] = value.clone();
+    fn close(&mut self, reference: usize, value: Value) -> Value {
+        self.references[reference] = value.clone();
         value
     }
 
@@ -375,7 +375,7 @@ mod tests {
                 ("long".into(), Value::Long(i64::MAX)),
                 (
                     "border".into(),
-                    Value::Text(Text::of_units(
+                    Value::Text(Text::from_units(
                         [vec![0x61; 32_767], vec![0xd83d, 0xde00]].concat(),
                     )),
                 ),

@@ -4,7 +4,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::PATIENCE;
+use crate::WAIT_TIMEOUT;
 
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
@@ -89,9 +89,9 @@ pub fn exchange(server: SocketAddr, request: &str) -> Reply {
 /// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
     let mut stream =
-        TcpStream::connect_timeout(&server, PATIENCE).expect("the HTTP port takes connections");
+        TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port takes connections");
     stream
-        .set_read_timeout(Some(PATIENCE))
+        .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a socket of ours");
     let mut bytes = Vec::new();
     // A server that rejects a partly read request resets the connection. A response received before

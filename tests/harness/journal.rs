@@ -6,18 +6,18 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rollcall_core::cluster::slots;
-use rollcall_core::data::journal::File;
-use rollcall_core::data::journal::manifest::{Current, Manifest};
-use rollcall_core::data::journal::record::Entry;
-use rollcall_core::data::journal::segment::{Header, SegmentWriter};
+use rollcall_core::data::journal::JournalFile;
+use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest};
+use rollcall_core::data::journal::record::JournalEntry;
+use rollcall_core::data::journal::segment::{SegmentHeader, SegmentWriter};
 use rollcall_core::model::names::{
     DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DEFAULT_ZONE, DataInfoId, RegisterId,
 };
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
 /// The clock-based version `later_ms` milliseconds from now.
-pub fn by_clock(later_ms: u64) -> DatumVersion {
+pub fn clock_version(later_ms: u64) -> DatumVersion {
     // Midnight on 2019-01-01, Beijing time.
     const EPOCH_MS: u64 = 1_546_272_000_000;
     let now = SystemTime::now()
@@ -33,7 +33,7 @@ pub fn write_journal(
     data_dir: &Path,
     boot_id: [u8; 16],
     version: DatumVersion,
-    ceiling: DatumVersion,
+    version_limit: DatumVersion,
 ) {
     let journal = data_dir.join("journal");
     let shard = journal.join("0/0");
@@ -41,10 +41,10 @@ pub fn write_journal(
     let manifest = Manifest {
         key: 1,
         segments: vec![0],
-        is_last_to_begin: false,
+        is_last_pending: false,
         next_segment: 1,
     };
-    let header = Header {
+    let header = SegmentHeader {
         cluster: 0,
         shard: 0,
         segment: 0,
@@ -53,8 +53,8 @@ pub fn write_journal(
     };
     let publisher = Publisher {
         register_id: RegisterId::new("a of old"),
-        holder: Holder::NOBODY,
-        order: Order {
+        holder: Holder::RESTORED,
+        precedence: Precedence {
             version: 1,
             stamp: 0,
             timestamp: 1_790_000_000_000,
@@ -68,14 +68,28 @@ pub fn write_journal(
     let service = DataInfoId::new("old", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header, &mut bytes);
-    writer.append(&Entry::Ceiling { version: ceiling }, &mut bytes);
-    writer.append(&Entry::put(&service, &publisher, version), &mut bytes);
+    writer.append(
+        &JournalEntry::VersionLimit {
+            version: version_limit,
+        },
+        &mut bytes,
+    );
+    writer.append(
+        &JournalEntry::put(&service, &publisher, version),
+        &mut bytes,
+    );
     writer.close(&mut bytes);
-    let current = Current { era: 0, cores: 1 };
-    let rule = format!("{:016x}\n", slots::rule());
+    let current = CurrentGeneration {
+        generation: 0,
+        cores: 1,
+    };
+    let rule = format!("{:016x}\n", slots::mapping_fingerprint());
     for (path, bytes) in [
-        (shard.join(File::Segment(0).to_string()), bytes),
-        (shard.join(File::Manifest.to_string()), manifest.encode()),
+        (shard.join(JournalFile::Segment(0).to_string()), bytes),
+        (
+            shard.join(JournalFile::Manifest.to_string()),
+            manifest.encode(),
+        ),
         (journal.join("current"), current.encode()),
         (journal.join("ring"), rule.into_bytes()),
     ] {

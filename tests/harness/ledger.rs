@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::text::Text;
 
 /// The round number of a publisher's final value.
-const LAST: u64 = u64::MAX;
+const FINAL_ROUND: u64 = u64::MAX;
 
 /// With this seed the cluster crash loop kills, freezes and stops a node at least once each.
 const CRASH_SEED: u64 = 5;
@@ -22,18 +22,18 @@ pub struct Ledger {
 
 /// Checks every list that one subscriber of all services receives.
 #[derive(Debug)]
-pub struct Witness {
+pub struct SubscriberChecker {
     name: String,
     ledger: Arc<Ledger>,
-    held: Vec<Held>,
+    states: Vec<CheckedService>,
     lists: usize,
 }
 
 /// A checker's state for one service.
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct CheckedService {
     /// The last version received from the current server.
-    shown: i64,
+    server_version: i64,
     version: i64,
     rounds: Vec<u64>,
 }
@@ -56,16 +56,16 @@ impl Ledger {
     }
 
     /// Advances a publisher's round and returns the value, which the caller must publish.
-    pub fn next(&self, service: usize, publisher: usize) -> Text {
+    pub fn next_value(&self, service: usize, publisher: usize) -> Text {
         let round = &self.rounds[service * self.publishers + publisher];
         let round = round.fetch_add(1, Ordering::SeqCst) + 1;
-        says(service, publisher, round)
+        published_value(service, publisher, round)
     }
 
     /// Returns a publisher's final value, which the caller must publish.
-    pub fn last(&self, service: usize, publisher: usize) -> Text {
-        self.rounds[service * self.publishers + publisher].store(LAST, Ordering::SeqCst);
-        says(service, publisher, LAST)
+    pub fn final_value(&self, service: usize, publisher: usize) -> Text {
+        self.rounds[service * self.publishers + publisher].store(FINAL_ROUND, Ordering::SeqCst);
+        published_value(service, publisher, FINAL_ROUND)
     }
 
     /// Validates a list of this service and returns the round of each publisher.
@@ -73,13 +73,13 @@ impl Ledger {
         let mut rounds = vec![0; self.publishers];
         for text in list {
             let (of, publisher, round) = parse(text).ok_or("a string that nobody says")?;
-            let said = self.rounds.get(of * self.publishers + publisher);
-            let said = said.filter(|_| publisher < self.publishers);
-            let said = said.ok_or("a publisher that is not there")?;
+            let latest = self.rounds.get(of * self.publishers + publisher);
+            let latest = latest.filter(|_| publisher < self.publishers);
+            let latest = latest.ok_or("a publisher that is not there")?;
             if of != service {
                 return Err("a publisher of another service".to_owned());
             }
-            if round > said.load(Ordering::SeqCst) {
+            if round > latest.load(Ordering::SeqCst) {
                 return Err(format!("publisher {publisher} has not said that"));
             }
             if std::mem::replace(&mut rounds[publisher], round) != 0 {
@@ -93,7 +93,7 @@ impl Ledger {
     }
 }
 
-fn says(service: usize, publisher: usize, round: u64) -> Text {
+fn published_value(service: usize, publisher: usize, round: u64) -> Text {
     Text::from(format!(
         "10.0.{publisher}.1:12200?service={service}&publisher={publisher}&round={round}"
     ))
@@ -110,12 +110,12 @@ fn parse(text: &Text) -> Option<(usize, usize, u64)> {
     Some((service, publisher, next()?.parse().ok()?))
 }
 
-impl Witness {
+impl SubscriberChecker {
     /// Creates a checker that has received no lists.
     pub fn new(name: &str, ledger: &Arc<Ledger>) -> Self {
         Self {
             name: name.to_owned(),
-            held: vec![Held::default(); ledger.rounds.len() / ledger.publishers],
+            states: vec![CheckedService::default(); ledger.rounds.len() / ledger.publishers],
             ledger: Arc::clone(ledger),
             lists: 0,
         }
@@ -124,13 +124,15 @@ impl Witness {
     /// Records that the subscriber has connected to another server. That server may lag behind the
     /// previous one and push an older list first. All SOFARegistry clients ignore such a list,
     /// because they hold a higher version.
-    pub fn moves(&mut self) {
-        self.held.iter_mut().for_each(|held| held.shown = 0);
+    pub fn on_reconnect(&mut self) {
+        self.states
+            .iter_mut()
+            .for_each(|held| held.server_version = 0);
     }
 
     /// Checks a received list, with its version if the client exposes it. An error describes the
     /// violation.
-    pub fn sees(
+    pub fn on_list(
         &mut self,
         service: &str,
         version: Option<i64>,
@@ -141,7 +143,7 @@ impl Witness {
         self.check(number, version, list).map_err(|wrong| {
             format!(
                 "{} was shown of service {service}: {wrong}; version {version:?}, before {:?}: {list:?}",
-                self.name, self.held[number]
+                self.name, self.states[number]
             )
         })
     }
@@ -157,20 +159,21 @@ impl Witness {
     }
 
     /// Whether the final value of every publisher of every service has been received.
-    pub fn has_last(&self) -> bool {
-        let is_last =
-            |held: &Held| !held.rounds.is_empty() && held.rounds.iter().all(|round| *round == LAST);
-        self.held.iter().all(is_last)
+    pub fn has_final_values(&self) -> bool {
+        let is_last = |held: &CheckedService| {
+            !held.rounds.is_empty() && held.rounds.iter().all(|round| *round == FINAL_ROUND)
+        };
+        self.states.iter().all(is_last)
     }
 
     fn check(&mut self, service: usize, version: Option<i64>, list: &[Text]) -> Result<(), String> {
         let rounds = self.ledger.rounds(service, list)?;
-        let held = &mut self.held[service];
+        let held = &mut self.states[service];
         if let Some(version) = version {
-            if version < held.shown {
+            if version < held.server_version {
                 return Err("the version went back".to_owned());
             }
-            held.shown = version;
+            held.server_version = version;
             if version < held.version {
                 return Ok(());
             }
@@ -226,37 +229,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_witness_takes_what_is_whole_and_newer_and_nothing_else() {
+    fn the_checker_accepts_only_complete_and_newer_lists() {
         let ledger = Ledger::new(2, 2);
-        let [old, new] = [(); 2].map(|()| ledger.next(1, 0));
-        let [other, stranger] = [(1, 1), (0, 1)].map(|(service, it)| ledger.next(service, it));
-        let mut witness = Witness::new("witness", &ledger);
+        let [old, new] = [(); 2].map(|()| ledger.next_value(1, 0));
+        let [other, of_other_service] =
+            [(1, 1), (0, 1)].map(|(service, it)| ledger.next_value(service, it));
+        let mut checker = SubscriberChecker::new("witness", &ledger);
         let full = [new.clone(), other.clone()];
 
-        assert_eq!(witness.sees("1", Some(5), &full), Ok(()));
-        assert_eq!(witness.sees("1", Some(5), &full), Ok(()));
+        assert_eq!(checker.on_list("1", Some(5), &full), Ok(()));
+        assert_eq!(checker.on_list("1", Some(5), &full), Ok(()));
 
         for (version, list, wrong) in [
             (6, vec![], "missing"),
             (6, vec![new.clone()], "publisher 1 is missing"),
             (6, vec![new.clone(), new.clone()], "twice"),
-            (6, vec![new.clone(), stranger], "another service"),
-            (6, vec![says(1, 0, 9), other.clone()], "has not said"),
+            (6, vec![new.clone(), of_other_service], "another service"),
+            (
+                6,
+                vec![published_value(1, 0, 9), other.clone()],
+                "has not said",
+            ),
             (4, full.to_vec(), "version went back"),
-            (5, vec![ledger.next(1, 0), other.clone()], "same version"),
+            (
+                5,
+                vec![ledger.next_value(1, 0), other.clone()],
+                "same version",
+            ),
             (6, vec![old.clone(), other.clone()], "went back"),
         ] {
-            let told = witness.sees("1", Some(version), &list).expect_err(wrong);
-            assert!(told.contains(wrong), "{told}");
+            let error = checker.on_list("1", Some(version), &list).expect_err(wrong);
+            assert!(error.contains(wrong), "{error}");
         }
 
         let older = [old, other];
-        witness.moves();
-        assert_eq!(witness.sees("1", Some(4), &older), Ok(()));
-        let back = witness.sees("1", Some(3), &older);
-        assert!(back.is_err_and(|told| told.contains("version went back")));
-        let newer = witness.sees("1", Some(7), &older);
-        assert!(newer.is_err_and(|told| told.contains("publisher 0 went back")));
-        assert!(!witness.has_last());
+        checker.on_reconnect();
+        assert_eq!(checker.on_list("1", Some(4), &older), Ok(()));
+        let back = checker.on_list("1", Some(3), &older);
+        assert!(back.is_err_and(|error| error.contains("version went back")));
+        let newer = checker.on_list("1", Some(7), &older);
+        assert!(newer.is_err_and(|error| error.contains("publisher 0 went back")));
+        assert!(!checker.has_final_values());
     }
 }

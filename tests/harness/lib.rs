@@ -38,12 +38,12 @@ pub mod workload;
 
 use std::time::{Duration, Instant};
 
-pub use client::{Client, Seen};
+pub use client::{ObservedList, SimClient};
 pub use cluster::Cluster;
-pub use drivers::{EVERY_CLIENT, EVERY_NACOS_CLIENT, ONE_OF_EACH, Published};
-pub use ledger::{Ledger, Random, Witness};
+pub use drivers::{ClientKind, EVERY_CLIENT, EVERY_NACOS_CLIENT, ONE_OF_EACH};
+pub use ledger::{Ledger, Random, SubscriberChecker};
 pub use messages::{List, Registration, Zones};
-pub use network::{Network, Weather};
+pub use network::{Network, PacketFaults};
 pub use program::{Options, Rollcall};
 pub use raw::{Acknowledge, RawClient};
 pub use relay::Relay;
@@ -53,10 +53,10 @@ pub use tls::{Certificates, Tunnel};
 /// How long a test waits for an expected event. A third-party client may take 10 s to reconnect
 /// after a restart, a node may take 30 s to get its share of the slots, and tests share a few
 /// cores.
-pub const PATIENCE: Duration = Duration::from_secs(150);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// How long a test waits for a close or an exit that is due within seconds. Shorter than the default idle timeout, which would close any connection.
-pub const HANG: Duration = Duration::from_secs(60);
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Generates two tests for each scenario, with one core and with two, because messages take
 /// different paths in each case.
@@ -84,9 +84,9 @@ macro_rules! on_one_and_two_cores {
 
 /// Polls until a condition holds. Use it only for state that produces no event to wait for, such as
 /// a count on an admin page.
-pub fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
+pub fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < deadline, "never so: {what}");
         // Pause, so that polling does not take the CPU from the process under test.
         std::thread::sleep(Duration::from_millis(20));

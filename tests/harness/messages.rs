@@ -172,7 +172,7 @@ pub fn result(success: bool) -> Value {
 
 /// A decoded `RegisterResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Registered {
+pub struct RegisterResult {
     /// Whether the request succeeded.
     pub success: bool,
     /// The ID of the registration.
@@ -185,7 +185,7 @@ pub struct Registered {
     pub message: Option<Text>,
 }
 
-impl Registered {
+impl RegisterResult {
     /// Decodes a `RegisterResponse`.
     pub fn of(value: &Value) -> Self {
         Self {
@@ -286,7 +286,7 @@ pub fn sorted_strings(zones: &Zones) -> Vec<Text> {
 
 /// A pushed configuration value: a decoded `ReceivedConfigData`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct PushedConfig {
     /// The name of the setting.
     pub data_id: Text,
     /// The version. SOFARegistry omits it if there is no value.
@@ -297,7 +297,7 @@ pub struct Config {
     pub value: Option<Text>,
 }
 
-impl Config {
+impl PushedConfig {
     /// Decodes a `ReceivedConfigData`.
     pub fn of(value: &Value) -> Self {
         let boxed = value.field("dataBox");

@@ -5,16 +5,16 @@ use crate::{RawClient, Registration, Rollcall};
 /// A client that works before and after the bad input. On a single-core node it shares the core
 /// with the offending client.
 #[derive(Debug)]
-pub struct Neighbour {
+pub struct Bystander {
     client: RawClient,
     service: Registration,
 }
 
-impl Neighbour {
+impl Bystander {
     /// Connects and subscribes.
-    pub fn of(node: &Rollcall) -> Self {
+    pub fn connect(node: &Rollcall) -> Self {
         let mut client = node.client();
-        client.register_well(&Registration::new("neighbour", "s").subscribe("zone"));
+        client.register_ok(&Registration::new("neighbour", "s").subscribe("zone"));
         client.list();
         Self {
             client,
@@ -23,11 +23,11 @@ impl Neighbour {
     }
 
     /// Asserts that it can still publish and receive pushes.
-    pub fn notices_nothing(&mut self) {
+    pub fn assert_unaffected(&mut self) {
         self.service.version += 1;
         let value = format!("value {}", self.service.version);
         self.client
-            .register_well(&self.service.publish(Some(&[value.as_str().into()])));
+            .register_ok(&self.service.publish(Some(&[value.as_str().into()])));
         assert_eq!(self.client.list().strings(), [value.as_str()]);
         self.client.heartbeat();
     }

@@ -26,7 +26,7 @@ use crate::ledger::Random;
 const PACKET_BYTES_MAX: u16 = 32 << 10;
 
 /// The device that creates TUN interfaces.
-const INTERFACES: &str = "/dev/net/tun";
+const TUN_DEVICE: &str = "/dev/net/tun";
 
 /// A host on the network.
 #[derive(Clone, Debug)]
@@ -39,11 +39,11 @@ pub struct Host {
 
 /// The faults applied to packets between hosts.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Weather {
+pub struct PacketFaults {
     /// Packets lost per thousand.
-    pub lost: u64,
+    pub lost_per_mille: u64,
     /// Packets duplicated per thousand.
-    pub doubled: u64,
+    pub duplicated_per_mille: u64,
     /// The upper bound of each packet's random delay, which also reorders packets.
     pub delay_max: Duration,
 }
@@ -54,37 +54,37 @@ pub struct Weather {
 pub struct Network {
     /// The creating thread's original network namespace. Until the network is dropped, that thread
     /// and everything it starts run on the test's host.
-    home: File,
-    wires: Arc<Mutex<Wires>>,
-    carriers: Vec<JoinHandle<()>>,
+    original_namespace: File,
+    links: Arc<Mutex<LinkConditions>>,
+    forwarders: Vec<JoinHandle<()>>,
     /// All hosts except the test's.
     pub hosts: Vec<Host>,
-    own: Host,
+    test_host: Host,
 }
 
 #[derive(Debug)]
-struct Wires {
+struct LinkConditions {
     /// The source and destination pairs whose packets are dropped.
     cut: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
-    weather: Weather,
+    faults: PacketFaults,
     random: Random,
     /// The address of the test's host.
-    own: Ipv4Addr,
+    test_ip: Ipv4Addr,
 }
 
 /// A packet in flight: delivery time, sequence number, destination and bytes.
-type Arrival = (Instant, u64, Ipv4Addr, Vec<u8>);
+type InFlightPacket = (Instant, u64, Ipv4Addr, Vec<u8>);
 
 impl Network {
     /// The address of the test's host.
-    pub const HERE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
+    pub const TEST_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
     /// Creates a network of `hosts` hosts. Needs root and a kernel with TUN interfaces.
     pub fn of(hosts: u8) -> Self {
         require_root("network namespaces");
         assert!(
-            Path::new(INTERFACES).exists(),
-            "cannot test network faults: {INTERFACES} does not exist"
+            Path::new(TUN_DEVICE).exists(),
+            "cannot test network faults: {TUN_DEVICE} does not exist"
         );
         static NUMBER: AtomicU16 = AtomicU16::new(0);
         let network = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -92,20 +92,21 @@ impl Network {
             namespace: format!("rollcall-{}-{network}-{number}", std::process::id()),
             ip: Ipv4Addr::new(10, 77, 0, number),
         };
-        let (own, hosts) = (host(254), (1..=hosts).map(host).collect::<Vec<_>>());
-        let home = File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
-        let wires = Arc::new(Mutex::new(Wires {
+        let (test_host, hosts) = (host(254), (1..=hosts).map(host).collect::<Vec<_>>());
+        let original_namespace =
+            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+        let links = Arc::new(Mutex::new(LinkConditions {
             cut: BTreeSet::new(),
-            weather: Weather::default(),
+            faults: PacketFaults::default(),
             random: Random::new(network.into()),
-            own: own.ip,
+            test_ip: test_host.ip,
         }));
         let mut network = Self {
-            home,
-            wires,
-            carriers: Vec::new(),
+            original_namespace,
+            links,
+            forwarders: Vec::new(),
             hosts,
-            own,
+            test_host,
         };
         network.connect();
         network
@@ -114,76 +115,81 @@ impl Network {
     /// Spawns one reader thread per host and one delivery thread. Leaves the calling thread on the
     /// test's host.
     fn connect(&mut self) {
-        let all: Vec<_> = self.hosts.iter().chain([&self.own]).cloned().collect();
+        let all: Vec<_> = self
+            .hosts
+            .iter()
+            .chain([&self.test_host])
+            .cloned()
+            .collect();
         let ends = all.iter().map(|host| (host.ip, Arc::new(interface(host))));
         let ends: BTreeMap<_, _> = ends.collect();
-        let (sender, under_way) = channel();
+        let (sender, in_flight) = channel();
         for (&from, end) in &ends {
-            let (end, wires, sender) = (Arc::clone(end), Arc::clone(&self.wires), sender.clone());
-            let carry = move || take_packets(from, &end, &wires, &sender);
-            self.carriers.push(thread::spawn(carry));
+            let (end, wires, sender) = (Arc::clone(end), Arc::clone(&self.links), sender.clone());
+            let carry = move || read_packets(from, &end, &wires, &sender);
+            self.forwarders.push(thread::spawn(carry));
         }
-        self.carriers
-            .push(thread::spawn(move || deliver(&ends, &under_way)));
+        self.forwarders
+            .push(thread::spawn(move || deliver(&ends, &in_flight)));
     }
 
-    fn wires(&self) -> MutexGuard<'_, Wires> {
-        self.wires.lock().expect("no carrier panics")
+    fn links(&self) -> MutexGuard<'_, LinkConditions> {
+        self.links.lock().expect("no carrier panics")
     }
 
     /// Drops packets from `from` to `to`. The opposite direction is unaffected.
     pub fn cut(&self, from: usize, to: usize) {
         let wire = (self.hosts[from].ip, self.hosts[to].ip);
-        self.wires().cut.insert(wire);
+        self.links().cut.insert(wire);
     }
 
     /// Undoes [`Self::cut`].
-    pub fn mend(&self, from: usize, to: usize) {
+    pub fn restore(&self, from: usize, to: usize) {
         let wire = (self.hosts[from].ip, self.hosts[to].ip);
-        self.wires().cut.remove(&wire);
+        self.links().cut.remove(&wire);
     }
 
     /// Drops all packets to and from a host.
     pub fn unplug(&self, host: usize) {
-        let wires = self.wires_of(host);
-        self.wires().cut.extend(wires);
+        let wires = self.links_of(host);
+        self.links().cut.extend(wires);
     }
 
     /// Restores all links of a host.
     pub fn plug(&self, host: usize) {
-        let wires: BTreeSet<_> = self.wires_of(host).collect();
-        self.wires().cut.retain(|wire| !wires.contains(wire));
+        let wires: BTreeSet<_> = self.links_of(host).collect();
+        self.links().cut.retain(|wire| !wires.contains(wire));
     }
 
-    fn wires_of(&self, host: usize) -> impl Iterator<Item = (Ipv4Addr, Ipv4Addr)> + use<'_> {
+    fn links_of(&self, host: usize) -> impl Iterator<Item = (Ipv4Addr, Ipv4Addr)> + use<'_> {
         let ip = self.hosts[host].ip;
-        let others = self.hosts.iter().chain([&self.own]);
+        let others = self.hosts.iter().chain([&self.test_host]);
         others.flat_map(move |other| [(ip, other.ip), (other.ip, ip)])
     }
 
     /// Sets the faults for all further packets between hosts.
-    pub fn set_weather(&self, weather: Weather) {
-        self.wires().weather = weather;
+    pub fn set_faults(&self, faults: PacketFaults) {
+        self.links().faults = faults;
     }
 }
 
-impl Wires {
+impl LinkConditions {
     /// Returns the delay of each copy of a packet: none if it is lost, two if it is duplicated.
-    fn fate(&mut self, from: Ipv4Addr, to: Ipv4Addr) -> Vec<Duration> {
+    fn delivery_delays(&mut self, from: Ipv4Addr, to: Ipv4Addr) -> Vec<Duration> {
         if self.cut.contains(&(from, to)) {
             return Vec::new();
         }
-        if [from, to].contains(&self.own) {
+        if [from, to].contains(&self.test_ip) {
             return vec![Duration::ZERO];
         }
-        let Weather {
-            lost,
-            doubled,
+        let PacketFaults {
+            lost_per_mille,
+            duplicated_per_mille,
             delay_max,
-        } = self.weather;
+        } = self.faults;
         let copies = match self.random.below(1_000) {
-            drawn if drawn < lost => 0,
-            drawn if drawn < lost + doubled => 2,
+            drawn if drawn < lost_per_mille => 0,
+            drawn if drawn < lost_per_mille + duplicated_per_mille => 2,
             _ => 1,
         };
         let longest = u64::try_from(delay_max.as_micros()).expect("not so long");
@@ -194,8 +200,8 @@ impl Wires {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        enter(&self.home);
-        let all = self.hosts.iter().chain([&self.own]);
+        enter_namespace(&self.original_namespace);
+        let all = self.hosts.iter().chain([&self.test_host]);
         for Host { namespace, .. } in all {
             // Deleting the interface fails the reader thread's `recv`, which ends that thread.
             let gone = ["-n", namespace, "link", "del", "wire"];
@@ -204,7 +210,7 @@ impl Drop for Network {
                 .args(["netns", "del", namespace])
                 .status();
         }
-        for carrier in self.carriers.drain(..) {
+        for carrier in self.forwarders.drain(..) {
             let _ = carrier.join();
         }
     }
@@ -215,18 +221,18 @@ fn interface(host: &Host) -> SyncDevice {
     let Host { namespace, ip: at } = host;
     ip(&format!("netns add {namespace}"));
     ip(&format!("-n {namespace} link set lo up"));
-    enter(&File::open(format!("/run/netns/{namespace}")).expect("it was made"));
+    enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it was made"));
     let device = DeviceBuilder::new().name("wire").mtu(PACKET_BYTES_MAX);
     let device = device.ipv4(*at, 24, None).enable(true);
     device.build_sync().expect("root may make interfaces")
 }
 
 /// Reads the packets that a host sends, until its interface is deleted.
-fn take_packets(
+fn read_packets(
     from: Ipv4Addr,
     end: &SyncDevice,
-    wires: &Mutex<Wires>,
-    under_way: &Sender<Arrival>,
+    wires: &Mutex<LinkConditions>,
+    in_flight: &Sender<InFlightPacket>,
 ) {
     let mut packet = vec![0; usize::from(PACKET_BYTES_MAX)];
     for number in 0.. {
@@ -240,10 +246,13 @@ fn take_packets(
             continue;
         };
         let to = Ipv4Addr::new(a, b, c, d);
-        let fate = wires.lock().expect("no carrier panics").fate(from, to);
-        for delay in fate {
+        let delays = wires
+            .lock()
+            .expect("no carrier panics")
+            .delivery_delays(from, to);
+        for delay in delays {
             let arrival = (Instant::now() + delay, number, to, packet.to_vec());
-            if under_way.send(arrival).is_err() {
+            if in_flight.send(arrival).is_err() {
                 return;
             }
         }
@@ -251,14 +260,14 @@ fn take_packets(
 }
 
 /// Delivers each packet when it is due, until all reader threads have ended.
-fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, under_way: &Receiver<Arrival>) {
-    let mut waiting: BinaryHeap<Reverse<Arrival>> = BinaryHeap::new();
+fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, in_flight: &Receiver<InFlightPacket>) {
+    let mut waiting: BinaryHeap<Reverse<InFlightPacket>> = BinaryHeap::new();
     loop {
         let next = waiting.peek().map(|Reverse((due, ..))| *due);
         let rest = next.map_or(Duration::MAX, |due| {
             due.saturating_duration_since(Instant::now())
         });
-        match under_way.recv_timeout(rest) {
+        match in_flight.recv_timeout(rest) {
             Ok(arrival) => waiting.push(Reverse(arrival)),
             Err(RecvTimeoutError::Timeout) => {
                 let Some(Reverse((_, _, to, packet))) = waiting.pop() else {
@@ -275,14 +284,14 @@ fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, under_way: &Receiver<Arri
 }
 
 /// Moves the calling thread into a network namespace.
-pub(crate) fn enter(network: &File) {
+pub(crate) fn enter_namespace(network: &File) {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
         .expect("root may go where it likes");
 }
 
-fn ip(words: &str) {
-    let done = Command::new("ip").args(words.split(' ')).output();
+fn ip(args: &str) {
+    let done = Command::new("ip").args(args.split(' ')).output();
     let done = done.expect("iproute2 is installed");
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "ip {words}: {said}");
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "ip {args}: {stderr}");
 }

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::network::Host;
 use crate::raw::RawClient;
-use crate::{PATIENCE, cpu, epoll_tier, eventually, http};
+use crate::{WAIT_TIMEOUT, cpu, epoll_tier, eventually, http};
 
 /// The listen addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Addresses {
     }
 
     /// The default ports, for a host on which nothing else runs.
-    pub fn usual(ip: Ipv4Addr) -> Self {
+    pub fn default_ports(ip: Ipv4Addr) -> Self {
         let at = |port: u16| SocketAddr::from((ip, port));
         Self {
             bolt: at(9600),
@@ -213,7 +213,8 @@ const NACOS_OFFSET: u16 = 1_000;
 /// The log message of a node that is ready to serve.
 const READY: &str = "ready";
 /// The log message of a node that has not been admitted to its cluster.
-const WAITS: &str = "still waiting to join the cluster; clients are not served until then";
+const WAITING_TO_JOIN: &str =
+    "still waiting to join the cluster; clients are not served until then";
 
 /// A running node. It is killed when dropped.
 #[derive(Debug)]
@@ -244,15 +245,19 @@ impl Rollcall {
 
     /// Starts a node on a data directory that outlives it and waits until it is ready.
     pub fn on(options: Options, data_dir: &Path) -> Self {
-        Self::until(READY, options, data_dir)
+        Self::start_until_logged(READY, options, data_dir)
     }
 
-    fn until(said: &'static str, options: Options, data_dir: &Path) -> Self {
+    fn start_until_logged(
+        awaited_message: &'static str,
+        options: Options,
+        data_dir: &Path,
+    ) -> Self {
         cpu::claim();
         let host = options.host.as_ref();
-        let addresses = host.map_or_else(Addresses::free, |host| Addresses::usual(host.ip));
+        let addresses = host.map_or_else(Addresses::free, |host| Addresses::default_ports(host.ip));
         let log = Arc::default();
-        let process = launch(&options, &addresses, data_dir, &log, said);
+        let process = launch(&options, &addresses, data_dir, &log, awaited_message);
         let node = Self {
             process,
             options,
@@ -266,16 +271,16 @@ impl Rollcall {
     }
 
     /// Starts a node that cannot join its cluster, and waits until it logs that.
-    pub fn left_alone(options: Options) -> Self {
+    pub fn start_unjoined(options: Options) -> Self {
         let temporary = tempfile::tempdir().expect("a temporary folder");
-        let mut node = Self::left_alone_on(options, temporary.path());
+        let mut node = Self::start_unjoined_on(options, temporary.path());
         node._temporary = Some(temporary);
         node
     }
 
     /// Starts a node that cannot join its cluster, on a data directory that outlives it.
-    pub fn left_alone_on(options: Options, data_dir: &Path) -> Self {
-        Self::until(WAITS, options, data_dir)
+    pub fn start_unjoined_on(options: Options, data_dir: &Path) -> Self {
+        Self::start_until_logged(WAITING_TO_JOIN, options, data_dir)
     }
 
     /// The address to configure Nacos clients with.
@@ -302,14 +307,14 @@ impl Rollcall {
     }
 
     /// Waits for the process to exit.
-    pub fn ended(&mut self, within: Duration) -> ExitStatus {
+    pub fn wait_for_exit(&mut self, within: Duration) -> ExitStatus {
         wait(&mut self.process, within)
     }
 
     /// Stops the process gracefully and waits for it to exit.
     pub fn stop(&mut self) -> ExitStatus {
         self.terminate();
-        self.ended(PATIENCE)
+        self.wait_for_exit(WAIT_TIMEOUT)
     }
 
     /// Kills the process with SIGKILL.
@@ -408,7 +413,7 @@ impl Rollcall {
 
     /// Stores a configuration value.
     pub fn put_config(&self, data_id: &str, version: u64, value: &str) {
-        self.operate(
+        self.post_config(
             "/persistentData/put",
             data_id,
             version,
@@ -418,10 +423,10 @@ impl Rollcall {
 
     /// Removes a configuration value.
     pub fn remove_config(&self, data_id: &str, version: u64) {
-        self.operate("/persistentData/remove", data_id, version, "null");
+        self.post_config("/persistentData/remove", data_id, version, "null");
     }
 
-    fn operate(&self, path: &str, data_id: &str, version: u64, value: &str) {
+    fn post_config(&self, path: &str, data_id: &str, version: u64, value: &str) {
         let body = format!(
             r#"{{"dataId":{data_id:?},"group":"DEFAULT_GROUP","instanceId":"DEFAULT_INSTANCE_ID","version":{version},"data":{value}}}"#
         );
@@ -581,7 +586,7 @@ fn launch(
     until: &'static str,
 ) -> Child {
     let (mut process, ready) = spawn(options, addresses, data_dir, log, until);
-    match ready.recv_timeout(PATIENCE) {
+    match ready.recv_timeout(WAIT_TIMEOUT) {
         Ok(()) => process,
         Err(end) => {
             let _ = process.kill();
@@ -609,24 +614,24 @@ fn spawn(
         .spawn()
         .expect("the server's binary runs");
     let errors = process.stderr.take().expect("it was piped");
-    let ready = follow(BufReader::new(errors), Arc::clone(log), until);
+    let ready = spawn_log_reader(BufReader::new(errors), Arc::clone(log), until);
     (process, ready)
 }
 
 /// Collects log lines in the background and signals each line whose message is `until`.
-fn follow(
+fn spawn_log_reader(
     lines: impl BufRead + Send + 'static,
     log: Arc<Mutex<Vec<String>>>,
     until: &'static str,
 ) -> Receiver<()> {
-    let (tell, ready) = mpsc::channel();
+    let (sender, ready) = mpsc::channel();
     std::thread::spawn(move || {
         for line in lines.lines().map_while(Result::ok) {
             let parsed = serde_json::from_str(&line).unwrap_or(Json::Null);
-            let is_it = message(&parsed) == Some(until);
+            let is_awaited = message(&parsed) == Some(until);
             log.lock().expect("no reader panics").push(line);
-            if is_it {
-                let _ = tell.send(());
+            if is_awaited {
+                let _ = sender.send(());
             }
         }
     });

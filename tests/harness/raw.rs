@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::PATIENCE;
-use crate::frame::{Frame, HEARTBEAT, Kind};
+use crate::WAIT_TIMEOUT;
+use crate::frame::{Frame, FrameKind, HEARTBEAT};
 use crate::hessian::Value;
-use crate::messages::{self, Config, List, Registered, Registration};
+use crate::messages::{self, List, PushedConfig, RegisterResult, Registration};
 use crate::text::Text;
 
 /// How a raw client responds to a push.
@@ -39,12 +39,12 @@ pub struct RawClient {
     stream: TcpStream,
     bytes: Vec<u8>,
     /// The number of leading bytes of `bytes` that are already decoded.
-    taken: usize,
-    heard: VecDeque<Frame>,
+    decoded_bytes: usize,
+    received: VecDeque<Frame>,
     next_id: u32,
-    ended: bool,
+    is_closed: bool,
     /// The pause after each 64 KiB read.
-    rest: Duration,
+    read_pause: Duration,
     /// How pushes are acknowledged.
     pub acknowledge: Acknowledge,
 }
@@ -57,7 +57,7 @@ impl RawClient {
 
     /// Retries until one of these sessions accepts the connection.
     pub fn reconnect(sessions: &[SocketAddr]) -> Self {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             for &session in sessions {
                 match Self::try_connect(session) {
@@ -73,7 +73,7 @@ impl RawClient {
     /// Tries to connect. A session at its connection limit may close the connection before the
     /// setup here completes.
     pub fn try_connect(session: SocketAddr) -> std::io::Result<Self> {
-        Self::over(TcpStream::connect_timeout(&session, PATIENCE)?)
+        Self::from_stream(TcpStream::connect_timeout(&session, WAIT_TIMEOUT)?)
     }
 
     /// Connects a slow reader with a small receive buffer, limited to `bytes_per_second`.
@@ -86,21 +86,24 @@ impl RawClient {
         socket
             .connect(&session.into())
             .expect("the session takes connections");
-        let client = Self::over(socket.into()).expect("a socket of ours");
-        let rest = Duration::from_secs(1) * CHUNK_BYTES / bytes_per_second;
-        Self { rest, ..client }
+        let client = Self::from_stream(socket.into()).expect("a socket of ours");
+        let read_pause = Duration::from_secs(1) * CHUNK_BYTES / bytes_per_second;
+        Self {
+            read_pause,
+            ..client
+        }
     }
 
-    fn over(stream: TcpStream) -> std::io::Result<Self> {
+    fn from_stream(stream: TcpStream) -> std::io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self {
             stream,
             bytes: Vec::new(),
-            taken: 0,
-            heard: VecDeque::new(),
+            decoded_bytes: 0,
+            received: VecDeque::new(),
             next_id: 0,
-            ended: false,
-            rest: Duration::ZERO,
+            is_closed: false,
+            read_pause: Duration::ZERO,
             acknowledge: Acknowledge::Success,
         })
     }
@@ -137,13 +140,13 @@ impl RawClient {
     }
 
     /// Sends a registration and waits for the response.
-    pub fn register(&mut self, message: &Value) -> Registered {
+    pub fn register(&mut self, message: &Value) -> RegisterResult {
         let id = self.send(message);
         self.registered(id)
     }
 
     /// Sends a registration and expects success.
-    pub fn register_well(&mut self, message: &Value) {
+    pub fn register_ok(&mut self, message: &Value) {
         let answer = self.register(message);
         assert!(answer.success && !answer.refused, "refused: {answer:?}");
     }
@@ -153,7 +156,7 @@ impl RawClient {
         for service in services {
             let registration = Registration::new(service, &format!("{name} of {service}"));
             let registration = registration.version(version);
-            self.register_well(&registration.publish(Some(&[value.into()])));
+            self.register_ok(&registration.publish(Some(&[value.into()])));
         }
     }
 
@@ -161,7 +164,7 @@ impl RawClient {
     pub fn subscribe_all(&mut self, services: &[String]) {
         for service in services {
             let registration = Registration::new(service, &format!("subscriber of {service}"));
-            self.register_well(&registration.subscribe("global"));
+            self.register_ok(&registration.subscribe("global"));
         }
     }
 
@@ -183,22 +186,24 @@ impl RawClient {
     }
 
     /// Waits for the response to a registration.
-    pub fn registered(&mut self, id: u32) -> Registered {
-        let answer = self.answer(id);
+    pub fn registered(&mut self, id: u32) -> RegisterResult {
+        let answer = self.response(id);
         assert_eq!(
             answer.kind,
-            Kind::Response(0),
+            FrameKind::Response(0),
             "{}",
             String::from_utf8_lossy(&answer.content)
         );
-        Registered::of(&Value::decode(&answer.content))
+        RegisterResult::of(&Value::decode(&answer.content))
     }
 
     /// Waits for the response to a request.
-    pub fn answer(&mut self, id: u32) -> Frame {
-        self.hear(PATIENCE, &format!("the answer to request {id}"), |frame| {
-            matches!(frame.kind, Kind::Response(_)) && frame.id == id
-        })
+    pub fn response(&mut self, id: u32) -> Frame {
+        self.wait_for_frame(
+            WAIT_TIMEOUT,
+            &format!("the answer to request {id}"),
+            |frame| matches!(frame.kind, FrameKind::Response(_)) && frame.id == id,
+        )
     }
 
     /// Waits for the next pushed list.
@@ -224,11 +229,11 @@ impl RawClient {
     }
 
     /// Reads lists until one matches.
-    pub fn list_until(&mut self, fits: impl Fn(&List) -> bool) -> List {
-        let deadline = Instant::now() + PATIENCE;
+    pub fn list_until(&mut self, is_match: impl Fn(&List) -> bool) -> List {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let list = self.list();
-            if fits(&list) {
+            if is_match(&list) {
                 return list;
             }
             assert!(Instant::now() < deadline, "the last list is {list:?}");
@@ -236,12 +241,12 @@ impl RawClient {
     }
 
     /// Removes and returns the lists that were received but not yet consumed.
-    pub fn lists_heard(&mut self) -> Vec<List> {
+    pub fn take_received_lists(&mut self) -> Vec<List> {
         let (lists, others) = self
-            .heard
+            .received
             .drain(..)
             .partition(|frame| is_push(frame, "ReceivedData"));
-        self.heard = others;
+        self.received = others;
         lists
             .iter()
             .map(|frame: &Frame| List::of(&Value::decode(&frame.content)))
@@ -249,13 +254,13 @@ impl RawClient {
     }
 
     /// Waits for the next pushed configuration value.
-    pub fn config(&mut self) -> Config {
-        Config::of(&Value::decode(&self.push("ReceivedConfigData").content))
+    pub fn config(&mut self) -> PushedConfig {
+        PushedConfig::of(&Value::decode(&self.push("ReceivedConfigData").content))
     }
 
     /// Waits for the next push of a class and acknowledges it as configured.
     pub fn push(&mut self, class: &str) -> Frame {
-        self.hear(PATIENCE, class, |frame| is_push(frame, class))
+        self.wait_for_frame(WAIT_TIMEOUT, class, |frame| is_push(frame, class))
     }
 
     /// Sends a heartbeat and waits for the response. By then, everything the session sent earlier
@@ -264,17 +269,17 @@ impl RawClient {
         self.next_id += 1;
         let id = self.next_id;
         self.send_bytes(&Frame::heartbeat(id).encode());
-        self.hear(PATIENCE, "a heartbeat's answer", |frame| {
+        self.wait_for_frame(WAIT_TIMEOUT, "a heartbeat's answer", |frame| {
             frame.command == HEARTBEAT && frame.id == id
         })
     }
 
     /// Waits for the next frame of any type. Returns `None` if the session closes the connection.
     pub fn next_frame(&mut self) -> Option<Frame> {
-        if let Some(frame) = self.heard.pop_front() {
+        if let Some(frame) = self.received.pop_front() {
             return Some(frame);
         }
-        self.read(Instant::now() + PATIENCE, "anything")
+        self.read(Instant::now() + WAIT_TIMEOUT, "anything")
     }
 
     /// Reads until the session closes the connection, which must happen in time. Returns the
@@ -282,9 +287,9 @@ impl RawClient {
     pub fn until_closed(&mut self, within: Duration) -> Vec<Frame> {
         let deadline = Instant::now() + within;
         while let Some(frame) = self.read(deadline, "the close") {
-            self.heard.push_back(frame);
+            self.received.push_back(frame);
         }
-        self.heard.drain(..).collect()
+        self.received.drain(..).collect()
     }
 
     /// Shuts down the connection, like a client that exits cleanly.
@@ -297,19 +302,24 @@ impl RawClient {
         self.stream.try_clone().expect("a descriptor is left")
     }
 
-    fn hear(&mut self, within: Duration, wanted: &str, fits: impl Fn(&Frame) -> bool) -> Frame {
-        if let Some(place) = self.heard.iter().position(&fits) {
-            return self.heard.remove(place).expect("it was just found");
+    fn wait_for_frame(
+        &mut self,
+        within: Duration,
+        wanted: &str,
+        is_match: impl Fn(&Frame) -> bool,
+    ) -> Frame {
+        if let Some(index) = self.received.iter().position(&is_match) {
+            return self.received.remove(index).expect("it was just found");
         }
         let deadline = Instant::now() + within;
         loop {
             let frame = self
                 .read(deadline, wanted)
                 .unwrap_or_else(|| panic!("the session closed before {wanted}"));
-            if fits(&frame) {
+            if is_match(&frame) {
                 return frame;
             }
-            self.heard.push_back(frame);
+            self.received.push_back(frame);
         }
     }
 
@@ -317,31 +327,31 @@ impl RawClient {
     /// the session closed the connection.
     fn read(&mut self, deadline: Instant, wanted: &str) -> Option<Frame> {
         loop {
-            if let Some((frame, length)) = Frame::decode(&self.bytes[self.taken..]) {
-                self.taken += length;
+            if let Some((frame, length)) = Frame::decode(&self.bytes[self.decoded_bytes..]) {
+                self.decoded_bytes += length;
                 self.respond(&frame);
                 return Some(frame);
             }
-            self.bytes.drain(..std::mem::take(&mut self.taken));
-            if self.ended {
+            self.bytes.drain(..std::mem::take(&mut self.decoded_bytes));
+            if self.is_closed {
                 return None;
             }
             let left = deadline.saturating_duration_since(Instant::now());
             assert!(
                 !left.is_zero(),
                 "{wanted} did not come in time; heard: {:?}",
-                self.heard
+                self.received
             );
             self.stream
                 .set_read_timeout(Some(left))
                 .expect("a socket of ours");
             let mut chunk = [0; CHUNK_BYTES as usize];
             match self.stream.read(&mut chunk) {
-                Ok(0) => self.ended = true,
+                Ok(0) => self.is_closed = true,
                 Ok(length) => {
                     self.bytes.extend(&chunk[..length]);
                     let share = u32::try_from(length).expect("a chunk is short");
-                    std::thread::sleep(self.rest * share / CHUNK_BYTES);
+                    std::thread::sleep(self.read_pause * share / CHUNK_BYTES);
                 }
                 Err(error)
                     if matches!(
@@ -354,7 +364,7 @@ impl RawClient {
                         ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
                     ) =>
                 {
-                    self.ended = true
+                    self.is_closed = true
                 }
                 Err(error) => panic!("reading from the session: {error}"),
             }
@@ -362,14 +372,14 @@ impl RawClient {
     }
 
     fn respond(&mut self, frame: &Frame) {
-        if frame.kind != Kind::Request {
+        if frame.kind != FrameKind::Request {
             return;
         }
         let answer = match self.acknowledge {
-            _ if frame.command == HEARTBEAT => frame.answer(0, "", Vec::new()),
+            _ if frame.command == HEARTBEAT => frame.response(0, "", Vec::new()),
             Acknowledge::Success => acknowledgement(frame, true),
             Acknowledge::Failure => acknowledgement(frame, false),
-            Acknowledge::Error => frame.answer(2, "", Vec::new()),
+            Acknowledge::Error => frame.response(2, "", Vec::new()),
             Acknowledge::Never => return,
         };
         // The session may be closing the connection. The next read detects that.
@@ -378,7 +388,7 @@ impl RawClient {
 }
 
 fn acknowledgement(push: &Frame, success: bool) -> Frame {
-    push.answer(
+    push.response(
         0,
         &messages::class("Result"),
         messages::result(success).encode(),
@@ -386,5 +396,5 @@ fn acknowledgement(push: &Frame, success: bool) -> Frame {
 }
 
 fn is_push(frame: &Frame, class: &str) -> bool {
-    frame.kind == Kind::Request && frame.class == messages::class(class)
+    frame.kind == FrameKind::Request && frame.class == messages::class(class)
 }

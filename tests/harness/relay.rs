@@ -16,25 +16,25 @@ use crate::program::Addresses;
 pub struct Relay {
     /// The server discovery endpoint for clients.
     pub endpoint: SocketAddr,
-    ways: Arc<Ways>,
+    connections: Arc<RelayState>,
 }
 
 #[derive(Debug)]
-struct Ways {
+struct RelayState {
     node: Addresses,
     core: Mutex<Option<usize>>,
     hold: AtomicBool,
-    open: Mutex<Vec<Way>>,
+    open: Mutex<Vec<RelayedConnection>>,
     held: Mutex<Vec<TcpStream>>,
 }
 
 #[derive(Debug)]
-struct Way {
+struct RelayedConnection {
     client: TcpStream,
     server: TcpStream,
     /// Whether the client has sent data. Until then, it may not consider the connection
     /// established, so a cut would not make it reconnect.
-    has_spoken: Arc<AtomicBool>,
+    has_sent_data: Arc<AtomicBool>,
 }
 
 impl Relay {
@@ -42,7 +42,7 @@ impl Relay {
     pub fn to(node: Addresses) -> Self {
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let (bolt, discovery) = (listen(), listen());
-        let ways = Arc::new(Ways {
+        let connections = Arc::new(RelayState {
             node,
             core: Mutex::default(),
             hold: AtomicBool::default(),
@@ -52,63 +52,78 @@ impl Relay {
         let endpoint = discovery.local_addr().expect("a bound socket");
         let servers = bolt.local_addr().expect("a bound socket").to_string();
         std::thread::spawn(move || answer_discovery(&discovery, &servers));
-        let accepting = Arc::clone(&ways);
+        let accepting = Arc::clone(&connections);
         std::thread::spawn(move || accepting.accept(&bolt));
-        Self { endpoint, ways }
+        Self {
+            endpoint,
+            connections,
+        }
     }
 
     /// Makes further connections land on this core of the node.
     pub fn land_on(&self, core: usize) {
-        *self.ways.core.lock().expect("no holder panics") = Some(core);
+        *self.connections.core.lock().expect("no holder panics") = Some(core);
     }
 
     /// Disconnects every client. The session's side stays open until [`Self::release`].
     pub fn cut_clients(&self) {
-        self.ways.hold.store(true, Ordering::SeqCst);
-        for way in self.ways.open.lock().expect("no holder panics").drain(..) {
-            self.ways
+        self.connections.hold.store(true, Ordering::SeqCst);
+        for connection in self
+            .connections
+            .open
+            .lock()
+            .expect("no holder panics")
+            .drain(..)
+        {
+            self.connections
                 .held
                 .lock()
                 .expect("no holder panics")
-                .push(way.server);
-            let _ = way.client.shutdown(Shutdown::Both);
+                .push(connection.server);
+            let _ = connection.client.shutdown(Shutdown::Both);
         }
     }
 
     /// Closes the session's side of the connections that were cut.
     pub fn release(&self) {
-        for server in self.ways.held.lock().expect("no holder panics").drain(..) {
+        for server in self
+            .connections
+            .held
+            .lock()
+            .expect("no holder panics")
+            .drain(..)
+        {
             let _ = server.shutdown(Shutdown::Both);
         }
     }
 
     /// The number of relayed connections on which the client has sent data.
-    pub fn ways(&self) -> usize {
-        let open = self.ways.open.lock().expect("no holder panics");
+    pub fn connections(&self) -> usize {
+        let open = self.connections.open.lock().expect("no holder panics");
         let spoken = open
             .iter()
-            .filter(|way| way.has_spoken.load(Ordering::SeqCst));
+            .filter(|connection| connection.has_sent_data.load(Ordering::SeqCst));
         spoken.count()
     }
 }
 
-impl Ways {
+impl RelayState {
     fn accept(self: &Arc<Self>, bolt: &TcpListener) {
         for client in bolt.incoming().map_while(Result::ok) {
             let Some(server) = self.connect() else {
                 continue;
             };
             let twin = |stream: &TcpStream| stream.try_clone().expect("a descriptor is left");
-            let has_spoken = Arc::<AtomicBool>::default();
-            let way = Way {
+            let has_sent_data = Arc::<AtomicBool>::default();
+            let connection = RelayedConnection {
                 client: twin(&client),
                 server: twin(&server),
-                has_spoken: Arc::clone(&has_spoken),
+                has_sent_data: Arc::clone(&has_sent_data),
             };
-            self.open.lock().expect("no holder panics").push(way);
+            self.open.lock().expect("no holder panics").push(connection);
             let (there, back) = (Arc::clone(self), Arc::clone(self));
             let (from_client, to_server) = (twin(&client), twin(&server));
-            std::thread::spawn(move || there.pump(from_client, to_server, Some(&has_spoken)));
+            std::thread::spawn(move || there.pump(from_client, to_server, Some(&has_sent_data)));
             std::thread::spawn(move || back.pump(server, client, None));
         }
     }
@@ -123,7 +138,7 @@ impl Ways {
                 return Some(stream);
             };
             let address = stream.local_addr().ok()?;
-            if core_soon(&self.node, address) == Some(wanted) {
+            if poll_core(&self.node, address) == Some(wanted) {
                 return Some(stream);
             }
             others.push(stream);
@@ -133,17 +148,17 @@ impl Ways {
 
     /// Forwards bytes in one direction. The flag, passed only for bytes from the client, is set
     /// on the first read.
-    fn pump(&self, mut from: TcpStream, mut to: TcpStream, has_spoken: Option<&AtomicBool>) {
+    fn pump(&self, mut from: TcpStream, mut to: TcpStream, has_sent_data: Option<&AtomicBool>) {
         let mut chunk = [0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut chunk) {
-            if let Some(has_spoken) = has_spoken {
-                has_spoken.store(true, Ordering::SeqCst);
+            if let Some(has_sent_data) = has_sent_data {
+                has_sent_data.store(true, Ordering::SeqCst);
             }
             if to.write_all(&chunk[..length]).is_err() {
                 break;
             }
         }
-        if !(has_spoken.is_some() && self.hold.load(Ordering::SeqCst) && self.is_held(&to)) {
+        if !(has_sent_data.is_some() && self.hold.load(Ordering::SeqCst) && self.is_held(&to)) {
             let _ = to.shutdown(Shutdown::Both);
         }
     }
@@ -159,7 +174,7 @@ impl Ways {
 }
 
 /// The core of a connection that may not have been accepted yet.
-fn core_soon(node: &Addresses, address: SocketAddr) -> Option<usize> {
+fn poll_core(node: &Addresses, address: SocketAddr) -> Option<usize> {
     (0..50).find_map(|_| node.core_of(address))
 }
 
@@ -169,8 +184,8 @@ fn answer_discovery(discovery: &TcpListener, servers: &str) {
         let Ok(length) = stream.read(&mut request) else {
             continue;
         };
-        let asked = String::from_utf8_lossy(&request[..length]);
-        let (status, body) = if asked.starts_with("GET /api/servers/query?") {
+        let text = String::from_utf8_lossy(&request[..length]);
+        let (status, body) = if text.starts_with("GET /api/servers/query?") {
             ("200 OK", servers)
         } else {
             ("404 Not Found", "")

@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::PATIENCE;
-use crate::copied_root::CopiedRoot;
+use crate::WAIT_TIMEOUT;
+use crate::copied_root::OverlayRoot;
 use crate::drivers::require_root;
-use crate::network::enter;
+use crate::network::enter_namespace;
 use crate::program::binary;
 
 const TOOL: &str = "systemd-nspawn";
 const UNIT: &str = include_str!("../../tuning/systemd/rollcall.service");
 /// `/usr` is shared with the host and read-only, so this override runs the binary from another
 /// path.
-const ELSEWHERE: &str = "[Service]\nExecStart=\nExecStart=/opt/rollcall serve\n";
+const EXEC_OVERRIDE: &str = "[Service]\nExecStart=\nExecStart=/opt/rollcall serve\n";
 
 /// A booted container. The creating thread is in its network namespace.
 #[derive(Debug)]
@@ -27,9 +27,9 @@ pub struct SystemdHost {
     /// The host's process ID of the container's init process.
     init: u32,
     /// The thread's original network namespace.
-    home: File,
+    original_namespace: File,
     /// The writable root file system, if the container needs more than the host's `/usr`.
-    _root: Option<CopiedRoot>,
+    _root: Option<OverlayRoot>,
 }
 
 impl SystemdHost {
@@ -41,8 +41,8 @@ impl SystemdHost {
     }
 
     /// Boots a container without the unit, on a writable root in which packages can be installed.
-    pub fn boot_copy() -> Self {
-        let host = Self::booted(|| Self::try_to_boot(Some(CopiedRoot::new()?)));
+    pub fn boot_on_overlay() -> Self {
+        let host = Self::booted(|| Self::try_to_boot(Some(OverlayRoot::new()?)));
         // Container images have a policy that keeps installed services from starting.
         let _ = host.run("rm", &["-f", "/usr/sbin/policy-rc.d"]);
         host
@@ -53,7 +53,7 @@ impl SystemdHost {
         boot().unwrap_or_else(|why| panic!("cannot boot a systemd container: {why}"))
     }
 
-    fn try_to_boot(root: Option<CopiedRoot>) -> Result<Self, String> {
+    fn try_to_boot(root: Option<OverlayRoot>) -> Result<Self, String> {
         let name = format!("rollcall-test-{}", std::process::id());
         let program = format!("--bind-ro={}:/opt/rollcall", binary().display());
         let mut command = Command::new(TOOL);
@@ -68,20 +68,21 @@ impl SystemdHost {
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let container = command.stderr(Stdio::null()).spawn();
         let container = container.map_err(|error| format!("{TOOL}: {error}"))?;
-        let home = File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+        let original_namespace =
+            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
         let mut host = Self {
             container,
             init: 0,
-            home,
+            original_namespace,
             _root: root,
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !host.is_up() {
             if let Ok(Some(status)) = host.container.try_wait() {
                 return Err(format!("{TOOL} ended with {status}"));
             }
             if Instant::now() > deadline {
-                return Err(format!("{TOOL} has booted nothing after {PATIENCE:?}"));
+                return Err(format!("{TOOL} has booted nothing after {WAIT_TIMEOUT:?}"));
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -100,7 +101,10 @@ impl SystemdHost {
     fn install(&self) {
         let units = "/etc/systemd/system";
         self.write(&format!("{units}/rollcall.service"), UNIT);
-        self.write(&format!("{units}/rollcall.service.d/test.conf"), ELSEWHERE);
+        self.write(
+            &format!("{units}/rollcall.service.d/test.conf"),
+            EXEC_OVERRIDE,
+        );
         // The network is provided from outside, so networkd would wait for it in vain.
         let online = self.path(&format!("{units}/systemd-networkd-wait-online.service"));
         symlink("/dev/null", online).expect("a host of ours");
@@ -126,42 +130,42 @@ impl SystemdHost {
 
     /// Runs `systemctl` in the container. Returns its standard output, or its standard error on
     /// failure.
-    pub fn systemctl(&self, words: &str) -> Result<String, String> {
-        let words: Vec<_> = words.split(' ').collect();
-        self.run("systemctl", &words)
+    pub fn systemctl(&self, args: &str) -> Result<String, String> {
+        let args: Vec<_> = args.split(' ').collect();
+        self.run("systemctl", &args)
     }
 
     /// Runs a program in the container. Returns its standard output, or its standard error on
     /// failure.
-    pub fn run(&self, program: &str, words: &[&str]) -> Result<String, String> {
+    pub fn run(&self, program: &str, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.init.to_string()]);
         command.args(["--mount", "--uts", "--ipc", "--net", "--pid"]);
-        let said = command.arg(program).args(words).output();
-        let said = said.expect("util-linux is installed");
+        let output = command.arg(program).args(args).output();
+        let output = output.expect("util-linux is installed");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        match said.status.success() {
-            true => Ok(text(&said.stdout)),
-            false => Err(text(&said.stderr)),
+        match output.status.success() {
+            true => Ok(text(&output.stdout)),
+            false => Err(text(&output.stderr)),
         }
     }
 
     /// A property of the unit `rollcall`.
     pub fn property(&self, name: &str) -> String {
-        let words = format!("show rollcall --value --property={name}");
-        let value = self.systemctl(&words).expect("a property");
+        let args = format!("show rollcall --value --property={name}");
+        let value = self.systemctl(&args).expect("a property");
         value.trim().to_owned()
     }
 
     fn enter(&self, network: impl AsRef<Path>) {
         let network = File::open(network).expect("a process is in a network");
-        enter(&network);
+        enter_namespace(&network);
     }
 }
 
 impl Drop for SystemdHost {
     fn drop(&mut self) {
-        enter(&self.home);
+        enter_namespace(&self.original_namespace);
         if self.init != 0 {
             // Killing init ends all processes in the container, and then the container itself.
             let _ = Command::new("kill")

@@ -14,7 +14,7 @@ pub struct Text(Vec<u16>);
 
 impl Text {
     /// Creates text from UTF-16 units, which need not be well formed.
-    pub fn of_units(units: impl Into<Vec<u16>>) -> Self {
+    pub fn from_units(units: impl Into<Vec<u16>>) -> Self {
         Self(units.into())
     }
 
@@ -144,7 +144,7 @@ impl<'de> Deserialize<'de> for Text {
             }
 
             fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Text, E> {
-                Ok(of_wtf_8(bytes))
+                Ok(from_wtf_8(bytes))
             }
         }
 
@@ -153,7 +153,7 @@ impl<'de> Deserialize<'de> for Text {
 }
 
 /// Decodes WTF-8: UTF-8 in which a lone surrogate takes three bytes.
-fn of_wtf_8(bytes: &[u8]) -> Text {
+fn from_wtf_8(bytes: &[u8]) -> Text {
     let mut units = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
     while !rest.is_empty() {
@@ -179,17 +179,17 @@ fn of_wtf_8(bytes: &[u8]) -> Text {
 pub fn hard_strings() -> Vec<Text> {
     let pair = [0xd83d, 0xde00];
     let over_border = |before: usize| {
-        Text::of_units([vec![0x61; before], pair.to_vec(), vec![0x62; 10]].concat())
+        Text::from_units([vec![0x61; before], pair.to_vec(), vec![0x62; 10]].concat())
     };
     vec![
-        Text::of_units([0xd800]),
-        Text::of_units([0x61, 0xdc00, 0x62, 0xd800]),
-        Text::of_units([0xdc00, 0xd800]),
+        Text::from_units([0xd800]),
+        Text::from_units([0x61, 0xdc00, 0x62, 0xd800]),
+        Text::from_units([0xdc00, 0xd800]),
         over_border(32_766),
         over_border(32_767),
         over_border(32_768),
         over_border(65_535),
-        Text::of_units(vec![0xd800; 32_769]),
+        Text::from_units(vec![0xd800; 32_769]),
         Text::default(),
         "é 漢 😀 \u{0} \n \" \\".into(),
         "twice".into(),
@@ -207,9 +207,9 @@ mod tests {
         vec![
             Text::default(),
             Text::from("plain \"quoted\" back\\slash \u{7f} é 漢 😀"),
-            Text::of_units([0xd800]),
-            Text::of_units([0x61, 0xdc00, 0xd800, 0x62]),
-            Text::of_units(pair_over_border),
+            Text::from_units([0xd800]),
+            Text::from_units([0x61, 0xdc00, 0xd800, 0x62]),
+            Text::from_units(pair_over_border),
         ]
     }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::drivers::{require, scanner};
 use crate::program::{Addresses, binary};
-use crate::{Client, Options, Published, Rollcall};
+use crate::{ClientKind, Options, Rollcall, SimClient};
 
 /// The address that tunnels listen on. To clients it looks like a host other than the node's.
 const TUNNEL: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -32,13 +32,13 @@ impl Certificates {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let made = Self { folder };
         let hosts = ["--name", cluster, "--hosts", "localhost,127.0.0.1"];
-        made.order("init", &hosts);
+        made.run_tls("init", &hosts);
         made
     }
 
     /// Runs a `rollcall tls` subcommand on this directory, for example to issue or revoke a
     /// certificate.
-    pub fn order(&self, what: &str, more: &[&str]) {
+    pub fn run_tls(&self, what: &str, more: &[&str]) {
         let mut command = Command::new(binary());
         command.args(["tls", what]).args(more);
         let done = command.arg("--folder").arg(self.folder.path()).output();
@@ -51,36 +51,39 @@ impl Certificates {
         self.folder.path().join(name)
     }
 
-    fn text(&self, name: &str) -> String {
+    fn path_string(&self, name: &str) -> String {
         self.file(name).display().to_string()
     }
 
     /// Configures a node to present its certificate and require client certificates.
-    pub fn on(&self, options: Options) -> Options {
+    pub fn with_client_tls(&self, options: Options) -> Options {
         options
-            .set("tls.certificate", self.text("node.pem"))
-            .set("tls.key", self.text("node.key"))
-            .set("tls.client_authority", self.text("clients-ca.pem"))
+            .set("tls.certificate", self.path_string("node.pem"))
+            .set("tls.key", self.path_string("node.key"))
+            .set("tls.client_authority", self.path_string("clients-ca.pem"))
     }
 
     /// Configures a node to present the certificate `name` to its peers.
-    pub fn among_nodes(&self, name: &str, options: Options) -> Options {
+    pub fn with_peer_tls(&self, name: &str, options: Options) -> Options {
         options
-            .set("tls.certificate", self.text(&format!("{name}.pem")))
-            .set("tls.key", self.text(&format!("{name}.key")))
-            .set("tls.authority", self.text("nodes-ca.pem"))
+            .set("tls.certificate", self.path_string(&format!("{name}.pem")))
+            .set("tls.key", self.path_string(&format!("{name}.key")))
+            .set("tls.authority", self.path_string("nodes-ca.pem"))
     }
 
     /// Runs a `rollcall` command as an operator with the certificate `name`.
-    pub fn operate(&self, name: &str, command: &[&str], node: SocketAddr) -> Output {
+    pub fn run_as_operator(&self, name: &str, command: &[&str], node: SocketAddr) -> Output {
         let variable = |key: &str| format!("ROLLCALL__TLS__{key}");
         let mut rollcall = Command::new(binary());
         rollcall
             .args(command)
             .args(["--http", &format!("https://{node}")])
-            .env(variable("AUTHORITY"), self.text("nodes-ca.pem"))
-            .env(variable("CERTIFICATE"), self.text(&format!("{name}.pem")))
-            .env(variable("KEY"), self.text(&format!("{name}.key")));
+            .env(variable("AUTHORITY"), self.path_string("nodes-ca.pem"))
+            .env(
+                variable("CERTIFICATE"),
+                self.path_string(&format!("{name}.pem")),
+            )
+            .env(variable("KEY"), self.path_string(&format!("{name}.key")));
         rollcall.output().expect("the program runs")
     }
 
@@ -98,16 +101,16 @@ impl Certificates {
     }
 
     /// Starts and connects a Nacos client that has native TLS support.
-    pub fn client(&self, kind: Published, node: &Rollcall) -> Client {
+    pub fn client(&self, kind: ClientKind, node: &Rollcall) -> SimClient {
         let settings = [
             ("enable", "true".to_owned()),
             ("mutualAuth", "true".to_owned()),
             ("trustAll", "false".to_owned()),
         ];
         let files = [
-            ("trustCollectionChainPath", self.text("nodes-ca.pem")),
-            ("certChainFile", self.text("client.pem")),
-            ("certPrivateKey", self.text("client.key")),
+            ("trustCollectionChainPath", self.path_string("nodes-ca.pem")),
+            ("certChainFile", self.path_string("client.pem")),
+            ("certPrivateKey", self.path_string("client.key")),
         ];
         // Java resolves a plain path on the class path, so it needs `file:` URLs.
         let urls = files
@@ -121,7 +124,7 @@ impl Certificates {
         let others = others
             .map(|(key, value)| (format!("nacos_remote_client_rpc_tls_{key}"), value.clone()));
         let java = ("JAVA_TOOL_OPTIONS".to_owned(), of_java.join(" "));
-        let mut client = Client::told(kind, others.chain([java]));
+        let mut client = SimClient::start_with_env(kind, others.chain([java]));
         client.connect(node.nacos(), "DEFAULT_ZONE", None);
         client
     }
@@ -156,9 +159,9 @@ impl Tunnel {
         });
         let settings = format!(
             "foreground = yes\npid =\nclient = yes\nverifyChain = yes\nCAfile = {}\ncert = {}\nkey = {}\n{}",
-            certificates.text("nodes-ca.pem"),
-            certificates.text("client.pem"),
-            certificates.text("client.key"),
+            certificates.path_string("nodes-ca.pem"),
+            certificates.path_string("client.pem"),
+            certificates.path_string("client.key"),
             services.concat(),
         );
         let file = certificates.file("stunnel.conf");
@@ -169,12 +172,12 @@ impl Tunnel {
             .stderr(Stdio::piped())
             .spawn()
             .expect("it was there a moment ago");
-        let mut said = BufReader::new(process.stderr.take().expect("it was piped")).lines();
+        let mut log_lines = BufReader::new(process.stderr.take().expect("it was piped")).lines();
         let is_ready =
-            said.any(|line| line.is_ok_and(|line| line.contains("Configuration successful")));
+            log_lines.any(|line| line.is_ok_and(|line| line.contains("Configuration successful")));
         assert!(is_ready, "the tunnel did not start");
         // Keep draining the log so that the tunnel does not block.
-        std::thread::spawn(move || said.for_each(drop));
+        std::thread::spawn(move || log_lines.for_each(drop));
         let endpoint = SocketAddr::from((TUNNEL, node.session.port()));
         Self { process, endpoint }
     }

@@ -8,14 +8,14 @@ pub fn services() -> Vec<String> {
 }
 
 /// Waits until every node owns about its share of the slots and no slot is moving.
-pub fn settled(nodes: &[Rollcall]) {
+pub fn wait_until_settled(nodes: &[Rollcall]) {
     for node in nodes {
         eventually("slots are where they shall be", || {
-            let told = http::get(node.addresses.session, "/api/cluster").json();
-            let listed = told["nodes"].as_array().map(Vec::len);
+            let status = http::get(node.addresses.session, "/api/cluster").json();
+            let listed = status["nodes"].as_array().map(Vec::len);
             let rest = ["moving", "incomplete", "notLevel", "short"];
-            let is_settled = rest.iter().all(|what| told["slots"][what] == 0);
-            told["inStep"] == true && listed == Some(nodes.len()) && is_settled
+            let is_settled = rest.iter().all(|what| status["slots"][what] == 0);
+            status["inStep"] == true && listed == Some(nodes.len()) && is_settled
         });
     }
 }
@@ -32,7 +32,7 @@ pub fn subscribers(nodes: &[Rollcall]) -> Vec<RawClient> {
 
 /// Has each subscriber read until all services have exactly these publishers, and asserts that no
 /// earlier list was shorter.
-pub fn all_see(subscribers: &mut [RawClient], strings: &[&str]) {
+pub fn assert_all_receive(subscribers: &mut [RawClient], strings: &[&str]) {
     for subscriber in subscribers {
         let seen = subscriber.lists_until(&services(), strings);
         let shortest = seen.iter().map(|list| list.strings().len()).min();

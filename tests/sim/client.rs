@@ -8,31 +8,31 @@ use std::net::SocketAddr;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::request::{Declared, Request};
+use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 
 use crate::world::ConnectionKey;
 
 /// The content of a push: the published texts by zone.
-pub(crate) type Zones = BTreeMap<String, Vec<String>>;
+pub(crate) type TextsByZone = BTreeMap<String, Vec<String>>;
 
-pub(crate) struct Client {
+pub(crate) struct SimClient {
     /// The offset of the client's clock from the world's.
-    pub(crate) clock_ms: i64,
+    pub(crate) clock_offset_ms: i64,
     /// Whether registrations get a new timestamp on each connection. The Java client does this; the
     /// Node.js client does not.
     pub(crate) renews_timestamps: bool,
     pub(crate) peer: SocketAddr,
     /// Whether the client's process is running.
-    pub(crate) lives: bool,
+    pub(crate) is_alive: bool,
     pub(crate) connection: Option<ConnectionKey>,
     pub(crate) reconnects_at: Instant,
     /// Whether the client waits for each response before it sends the next request.
     pub(crate) one_at_a_time: bool,
-    pub(crate) publishers: Vec<Publishing>,
-    pub(crate) subscribers: Vec<Subscribing>,
+    pub(crate) publishers: Vec<ClientPublisher>,
+    pub(crate) subscribers: Vec<ClientSubscriber>,
 }
 
-pub(crate) struct Publishing {
+pub(crate) struct ClientPublisher {
     pub(crate) service: usize,
     pub(crate) register_id: String,
     pub(crate) zone: &'static str,
@@ -40,31 +40,31 @@ pub(crate) struct Publishing {
     pub(crate) timestamp: i64,
     pub(crate) text: String,
     /// False while the publisher is being unregistered.
-    pub(crate) wanted: bool,
-    pub(crate) sending: Sending,
+    pub(crate) is_registered: bool,
+    pub(crate) state: SendState,
     /// The last acknowledged version and the connection it was acknowledged on.
     pub(crate) acknowledged: Option<(i64, ConnectionKey)>,
 }
 
-pub(crate) struct Subscribing {
+pub(crate) struct ClientSubscriber {
     pub(crate) service: usize,
     pub(crate) register_id: String,
     pub(crate) zone: &'static str,
     pub(crate) scope: Scope,
-    pub(crate) wanted: bool,
-    pub(crate) sending: Sending,
-    pub(crate) held: Option<(i64, Zones)>,
+    pub(crate) is_registered: bool,
+    pub(crate) state: SendState,
+    pub(crate) held: Option<(i64, TextsByZone)>,
 }
 
 /// The progress of a registration request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sending {
+pub(crate) enum SendState {
     Due,
     SentAt(Instant),
     Answered,
 }
 
-impl Sending {
+impl SendState {
     /// Whether the request has to be sent: for the first time, or again after one second.
     fn is_due(self, now: Instant) -> bool {
         match self {
@@ -75,44 +75,44 @@ impl Sending {
     }
 }
 
-impl Client {
+impl SimClient {
     /// Marks every registration to be sent on the new connection.
     pub(crate) fn on_connected(&mut self, wall_ms: u64, key: ConnectionKey) {
         self.connection = Some(key);
         let timestamp = self.timestamp(wall_ms);
         for publishing in &mut self.publishers {
-            publishing.sending = Sending::Due;
+            publishing.state = SendState::Due;
             if self.renews_timestamps {
                 publishing.timestamp = timestamp;
             }
         }
         for subscribing in &mut self.subscribers {
-            subscribing.sending = Sending::Due;
+            subscribing.state = SendState::Due;
         }
     }
 
     /// The time on the client's clock.
     pub(crate) fn timestamp(&self, wall_ms: u64) -> i64 {
-        wall_ms.cast_signed() + self.clock_ms
+        wall_ms.cast_signed() + self.clock_offset_ms
     }
 
     /// Returns the requests that are due.
-    pub(crate) fn requests(&mut self, now: Instant, services: &[DataInfoId]) -> Vec<Request> {
+    pub(crate) fn requests(&mut self, now: Instant, services: &[DataInfoId]) -> Vec<ClientRequest> {
         let waits =
-            |sending: Sending| matches!(sending, Sending::SentAt(_)) && !sending.is_due(now);
-        let is_waiting = self.publishers.iter().any(|one| waits(one.sending))
-            || self.subscribers.iter().any(|one| waits(one.sending));
+            |sending: SendState| matches!(sending, SendState::SentAt(_)) && !sending.is_due(now);
+        let is_waiting = self.publishers.iter().any(|one| waits(one.state))
+            || self.subscribers.iter().any(|one| waits(one.state));
         if self.one_at_a_time && is_waiting {
             return Vec::new();
         }
         let limit = if self.one_at_a_time { 1 } else { usize::MAX };
         let publishers = self.publishers.iter_mut();
         let publishers = publishers
-            .filter(|one| one.sending.is_due(now))
+            .filter(|one| one.state.is_due(now))
             .map(|one| one.request(now, services));
         let subscribers = self.subscribers.iter_mut();
         let subscribers = subscribers
-            .filter(|one| one.sending.is_due(now))
+            .filter(|one| one.state.is_due(now))
             .map(|one| one.request(now, services));
         publishers.chain(subscribers).take(limit).collect()
     }
@@ -123,23 +123,23 @@ impl Client {
         if let Some(one) = publishers.find(|one| one.register_id == register_id)
             && one.version == version
         {
-            one.sending = Sending::Answered;
+            one.state = SendState::Answered;
             one.acknowledged = Some((version, key));
         }
         let mut subscribers = self.subscribers.iter_mut();
         if let Some(one) = subscribers.find(|one| one.register_id == register_id)
             && one.wire_version() == version
         {
-            one.sending = Sending::Answered;
+            one.state = SendState::Answered;
         }
         self.publishers
-            .retain(|one| one.wanted || one.sending != Sending::Answered);
+            .retain(|one| one.is_registered || one.state != SendState::Answered);
         self.subscribers
-            .retain(|one| one.wanted || one.sending != Sending::Answered);
+            .retain(|one| one.is_registered || one.state != SendState::Answered);
     }
 
     /// Handles a push.
-    pub(crate) fn on_push(&mut self, register_ids: &[String], version: i64, zones: &Zones) {
+    pub(crate) fn on_push(&mut self, register_ids: &[String], version: i64, zones: &TextsByZone) {
         for one in &mut self.subscribers {
             let is_newer = one.held.as_ref().is_none_or(|(held, _)| *held < version);
             if register_ids.contains(&one.register_id) && is_newer {
@@ -149,36 +149,38 @@ impl Client {
     }
 }
 
-impl Publishing {
-    fn request(&mut self, now: Instant, services: &[DataInfoId]) -> Request {
-        self.sending = Sending::SentAt(now);
+impl ClientPublisher {
+    fn request(&mut self, now: Instant, services: &[DataInfoId]) -> ClientRequest {
+        self.state = SendState::SentAt(now);
         let units: Vec<u16> = self.text.encode_utf16().collect();
-        Request::Publisher {
-            declared: declared(
+        ClientRequest::Publisher {
+            info: declared(
                 &services[self.service],
                 &self.register_id,
                 self.version,
                 self.timestamp,
                 self.zone,
             ),
-            boxes: self.wanted.then(|| Boxes::from_utf16([units.as_slice()])),
+            boxes: self
+                .is_registered
+                .then(|| Boxes::from_utf16([units.as_slice()])),
         }
     }
 }
 
-impl Subscribing {
+impl ClientSubscriber {
     fn wire_version(&self) -> i64 {
-        if self.wanted { 1 } else { 2 }
+        if self.is_registered { 1 } else { 2 }
     }
 
-    fn request(&mut self, now: Instant, services: &[DataInfoId]) -> Request {
-        self.sending = Sending::SentAt(now);
+    fn request(&mut self, now: Instant, services: &[DataInfoId]) -> ClientRequest {
+        self.state = SendState::SentAt(now);
         let id = &services[self.service];
-        Request::Subscriber {
-            declared: declared(id, &self.register_id, self.wire_version(), 0, self.zone),
+        ClientRequest::Subscriber {
+            info: declared(id, &self.register_id, self.wire_version(), 0, self.zone),
             scope: self.scope,
-            takes_packed: false,
-            registers: self.wanted,
+            accepts_compressed: false,
+            registers: self.is_registered,
         }
     }
 }
@@ -189,8 +191,8 @@ pub(crate) fn declared(
     version: i64,
     timestamp: i64,
     zone: &str,
-) -> Declared {
-    Declared {
+) -> RegistrationInfo {
+    RegistrationInfo {
         data_info_id: id.clone(),
         register_id: RegisterId::new(register_id),
         version,

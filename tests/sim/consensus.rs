@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome};
-use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
+use rollcall_core::meta::consensus::{
+    Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use crate::model_log::{ModelConsensus, ModelLog};
@@ -15,80 +17,82 @@ const NODES: u64 = 3;
 const STEPS: usize = 2_000;
 
 /// One process: its replicated state and its pending proposals.
-struct Machine {
+struct ModelProcess {
     consensus: ModelConsensus,
     state: ClusterState,
-    place: Place,
+    log_index: LogIndex,
     leadership: Leadership,
     /// The outcomes of the commands it applied, in order.
-    outcomes: Vec<Outcome>,
-    waiting: BTreeSet<Proposal>,
-    has_jumped: bool,
+    outcomes: Vec<CommandResult>,
+    pending: BTreeSet<ProposalId>,
+    has_installed_snapshot: bool,
     proposed: u64,
 }
 
 /// The state at each log index, as computed by the first process to reach it.
-type History = BTreeMap<Place, ClusterState>;
+type StateHistory = BTreeMap<LogIndex, ClusterState>;
 
-impl Machine {
+impl ModelProcess {
     fn new(consensus: ModelConsensus) -> Self {
         Self {
             consensus,
             state: ClusterState::default(),
-            place: Place(0),
-            leadership: Leadership::Nobody,
+            log_index: LogIndex(0),
+            leadership: Leadership::NoLeader,
             outcomes: Vec::new(),
-            waiting: BTreeSet::new(),
-            has_jumped: false,
+            pending: BTreeSet::new(),
+            has_installed_snapshot: false,
             proposed: 0,
         }
     }
 
     fn propose(&mut self, command: ClusterCommand) {
         self.proposed += 1;
-        let proposal = Proposal(self.proposed);
-        self.waiting.insert(proposal);
+        let proposal = ProposalId(self.proposed);
+        self.pending.insert(proposal);
         self.consensus.propose(proposal, command);
     }
 
-    fn listen(&mut self, history: &mut History) {
-        while let Some(told) = self.consensus.next() {
-            match told {
-                Told::Committed(place, command) => {
-                    assert_eq!(place.0, self.place.0 + 1, "a place was left out");
-                    self.place = place;
+    fn poll(&mut self, history: &mut StateHistory) {
+        while let Some(event) = self.consensus.next() {
+            match event {
+                ConsensusEvent::Committed(log_index, command) => {
+                    assert_eq!(log_index.0, self.log_index.0 + 1, "a place was left out");
+                    self.log_index = log_index;
                     self.outcomes.push(self.state.apply(command));
                     self.check(history);
                 }
-                Told::Jumped(place, state) => {
-                    assert!(place > self.place, "a jump back to {place:?}");
-                    (self.place, self.state) = (place, *state);
-                    self.has_jumped = true;
+                ConsensusEvent::Snapshot(log_index, state) => {
+                    assert!(log_index > self.log_index, "a jump back to {log_index:?}");
+                    (self.log_index, self.state) = (log_index, *state);
+                    self.has_installed_snapshot = true;
                     self.check(history);
                 }
-                Told::Leadership(leadership) => {
+                ConsensusEvent::Leadership(leadership) => {
                     assert_ne!(leadership, self.leadership, "told twice");
                     self.leadership = leadership;
                 }
-                Told::Answered(proposal, answer) => self.on_answered(proposal, answer),
+                ConsensusEvent::ProposalResult(proposal, answer) => {
+                    self.on_answered(proposal, answer)
+                }
             }
         }
     }
 
-    fn check(&self, history: &mut History) {
+    fn check(&self, history: &mut StateHistory) {
         let first = history
-            .entry(self.place)
+            .entry(self.log_index)
             .or_insert_with(|| self.state.clone());
-        assert_eq!(*first, self.state, "two states at {:?}", self.place);
+        assert_eq!(*first, self.state, "two states at {:?}", self.log_index);
     }
 
-    fn on_answered(&mut self, proposal: Proposal, answer: Result<Outcome, NotCommitted>) {
+    fn on_answered(&mut self, proposal: ProposalId, answer: Result<CommandResult, NotCommitted>) {
         assert!(
-            self.waiting.remove(&proposal),
+            self.pending.remove(&proposal),
             "{proposal:?} was answered twice"
         );
         // A snapshot may have covered the command, so that it was never applied here.
-        if let (Ok(outcome), false) = (answer, self.has_jumped) {
+        if let (Ok(outcome), false) = (answer, self.has_installed_snapshot) {
             assert!(
                 self.outcomes.contains(&outcome),
                 "{outcome:?} before its command"
@@ -97,8 +101,8 @@ impl Machine {
     }
 }
 
-fn some_command(random: &mut Random) -> ClusterCommand {
-    ClusterCommand::Operators(MetaCommand::Put {
+fn random_command(random: &mut Random) -> ClusterCommand {
+    ClusterCommand::Admin(MetaCommand::Put {
         data_info_id: DataInfoId::new(&format!("value-{}", random.below(5)), "", ""),
         version: i64::try_from(random.below(1_000)).expect("small"),
         value: "text".into(),
@@ -106,21 +110,21 @@ fn some_command(random: &mut Random) -> ClusterCommand {
 }
 
 /// Runs one seed until every process has caught up, and returns the history.
-fn run(seed: u64) -> History {
+fn run(seed: u64) -> StateHistory {
     let mut random = Random::new(seed);
-    let (log, mut history) = (ModelLog::default(), History::new());
-    let start = |id| Machine::new(log.start(NodeId(id)));
+    let (log, mut history) = (ModelLog::default(), StateHistory::new());
+    let start = |id| ModelProcess::new(log.start(NodeId(id)));
     let mut machines: Vec<_> = (0..NODES).map(start).collect();
     for _ in 0..STEPS {
         let id = random.below(NODES);
         let (node, machine) = (NodeId(id), &mut machines[id as usize]);
         match random.below(100) {
-            0..30 => machine.propose(some_command(&mut random)),
+            0..30 => machine.propose(random_command(&mut random)),
             30..55 => drop(log.commit()),
             55..58 => drop(log.commit_unanswered()),
-            58..60 => drop(log.commit_stray()),
+            58..60 => drop(log.commit_orphan()),
             60..75 => log.inform(node, random.below(8)),
-            75..90 => machine.listen(&mut history),
+            75..90 => machine.poll(&mut history),
             90..93 => log.lead(node),
             93 => log.depose(),
             94..97 => log.cut(node, random.chance(500)),
@@ -133,25 +137,28 @@ fn run(seed: u64) -> History {
 }
 
 /// Heals all faults and checks that the processes converge.
-fn settle(log: &ModelLog, machines: &mut [Machine], history: &mut History) {
+fn settle(log: &ModelLog, machines: &mut [ModelProcess], history: &mut StateHistory) {
     (0..NODES).for_each(|id| log.cut(NodeId(id), false));
     while log.commit() {}
     log.lead(NodeId(0));
     for (id, machine) in (0..NODES).zip(&mut *machines) {
         log.inform(NodeId(id), u64::MAX / 2);
-        machine.listen(history);
-        assert_eq!(machine.waiting.len(), 0, "a proposal has no answer");
+        machine.poll(history);
+        assert_eq!(machine.pending.len(), 0, "a proposal has no answer");
     }
     let (first, others) = machines.split_first().expect("nodes");
-    assert!(matches!(first.leadership, Leadership::Leads { .. }));
+    assert!(matches!(first.leadership, Leadership::Leader { .. }));
     for other in others {
-        assert_eq!(other.leadership, Leadership::Follows(NodeId(0)));
-        assert_eq!((other.place, &other.state), (first.place, &first.state));
+        assert_eq!(other.leadership, Leadership::Follower(NodeId(0)));
+        assert_eq!(
+            (other.log_index, &other.state),
+            (first.log_index, &first.state)
+        );
     }
 }
 
 #[test]
-fn whoever_was_told_the_same_holds_the_same_and_every_proposal_is_answered_once() {
+fn equal_logs_give_equal_states_and_every_proposal_is_answered_once() {
     for seed in 0..50 {
         let history = run(seed);
 

@@ -4,25 +4,25 @@
 use std::collections::VecDeque;
 
 use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::assigner::found;
-use rollcall_core::cluster::slots::{self, Node, NodeState, SessionNode, SlotCount};
+use rollcall_core::cluster::slots::assigner::assign_initial;
+use rollcall_core::cluster::slots::{self, NodeState, SessionNode, SlotCount, SlotTableNode};
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::Operation;
+use rollcall_core::data::journal::DiskOperation;
 use rollcall_core::engine::Engine;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{Incarnation, Member, NodeId};
-use rollcall_core::session::lane::Lane;
+use rollcall_core::model::names::{Incarnation, NodeCore, NodeId};
+use rollcall_core::session::lane::CoreMessage;
 
-use crate::disk::{Disk, Done};
+use crate::disk::{DiskResult, SimDisk};
 use crate::observer::ShardObserver;
-use crate::world::Size;
+use crate::world::WorldSize;
 
 /// The slot count of a world with several nodes. It is small, so that services share slots.
 const SLOTS: SlotCount = SlotCount::new(16);
 
 /// The slot table of a world of this size.
-pub(crate) fn table_of(size: Size) -> slots::Table {
-    let node = |number| Node {
+pub(crate) fn table_of(size: WorldSize) -> slots::SlotTable {
+    let node = |number| SlotTableNode {
         id: NodeId(number),
         incarnation: Incarnation(number),
         roles: Roles {
@@ -32,34 +32,34 @@ pub(crate) fn table_of(size: Size) -> slots::Table {
         },
         weight: size.cores,
         state: NodeState::Working,
-        remembers: true,
+        has_previous_data: true,
     };
     let nodes: Vec<_> = (1..=size.nodes as u64).map(node).collect();
-    let wanted = found(&nodes, SLOTS, 1);
+    let wanted = assign_initial(&nodes, SLOTS, 1);
     let sessions = nodes.iter().map(|node| SessionNode {
         node: node.id,
         incarnation: node.incarnation,
     });
     let sessions = sessions.collect();
-    slots::Table::founded(nodes, sessions, &wanted)
+    slots::SlotTable::from_targets(nodes, sessions, &wanted)
 }
 
 /// One core of one node.
-pub(crate) struct Core {
-    pub(crate) member: Member,
+pub(crate) struct SimCore {
+    pub(crate) member: NodeCore,
     pub(crate) engine: Engine<ShardObserver>,
-    pub(crate) disk: Option<Disk>,
+    pub(crate) disk: Option<SimDisk>,
     /// A result that the `WriteAnsweredEarly` bug reports before the disk has done the write.
-    pub(crate) early: Option<Done>,
+    pub(crate) early_result: Option<DiskResult>,
     /// The write that was reported as done. The disk gets it with the next write.
-    pub(crate) unwritten: Option<Operation>,
+    pub(crate) unwritten: Option<DiskOperation>,
     /// Whether recovery found a gap: something may have been pushed that the journal lacks.
-    pub(crate) is_cautious: bool,
+    pub(crate) has_gap: bool,
     /// Whether a log segment is missing, and with it the version limits.
     pub(crate) lacks_log: bool,
     /// When the journal was last degraded.
-    pub(crate) troubled_at: Option<Instant>,
-    pub(crate) lanes: Vec<LaneTo>,
+    pub(crate) degraded_at: Option<Instant>,
+    pub(crate) channels: Vec<SimChannel>,
     /// The generation of each connection slot. `free` lists the unused slots.
     generations: Vec<u32>,
     pub(crate) free: Vec<u32>,
@@ -67,24 +67,24 @@ pub(crate) struct Core {
 
 /// A channel to another core that holds one batch. Further messages wait in the sender's outbox.
 #[derive(Default)]
-pub(crate) struct LaneTo {
-    pub(crate) outbox: VecDeque<Lane>,
-    pub(crate) slot: Option<(Instant, Vec<Lane>)>,
+pub(crate) struct SimChannel {
+    pub(crate) outbox: VecDeque<CoreMessage>,
+    pub(crate) slot: Option<(Instant, Vec<CoreMessage>)>,
     pub(crate) is_congested: bool,
 }
 
-impl Core {
-    pub(crate) fn new(member: Member, size: Size, engine: Engine<ShardObserver>) -> Self {
+impl SimCore {
+    pub(crate) fn new(member: NodeCore, size: WorldSize, engine: Engine<ShardObserver>) -> Self {
         Self {
             member,
             engine,
             disk: None,
-            early: None,
+            early_result: None,
             unwritten: None,
-            is_cautious: false,
+            has_gap: false,
             lacks_log: false,
-            troubled_at: None,
-            lanes: (0..size.cores).map(|_| LaneTo::default()).collect(),
+            degraded_at: None,
+            channels: (0..size.cores).map(|_| SimChannel::default()).collect(),
             generations: Vec::new(),
             free: Vec::new(),
         }
@@ -106,17 +106,17 @@ impl Core {
         self.engine.data()
     }
 
-    pub(crate) fn disk_mut(&mut self) -> &mut Disk {
+    pub(crate) fn disk_mut(&mut self) -> &mut SimDisk {
         self.disk.as_mut().expect("a world with disks")
     }
 
     /// Restarts the process. Only the disk and the connection generations survive.
-    pub(crate) fn begin_life(&mut self, engine: Engine<ShardObserver>) {
+    pub(crate) fn restart(&mut self, engine: Engine<ShardObserver>) {
         self.engine = engine;
-        self.lanes.fill_with(LaneTo::default);
-        self.early = None;
+        self.channels.fill_with(SimChannel::default);
+        self.early_result = None;
         self.unwritten = None;
-        self.troubled_at = None;
+        self.degraded_at = None;
         self.free = (0..self.generations.len() as u32).collect();
     }
 

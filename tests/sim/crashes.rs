@@ -5,20 +5,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::{Durability, Journal, Life};
+use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::limits;
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::session::EndedBy;
+use rollcall_core::session::ClosedBy;
 use rollcall_core::support::tables::Seed;
 
-use crate::cores::Core;
-use crate::disk::Fate;
+use crate::cores::SimCore;
+use crate::disk::Survival;
 use crate::life::{self, TICK};
-use crate::planted::Planted;
+use crate::planted::PlantedBug;
 use crate::random::Random;
 use crate::script;
-use crate::sockets::Push;
-use crate::world::{ConnectionKey, Size, World};
+use crate::sockets::ReceivedPush;
+use crate::world::{ConnectionKey, SimWorld, WorldSize};
 
 pub(crate) const SYNC_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
@@ -26,65 +26,68 @@ pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
 /// twice the live data by 640 bytes.
 const SHARDS: u16 = u16::MAX;
 /// The time within which all clients reconnect.
-const RETURN: Duration = Duration::from_secs(15);
+const RECONNECT_WITHIN: Duration = Duration::from_secs(15);
 /// For this long after a disk error, something may have been pushed that is not written.
-const TROUBLE_FORGOTTEN: Duration = Duration::from_millis(500);
+const DEGRADED_WINDOW: Duration = Duration::from_millis(500);
 
 /// The latest version of each service.
-pub(crate) type Versions = Vec<Option<i64>>;
+pub(crate) type ServiceVersions = Vec<Option<i64>>;
 
 /// The kind of crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Loss {
+pub(crate) enum CrashKind {
     Process,
     Power,
 }
 
 /// Crashes the node repeatedly while well-behaved clients work, then checks that the state
 /// converges.
-pub(crate) fn run(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
+pub(crate) fn run(seed: u64, size: WorldSize, planted: Option<PlantedBug>) -> Result<u64, String> {
     run_with(seed, size, planted, Seed(seed), INTERVAL)
 }
 
 /// Like `run`, with this durability and this hash seed. The hash seed must not affect the result.
 pub(crate) fn run_with(
     seed: u64,
-    size: Size,
-    planted: Option<Planted>,
+    size: WorldSize,
+    planted: Option<PlantedBug>,
     tables: Seed,
     durability: Durability,
 ) -> Result<u64, String> {
-    let mut world = World::with_disks(seed, size, planted, tables, durability);
+    let mut world = SimWorld::with_disks(seed, size, planted, tables, durability);
     world.populate();
     world.calm = true;
     for round in 0..8 {
         let busy = 20 + world.random.below(300);
         for _ in 0..busy {
-            world.act_without_accidents();
+            world.act_without_client_faults();
             life::step(&mut world, TICK)?;
         }
         world.crash(match round % 3 {
-            2 => Loss::Power,
-            _ => Loss::Process,
+            2 => CrashKind::Power,
+            _ => CrashKind::Process,
         });
         // Versions issued while the disk failed have no version limit on disk, so only the clock
         // keeps later versions above them.
-        if world.random.chance(500) && !world.clock_counts {
+        if world.random.chance(500) && !world.relies_on_clock {
             let hour = world.random.below(3_600_000);
             world.now.wall_ms -= hour;
         }
     }
     // Most awaited publishers may be dead, in which case the grace period is extended to its
     // maximum.
-    let back = world.now.monotonic + RETURN;
-    let end = back + limits::RETURN_GRACE_MAX;
+    let back = world.now.monotonic + RECONNECT_WITHIN;
+    let end = back + limits::RESTART_GRACE_MAX;
     while world.now.monotonic < end {
         world.reconnect();
         if world.now.monotonic > back {
             world.lost.clear();
         }
         let is_over = world.now.monotonic > back
-            && world.cores.iter().all(|core| core.data().awaiting() == 0);
+            && world
+                .cores
+                .iter()
+                .all(|core| core.data().awaited_count() == 0);
         let step = if world.now.monotonic < back {
             TICK * 2
         } else {
@@ -99,16 +102,16 @@ pub(crate) fn run_with(
         life::step(&mut world, TICK)?;
     }
     if let Err(what) = crate::invariants::check_quiet(&world) {
-        world.break_rule(what);
+        world.report_violation(what);
     }
-    world.broken.map_or(Ok(world.trace), Err)
+    world.violation.map_or(Ok(world.trace), Err)
 }
 
-impl World {
-    fn act_without_accidents(&mut self) {
+impl SimWorld {
+    fn act_without_client_faults(&mut self) {
         self.reconnect();
         for client in 0..self.clients.len() {
-            if self.clients[client].lives && self.random.chance(20) {
+            if self.clients[client].is_alive && self.random.chance(20) {
                 self.work_as(client);
             }
         }
@@ -121,61 +124,61 @@ impl World {
 
     /// Crashes the only node, with a random outcome for pending disk operations, and restarts it at
     /// once.
-    fn crash(&mut self, loss: Loss) {
+    fn crash(&mut self, loss: CrashKind) {
         let mut random = Random::new(self.random.next());
-        self.go_down(loss, &mut Fate::Random(&mut random));
+        self.crash_and_replay(loss, &mut Survival::Random(&mut random));
         (0..self.cores.len()).for_each(|core| self.finish_start(core));
     }
 
     /// Crashes the only node and replays its journals.
-    pub(crate) fn go_down(&mut self, loss: Loss, fate: &mut Fate<'_>) {
+    pub(crate) fn crash_and_replay(&mut self, loss: CrashKind, survival: &mut Survival<'_>) {
         let now = self.now.monotonic;
-        (0..self.cores.len()).for_each(|core| self.notice_trouble(core));
-        let is_troubled = |core: &Core| {
-            core.troubled_at
-                .is_some_and(|at| now.since(at) <= TROUBLE_FORGOTTEN)
+        (0..self.cores.len()).for_each(|core| self.note_degraded(core));
+        let is_troubled = |core: &SimCore| {
+            core.degraded_at
+                .is_some_and(|at| now.since(at) <= DEGRADED_WINDOW)
         };
         let troubled: Vec<bool> = self.cores.iter().map(is_troubled).collect();
         let is_trusted = !troubled.contains(&true);
-        let shown = self.shown();
+        let shown = self.pushed_versions();
         self.steps.is_down = false;
-        self.life += 1;
-        if loss == Loss::Power {
+        self.restarts += 1;
+        if loss == CrashKind::Power {
             self.boot += 1;
         }
         self.disconnect_all();
         for core in 0..self.cores.len() {
             let disk = self.cores[core].disk_mut();
             match loss {
-                Loss::Process => disk.lose_process(fate),
-                Loss::Power => disk.lose_power(fate),
+                CrashKind::Process => disk.lose_process(survival),
+                CrashKind::Power => disk.lose_power(survival),
             }
             disk.fail_until(now);
             self.restart(core);
         }
-        let recovered = self.published();
-        let is_safe = loss == Loss::Process || self.durability == Durability::Always;
+        let recovered = self.published_versions();
+        let is_safe = loss == CrashKind::Process || self.durability == Durability::Always;
         // A journal that knows it has a gap must recover as cautiously as after a power loss.
         let is_cautious =
-            |(core, troubled): (&Core, &bool)| core.is_cautious && !core.lacks_log || !troubled;
+            |(core, troubled): (&SimCore, &bool)| core.has_gap && !core.lacks_log || !troubled;
         let is_marked = !is_trusted && self.cores.iter().zip(&troubled).all(is_cautious);
         if !is_safe || is_marked {
             self.forgive_lost();
         }
-        self.clock_counts |= is_marked;
-        if is_trusted && is_safe && !is_all_there(&shown, &recovered) {
-            self.break_rule(format!("{shown:?} was shown, {recovered:?} is recovered"));
+        self.relies_on_clock |= is_marked;
+        if is_trusted && is_safe && !has_reached(&shown, &recovered) {
+            self.report_violation(format!("{shown:?} was shown, {recovered:?} is recovered"));
         }
         for service in 0..self.services.len() {
             let id = &self.services[service];
             let owner = self.owner_of(id);
             let datum = self.cores[owner].data().datum(id);
-            let loss = if self.cores[owner].is_cautious {
-                Loss::Power
+            let loss = if self.cores[owner].has_gap {
+                CrashKind::Power
             } else {
                 loss
             };
-            self.truth.restart(service, datum, loss);
+            self.history.restart(service, datum, loss);
         }
         if !is_trusted && !is_marked {
             // What was pushed without being written may be lost, along with its versions.
@@ -212,15 +215,15 @@ impl World {
             client.reconnects_at = now + away;
         }
         for connection in self.connections.values_mut() {
-            connection.on_crash(now, EndedBy::Peer);
+            connection.on_crash(now, ClosedBy::Client);
         }
     }
 
     pub(crate) fn restart(&mut self, core: usize) {
         let key = self.random.next();
-        let tables = self.tables;
-        let forgets_ceiling = self.is_planted(Planted::CeilingForgotten);
-        let forgets_grace = self.is_planted(Planted::GraceForgotten);
+        let tables = self.hash_seed;
+        let forgets_version_limit = self.is_planted(PlantedBug::VersionLimitForgotten);
+        let forgets_grace = self.is_planted(PlantedBug::GraceForgotten);
         let boot_id = self.boot_id();
         let durability = self.durability;
         let one = &mut self.cores[core];
@@ -228,13 +231,13 @@ impl World {
         let found = one.disk_mut().replay(shard, tables, key);
         let is_cautious = found.former.has_gap;
         let lacks_log = found.lacks_log;
-        let floor = if forgets_ceiling {
-            DatumVersion::NOTHING_KNOWN
+        let floor = if forgets_version_limit {
+            DatumVersion::UNKNOWN
         } else {
             found.replayed.highest
         };
         let journal = Journal::new(
-            Life {
+            JournalOptions {
                 durability,
                 cluster: 0,
                 shard,
@@ -247,17 +250,18 @@ impl World {
         let grace = if forgets_grace {
             Duration::ZERO
         } else {
-            limits::RETURN_GRACE
+            limits::RESTART_GRACE
         };
-        let mut data = Data::new(tables, floor, journal).protecting(limits::PROTECT);
+        let mut data =
+            Data::new(tables, floor, journal).with_protection(limits::LIST_PROTECTION_PERIOD);
         let services = found.replayed.services;
         data.recover(self.now.monotonic, grace, services);
         data.serve(self.now.monotonic);
         let member = one.member;
         let engine = self.start_engine(member, data);
         let one = &mut self.cores[core];
-        one.begin_life(engine);
-        one.is_cautious = is_cautious;
+        one.restart(engine);
+        one.has_gap = is_cautious;
         one.lacks_log = lacks_log;
     }
 
@@ -273,13 +277,17 @@ impl World {
 }
 
 /// Whether every service in `has` has reached its version in `had`.
-pub(crate) fn is_all_there(had: &Versions, has: &Versions) -> bool {
+pub(crate) fn has_reached(had: &ServiceVersions, has: &ServiceVersions) -> bool {
     had.iter().zip(has).all(|(had, has)| had <= has)
 }
 
 /// Checks that, across restarts, a push is not older than the subscriber's list and drops no live
 /// publisher from it.
-pub(crate) fn check_push(world: &World, key: ConnectionKey, push: &Push) -> Result<(), String> {
+pub(crate) fn check_push(
+    world: &SimWorld,
+    key: ConnectionKey,
+    push: &ReceivedPush,
+) -> Result<(), String> {
     let Some(connection) = world.connections.get(&key) else {
         return Ok(());
     };
@@ -317,9 +325,9 @@ fn id_of(text: &str) -> &str {
     text.split(' ').next().unwrap_or(text)
 }
 
-impl World {
+impl SimWorld {
     /// The latest version of each service that was pushed on a connection that is still open.
-    fn shown(&self) -> Versions {
+    fn pushed_versions(&self) -> ServiceVersions {
         let mut shown = vec![None; self.services.len()];
         let open = self.connections.values().filter(|it| it.ended.is_none());
         for (register_id, &version) in open.flat_map(|connection| &connection.pushed) {
@@ -331,7 +339,7 @@ impl World {
 
     /// The latest version of each service that ever had a publisher. The initial version needs no
     /// journal record.
-    pub(crate) fn published(&self) -> Versions {
+    pub(crate) fn published_versions(&self) -> ServiceVersions {
         let versions = self.versions().into_iter();
         versions
             .map(|version| version.filter(|&version| version > 1))
@@ -339,9 +347,9 @@ impl World {
     }
 
     fn is_published(&self, register_id: &str) -> bool {
-        let living = self.clients.iter().filter(|client| client.lives);
+        let living = self.clients.iter().filter(|client| client.is_alive);
         let mut publishers = living.flat_map(|client| &client.publishers);
-        publishers.any(|one| one.register_id == register_id && one.wanted)
+        publishers.any(|one| one.register_id == register_id && one.is_registered)
     }
 
     fn boot_id(&self) -> [u8; 16] {

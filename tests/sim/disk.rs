@@ -7,8 +7,12 @@ use std::time::Duration;
 use rollcall_core::data;
 use rollcall_core::data::journal::manifest::Manifest;
 use rollcall_core::data::journal::replay::{Replay, Replayed};
-use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, Tail};
-use rollcall_core::data::journal::{Failure, File, Former, Lane, Operation};
+use rollcall_core::data::journal::segment::{
+    ExpectedSegment, Scanned, Scanner, SegmentHeader, Tail,
+};
+use rollcall_core::data::journal::{
+    DiskFailure, DiskOperation, DiskQueue, ExistingLog, JournalFile,
+};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::Interner;
 use rollcall_core::support::tables::Seed;
@@ -17,59 +21,59 @@ use crate::random::Random;
 
 /// The disk of one shard.
 #[derive(Default)]
-pub(crate) struct Disk {
-    kernel: BTreeMap<File, Vec<u8>>,
+pub(crate) struct SimDisk {
+    page_cache: BTreeMap<JournalFile, Vec<u8>>,
     /// The files on stable storage. The manifest may be older than the one in the page cache.
-    medium: BTreeMap<File, Vec<u8>>,
+    durable: BTreeMap<JournalFile, Vec<u8>>,
     /// Writes since the last sync of their file.
-    unsynced: Vec<Written>,
+    unsynced: Vec<CachedWrite>,
     /// The number of writes so far.
     writes: u64,
     /// Removed files, which may reappear after a power loss.
-    removed: BTreeSet<File>,
-    under_way: Vec<UnderWay>,
+    removed: BTreeSet<JournalFile>,
+    in_flight: Vec<PendingOperation>,
     fails_until: Instant,
     /// Whether every operation is fast enough that pushes always wait for it.
     pub(crate) is_steady: bool,
     /// Whether a failure only means a full disk, so that an empty marker file can still be created.
-    takes_notes: bool,
+    is_only_full: bool,
 }
 
 /// A write that is in the page cache.
-struct Written {
+struct CachedWrite {
     number: u64,
-    file: File,
+    file: JournalFile,
     at: usize,
     bytes: Vec<u8>,
 }
 
-struct UnderWay {
+struct PendingOperation {
     /// The number of the operation, counted over all disks.
     number: usize,
     at: Instant,
-    lane: Lane,
-    operation: Operation,
-    found: Option<Content>,
+    queue: DiskQueue,
+    operation: DiskOperation,
+    sync_content: Option<SyncContent>,
 }
 
 /// What a sync makes durable: the cached content of the file when the sync starts, and the write
 /// count at that time.
-struct Content {
+struct SyncContent {
     bytes: Vec<u8>,
     writes: u64,
 }
 
 /// A completed operation.
-pub(crate) struct Done {
-    pub(crate) lane: Lane,
-    pub(crate) result: Result<(), Failure>,
+pub(crate) struct DiskResult {
+    pub(crate) queue: DiskQueue,
+    pub(crate) result: Result<(), DiskFailure>,
     pub(crate) buffer: Vec<u8>,
 }
 
-impl From<Done> for data::Event {
-    fn from(done: Done) -> Self {
+impl From<DiskResult> for data::Event {
+    fn from(done: DiskResult) -> Self {
         Self::Disk {
-            lane: done.lane,
+            queue: done.queue,
             result: done.result,
             buffer: done.buffer,
         }
@@ -77,39 +81,45 @@ impl From<Done> for data::Event {
 }
 
 /// The result of reading a journal at startup.
-pub(crate) struct Found {
-    pub(crate) former: Former,
+pub(crate) struct RecoveredJournal {
+    pub(crate) former: ExistingLog,
     pub(crate) replayed: Replayed,
     /// Whether a log segment was removed to make room for a snapshot, and its version limits with
     /// it.
     pub(crate) lacks_log: bool,
 }
 
-impl Disk {
-    pub(crate) fn new(takes_notes: bool) -> Self {
+impl SimDisk {
+    pub(crate) fn new(is_only_full: bool) -> Self {
         Self {
-            takes_notes,
+            is_only_full,
             ..Self::default()
         }
     }
 
-    pub(crate) fn ask(&mut self, number: usize, at: Instant, lane: Lane, operation: Operation) {
-        let is_busy = self.under_way.iter().any(|it| it.lane == lane);
-        assert!(!is_busy, "two operations in {lane:?}");
-        let found = match &operation {
-            Operation::Sync { file } => {
-                let bytes = self.kernel.get(file).cloned();
+    pub(crate) fn submit(
+        &mut self,
+        number: usize,
+        at: Instant,
+        queue: DiskQueue,
+        operation: DiskOperation,
+    ) {
+        let is_busy = self.in_flight.iter().any(|it| it.queue == queue);
+        assert!(!is_busy, "two operations in {queue:?}");
+        let sync_content = match &operation {
+            DiskOperation::Sync { file } => {
+                let bytes = self.page_cache.get(file).cloned();
                 let writes = self.writes;
-                bytes.map(|bytes| Content { bytes, writes })
+                bytes.map(|bytes| SyncContent { bytes, writes })
             }
             _ => None,
         };
-        self.under_way.push(UnderWay {
+        self.in_flight.push(PendingOperation {
             number,
             at,
-            lane,
+            queue,
             operation,
-            found,
+            sync_content,
         });
     }
 
@@ -120,40 +130,42 @@ impl Disk {
 
     /// The operations that complete by this time.
     pub(crate) fn due(&self, until: Instant) -> Vec<usize> {
-        let due = self.under_way.iter().filter(|it| it.at <= until);
+        let due = self.in_flight.iter().filter(|it| it.at <= until);
         due.map(|it| it.number).collect()
     }
 
-    pub(crate) fn finish(&mut self, number: usize) -> Done {
-        let place = self.under_way.iter().position(|it| it.number == number);
-        let ended = self.under_way.remove(place.expect("it is under way"));
-        let lane = ended.lane;
+    pub(crate) fn finish(&mut self, number: usize) -> DiskResult {
+        let index = self.in_flight.iter().position(|it| it.number == number);
+        let ended = self.in_flight.remove(index.expect("it is under way"));
+        let queue = ended.queue;
         let fails = ended.at < self.fails_until;
         let result = match &ended.operation {
-            Operation::Remove { .. } => Ok(()),
-            Operation::Replace { bytes, .. } if self.takes_notes && bytes.is_empty() => Ok(()),
+            DiskOperation::Remove { .. } => Ok(()),
+            DiskOperation::Replace { bytes, .. } if self.is_only_full && bytes.is_empty() => Ok(()),
             _ if fails => Err(failure("no space left")),
-            Operation::Sync { .. } if ended.found.is_none() => Err(failure("no such file")),
+            DiskOperation::Sync { .. } if ended.sync_content.is_none() => {
+                Err(failure("no such file"))
+            }
             _ => Ok(()),
         };
         let buffer = match result {
-            Ok(()) => self.perform(ended.operation, ended.found),
+            Ok(()) => self.perform(ended.operation, ended.sync_content),
             Err(_) => Vec::new(),
         };
-        Done {
-            lane,
+        DiskResult {
+            queue,
             result,
             buffer,
         }
     }
 
-    fn perform(&mut self, operation: Operation, found: Option<Content>) -> Vec<u8> {
+    fn perform(&mut self, operation: DiskOperation, found: Option<SyncContent>) -> Vec<u8> {
         match operation {
-            Operation::Write { file, at, bytes } => {
+            DiskOperation::Write { file, at, bytes } => {
                 let at = usize::try_from(at).expect("small files");
-                put(self.kernel.entry(file).or_default(), at, &bytes);
+                put(self.page_cache.entry(file).or_default(), at, &bytes);
                 self.writes += 1;
-                self.unsynced.push(Written {
+                self.unsynced.push(CachedWrite {
                     number: self.writes,
                     file,
                     at,
@@ -161,111 +173,113 @@ impl Disk {
                 });
                 return bytes;
             }
-            Operation::Sync { file } => {
-                let Content { bytes, writes } = found.expect("looked at when it began");
-                self.medium.insert(file, bytes);
+            DiskOperation::Sync { file } => {
+                let SyncContent { bytes, writes } = found.expect("looked at when it began");
+                self.durable.insert(file, bytes);
                 self.unsynced
                     .retain(|it| it.file != file || it.number > writes);
             }
-            Operation::Replace { file, bytes } => {
-                self.kernel.insert(file, bytes.clone());
-                self.medium.insert(file, bytes);
+            DiskOperation::Replace { file, bytes } => {
+                self.page_cache.insert(file, bytes.clone());
+                self.durable.insert(file, bytes);
                 self.removed.clear();
             }
-            Operation::Remove { files } => self.remove(&files),
+            DiskOperation::Remove { files } => self.remove(&files),
         }
         Vec::new()
     }
 
-    fn remove(&mut self, files: &[File]) {
+    fn remove(&mut self, files: &[JournalFile]) {
         for file in files {
-            self.kernel.remove(file);
+            self.page_cache.remove(file);
             self.unsynced.retain(|it| it.file != *file);
             self.removed.insert(*file);
         }
     }
 
     /// Simulates a killed process: each operation in flight is done fully, partly or not at all.
-    pub(crate) fn lose_process(&mut self, fate: &mut Fate<'_>) {
-        for lost in std::mem::take(&mut self.under_way) {
-            if !fate.keeps(600) {
+    pub(crate) fn lose_process(&mut self, survival: &mut Survival<'_>) {
+        for lost in std::mem::take(&mut self.in_flight) {
+            if !survival.keeps(600) {
                 continue;
             }
             match lost.operation {
-                Operation::Write {
+                DiskOperation::Write {
                     file,
                     at,
                     mut bytes,
                 } => {
-                    bytes.truncate(fate.part_of(bytes.len()));
-                    self.perform(Operation::Write { file, at, bytes }, None);
+                    bytes.truncate(survival.part_of(bytes.len()));
+                    self.perform(DiskOperation::Write { file, at, bytes }, None);
                 }
-                Operation::Replace { file, bytes } if !fate.is_whole() => {
+                DiskOperation::Replace { file, bytes } if !survival.is_whole() => {
                     // The file was renamed, but the directory was not synced.
-                    self.kernel.insert(file, bytes);
+                    self.page_cache.insert(file, bytes);
                 }
-                Operation::Remove { mut files } => {
-                    files.truncate(fate.part_of(files.len()));
+                DiskOperation::Remove { mut files } => {
+                    files.truncate(survival.part_of(files.len()));
                     self.remove(&files);
                 }
-                Operation::Sync { .. } if lost.found.is_none() => {}
-                whole => drop(self.perform(whole, lost.found)),
+                DiskOperation::Sync { .. } if lost.sync_content.is_none() => {}
+                whole => drop(self.perform(whole, lost.sync_content)),
             }
         }
     }
 
     /// Simulates a power loss: any part of the unsynced data may survive.
-    pub(crate) fn lose_power(&mut self, fate: &mut Fate<'_>) {
-        self.lose_process(fate);
+    pub(crate) fn lose_power(&mut self, survival: &mut Survival<'_>) {
+        self.lose_process(survival);
         for mut written in std::mem::take(&mut self.unsynced) {
-            if fate.keeps_one(500) {
-                if !fate.is_whole() {
-                    written.bytes.truncate(fate.part_of(written.bytes.len()));
+            if survival.keeps_one(500) {
+                if !survival.is_whole() {
+                    written
+                        .bytes
+                        .truncate(survival.part_of(written.bytes.len()));
                 }
-                let content = self.medium.entry(written.file).or_default();
+                let content = self.durable.entry(written.file).or_default();
                 put(content, written.at, &written.bytes);
             }
         }
         for file in std::mem::take(&mut self.removed) {
-            if fate.keeps_one(500) {
-                self.medium.remove(&file);
+            if survival.keeps_one(500) {
+                self.durable.remove(&file);
             }
         }
-        if fate.keeps_one(500)
-            && let Some(manifest) = self.kernel.remove(&File::Manifest)
+        if survival.keeps_one(500)
+            && let Some(manifest) = self.page_cache.remove(&JournalFile::Manifest)
         {
-            self.medium.insert(File::Manifest, manifest);
+            self.durable.insert(JournalFile::Manifest, manifest);
         }
-        self.kernel = self.medium.clone();
+        self.page_cache = self.durable.clone();
     }
 
     /// Reads the journal as startup does: truncates torn tails and removes unreferenced files.
-    pub(crate) fn replay(&mut self, shard: u16, tables: Seed, key: u64) -> Found {
+    pub(crate) fn replay(&mut self, shard: u16, tables: Seed, key: u64) -> RecoveredJournal {
         let mut replay = Replay::new(tables);
         let (manifest, mut has_gap) = self.manifest(key);
         let is_lost = has_gap;
-        has_gap |= self.kernel.contains_key(&File::Gap);
+        has_gap |= self.page_cache.contains_key(&JournalFile::Gap);
         let mut lacks_log = false;
         let mut names = Interner::new(tables);
         let mut boot_id = None;
         let mut segments = Vec::new();
         let mut is_damaged = false;
         for &segment in &manifest.segments {
-            let bytes = self.kernel.get_mut(&File::Segment(segment));
+            let bytes = self.page_cache.get_mut(&JournalFile::Segment(segment));
             let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
                 let may_miss =
-                    manifest.is_last_to_begin && manifest.segments.last() == Some(&segment);
+                    manifest.is_last_pending && manifest.segments.last() == Some(&segment);
                 lacks_log |= !may_miss;
                 continue;
             };
-            let mut scanner = Scanner::new(Expected {
+            let mut scanner = Scanner::new(ExpectedSegment {
                 cluster: None,
                 shard,
                 segment,
                 salt: (!is_lost).then(|| manifest.salt(segment)),
             });
             let scanned = scanner.scan(bytes, |scanned| match scanned {
-                Scanned::Record { record, .. } => replay.take(&record, &mut names, |_| true),
+                Scanned::Record { record, .. } => replay.add(&record, &mut names, |_| true),
                 Scanned::Damage { .. } => is_damaged = true,
             });
             if scanned.is_err() {
@@ -286,7 +300,7 @@ impl Disk {
         }
         self.clean(&segments);
         let replayed = replay.finish();
-        let former = Former {
+        let former = ExistingLog {
             segments,
             records: replayed.records,
             next_segment: manifest.next_segment,
@@ -295,7 +309,7 @@ impl Disk {
             needs_snapshot: is_damaged || is_lost,
             has_gap: has_gap || lacks_log || is_damaged,
         };
-        Found {
+        RecoveredJournal {
             former,
             replayed,
             lacks_log,
@@ -304,30 +318,36 @@ impl Disk {
 
     /// Returns the manifest and whether it was lost, which means that segments exist without one.
     fn manifest(&self, key: u64) -> (Manifest, bool) {
-        if let Some(manifest) = self.kernel.get(&File::Manifest) {
+        if let Some(manifest) = self.page_cache.get(&JournalFile::Manifest) {
             let manifest = Manifest::decode(manifest).expect("it is replaced as a whole");
             return (manifest, false);
         }
-        let segments = self.kernel.iter().filter_map(|(file, bytes)| match *file {
-            File::Segment(segment) => Some((segment, Header::decode(bytes).ok())),
-            File::Manifest | File::Gap => None,
-        });
+        let segments = self
+            .page_cache
+            .iter()
+            .filter_map(|(file, bytes)| match *file {
+                JournalFile::Segment(segment) => Some((segment, SegmentHeader::decode(bytes).ok())),
+                JournalFile::Manifest | JournalFile::Gap => None,
+            });
         let (segments, headers): (Vec<_>, Vec<_>) = segments.unzip();
         let is_lost = !segments.is_empty();
         let header = headers.into_iter().flatten().next();
-        (Manifest::made_up(segments, header.as_ref(), key), is_lost)
+        (
+            Manifest::reconstruct(segments, header.as_ref(), key),
+            is_lost,
+        )
     }
 
     fn clean(&mut self, kept: &[(u64, u64)]) {
-        let is_kept = |file: &File| match file {
-            File::Manifest | File::Gap => true,
-            File::Segment(number) => kept.iter().any(|(kept, _)| kept == number),
+        let is_kept = |file: &JournalFile| match file {
+            JournalFile::Manifest | JournalFile::Gap => true,
+            JournalFile::Segment(number) => kept.iter().any(|(kept, _)| kept == number),
         };
-        if let Some(manifest) = self.kernel.get(&File::Manifest) {
+        if let Some(manifest) = self.page_cache.get(&JournalFile::Manifest) {
             // Sync the manifest before removing files that only an older manifest lists.
-            self.medium.insert(File::Manifest, manifest.clone());
+            self.durable.insert(JournalFile::Manifest, manifest.clone());
         }
-        let files = self.kernel.keys().copied();
+        let files = self.page_cache.keys().copied();
         let strays: Vec<_> = files.filter(|file| !is_kept(file)).collect();
         self.remove(&strays);
     }
@@ -345,7 +365,7 @@ impl Disk {
 }
 
 /// Decides which of the data at risk survives a crash.
-pub(crate) enum Fate<'a> {
+pub(crate) enum Survival<'a> {
     Nothing,
     /// The first half of everything divisible, and every second indivisible item.
     Half(usize),
@@ -353,7 +373,7 @@ pub(crate) enum Fate<'a> {
     Random(&'a mut Random),
 }
 
-impl Fate<'_> {
+impl Survival<'_> {
     /// Whether at least part of a divisible item survives.
     fn keeps(&mut self, per_mille: u64) -> bool {
         match self {
@@ -393,9 +413,9 @@ impl Fate<'_> {
     }
 }
 
-fn failure(said: &str) -> Failure {
-    let (is_full, said) = (true, said.to_owned());
-    Failure { is_full, said }
+fn failure(message: &str) -> DiskFailure {
+    let (is_full, message) = (true, message.to_owned());
+    DiskFailure { is_full, message }
 }
 
 fn put(content: &mut Vec<u8>, at: usize, bytes: &[u8]) {

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rollcall_core::model::names::Scope;
-use rollcall_core::session::{EndedBy, Event};
+use rollcall_core::session::{ClosedBy, Event};
 use rollcall_core::support::tables::Seed;
 
-use crate::client::{Client, Publishing, Sending, Subscribing};
+use crate::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
 use crate::invariants;
-use crate::planted::Planted;
-use crate::world::{Size, World};
+use crate::planted::PlantedBug;
+use crate::world::{SimWorld, WorldSize};
 
 pub(crate) const TICK: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u32 = 1500;
@@ -19,38 +19,38 @@ const SETTLING_TICKS: u32 = 200;
 /// Longer than the longest delay between two attempts of a push, plus what may precede it.
 const CALM: Duration = Duration::from_secs(75);
 /// The name of a zone.
-pub(crate) type Zone = &'static str;
+pub(crate) type ZoneName = &'static str;
 
-const ZONES: [Zone; 2] = ["zone-a", "zone-b"];
+const ZONES: [ZoneName; 2] = ["zone-a", "zone-b"];
 const SCOPES: [Scope; 3] = [Scope::Zone, Scope::DataCenter, Scope::Global];
 
 /// Runs one seed. Returns the digest of its effects, or the first violated invariant.
-pub(crate) fn run(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
+pub(crate) fn run(seed: u64, size: WorldSize, planted: Option<PlantedBug>) -> Result<u64, String> {
     run_with(seed, size, planted, Seed(seed))
 }
 
 /// Like `run`, with this hash seed, which must not affect the result.
 pub(crate) fn run_with(
     seed: u64,
-    size: Size,
-    planted: Option<Planted>,
+    size: WorldSize,
+    planted: Option<PlantedBug>,
     tables: Seed,
 ) -> Result<u64, String> {
-    live(populated(seed, size, planted, tables))
+    run_phases(populated(seed, size, planted, tables))
 }
 
 /// Like `run`, with clients that try to unregister the publishers of others.
 pub(crate) fn run_among_thieves(
     seed: u64,
-    size: Size,
-    planted: Option<Planted>,
+    size: WorldSize,
+    planted: Option<PlantedBug>,
 ) -> Result<u64, String> {
     let mut world = populated(seed, size, planted, Seed(seed));
     world.has_thieves = true;
-    live(world)
+    run_phases(world)
 }
 
-fn live(mut world: World) -> Result<u64, String> {
+fn run_phases(mut world: SimWorld) -> Result<u64, String> {
     for _ in 0..BUSY_TICKS {
         world.act();
         step(&mut world, TICK)?;
@@ -67,13 +67,17 @@ fn live(mut world: World) -> Result<u64, String> {
         step(&mut world, TICK * 4)?;
     }
     if let Err(what) = invariants::check_quiet(&world) {
-        world.break_rule(what);
+        world.report_violation(what);
     }
-    world.broken.map_or(Ok(world.trace), Err)
+    world.violation.map_or(Ok(world.trace), Err)
 }
 
 /// Drains a node that has publishers and subscribers, and checks that no list changes.
-pub(crate) fn run_drain(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
+pub(crate) fn run_drain(
+    seed: u64,
+    size: WorldSize,
+    planted: Option<PlantedBug>,
+) -> Result<u64, String> {
     let mut world = populated(seed, size, planted, Seed(seed));
     world.calm = true;
     for _ in 0..300 {
@@ -81,12 +85,12 @@ pub(crate) fn run_drain(seed: u64, size: Size, planted: Option<Planted>) -> Resu
         step(&mut world, TICK)?;
     }
     for core in 0..world.cores.len() {
-        world.tell_session(core, Event::Draining);
+        world.enqueue(core, Event::Draining);
     }
     let before = world.versions();
     let keys: Vec<_> = world.connections.keys().copied().collect();
     for key in keys {
-        let by = [EndedBy::Peer, EndedBy::Silence, EndedBy::Us][world.random.index(3)];
+        let by = [ClosedBy::Client, ClosedBy::IdleTimeout, ClosedBy::Server][world.random.index(3)];
         world.end(key, by);
         step(&mut world, TICK)?;
     }
@@ -94,23 +98,23 @@ pub(crate) fn run_drain(seed: u64, size: Size, planted: Option<Planted>) -> Resu
         step(&mut world, TICK * 5)?;
     }
     if world.versions() != before {
-        world.break_rule("a node that drains removed something".to_owned());
+        world.report_violation("a node that drains removed something".to_owned());
     }
-    world.broken.map_or(Ok(world.trace), Err)
+    world.violation.map_or(Ok(world.trace), Err)
 }
 
-pub(crate) fn step(world: &mut World, by: Duration) -> Result<(), String> {
+pub(crate) fn step(world: &mut SimWorld, by: Duration) -> Result<(), String> {
     world.tick(by);
-    world.broken.take().map_or(Ok(()), Err)
+    world.violation.take().map_or(Ok(()), Err)
 }
 
-fn populated(seed: u64, size: Size, planted: Option<Planted>, tables: Seed) -> World {
-    let mut world = World::new(seed, size, planted, tables);
+fn populated(seed: u64, size: WorldSize, planted: Option<PlantedBug>, tables: Seed) -> SimWorld {
+    let mut world = SimWorld::new(seed, size, planted, tables);
     world.populate();
     world
 }
 
-impl World {
+impl SimWorld {
     /// The latest version of each service at its owner.
     pub(crate) fn versions(&self) -> Vec<Option<i64>> {
         let versions = self.services.iter().map(|id| {
@@ -127,7 +131,7 @@ impl World {
 
     fn add_client(&mut self) {
         let one_at_a_time = self.random.chance(500);
-        let client = self.join(one_at_a_time);
+        let client = self.add_idle_client(one_at_a_time);
         for _ in 0..=self.random.below(2) {
             self.add_publisher(client);
             self.add_subscriber(client);
@@ -135,14 +139,14 @@ impl World {
     }
 
     /// Adds a client without registrations.
-    pub(crate) fn join(&mut self, one_at_a_time: bool) -> usize {
+    pub(crate) fn add_idle_client(&mut self, one_at_a_time: bool) -> usize {
         let client = self.clients.len();
         let port = 10_000 + u16::try_from(client).expect("few clients");
-        self.clients.push(Client {
+        self.clients.push(SimClient {
             peer: SocketAddr::from(([10, 0, 0, 1], port)),
-            clock_ms: 0,
+            clock_offset_ms: 0,
             renews_timestamps: self.random.chance(500),
-            lives: true,
+            is_alive: true,
             connection: None,
             reconnects_at: self.now.monotonic,
             one_at_a_time,
@@ -158,18 +162,18 @@ impl World {
         self.publish(client, service, zone);
     }
 
-    pub(crate) fn publish(&mut self, client: usize, service: usize, zone: Zone) {
+    pub(crate) fn publish(&mut self, client: usize, service: usize, zone: ZoneName) {
         let register_id = self.register_id("p", client, service);
         let timestamp = self.clients[client].timestamp(self.now.wall_ms);
-        self.clients[client].publishers.push(Publishing {
+        self.clients[client].publishers.push(ClientPublisher {
             service,
             timestamp,
             text: format!("{register_id} 1"),
             register_id,
             zone,
             version: 1,
-            wanted: true,
-            sending: Sending::Due,
+            is_registered: true,
+            state: SendState::Due,
             acknowledged: None,
         });
     }
@@ -181,15 +185,21 @@ impl World {
         self.subscribe(client, service, zone, scope);
     }
 
-    pub(crate) fn subscribe(&mut self, client: usize, service: usize, zone: Zone, scope: Scope) {
+    pub(crate) fn subscribe(
+        &mut self,
+        client: usize,
+        service: usize,
+        zone: ZoneName,
+        scope: Scope,
+    ) {
         let register_id = self.register_id("s", client, service);
-        self.clients[client].subscribers.push(Subscribing {
+        self.clients[client].subscribers.push(ClientSubscriber {
             service,
             register_id,
             zone,
             scope,
-            wanted: true,
-            sending: Sending::Due,
+            is_registered: true,
+            state: SendState::Due,
             held: None,
         });
     }
@@ -203,7 +213,7 @@ impl World {
     pub(crate) fn reconnect(&mut self) {
         for client in 0..self.clients.len() {
             let one = &self.clients[client];
-            if one.lives && one.connection.is_none() && one.reconnects_at <= self.now.monotonic {
+            if one.is_alive && one.connection.is_none() && one.reconnects_at <= self.now.monotonic {
                 let node = self.random.index(self.size.nodes);
                 let core = self.random.below(u64::from(self.size.cores));
                 self.connect(client, node, u16::try_from(core).expect("few cores"));
@@ -215,7 +225,7 @@ impl World {
         self.reconnect();
         self.steal();
         for client in 0..self.clients.len() {
-            if self.clients[client].lives && self.random.chance(20) {
+            if self.clients[client].is_alive && self.random.chance(20) {
                 self.act_as(client);
             }
         }
@@ -234,21 +244,21 @@ impl World {
             work @ 0..60 => self.work_on(client, work),
             60..80 => {
                 let noticed = Duration::from_millis(self.random.below(2500));
-                self.leave(client, noticed, EndedBy::Peer);
+                self.leave(client, noticed, ClosedBy::Client);
                 self.pause(client, 120);
             }
             80..88 => {
                 let noticed = Duration::from_millis(3000 + self.random.below(5000));
-                self.leave(client, noticed, EndedBy::Silence);
+                self.leave(client, noticed, ClosedBy::IdleTimeout);
                 self.pause(client, 1000);
             }
             88..90 => {
                 let step = self.random.below(10_000).cast_signed() - 8_000;
-                self.clients[client].clock_ms += step;
+                self.clients[client].clock_offset_ms += step;
             }
             90..96 => {
                 if let Some(key) = self.clients[client].connection {
-                    self.end(key, EndedBy::Us);
+                    self.end(key, ClosedBy::Server);
                 }
             }
             _ => self.kill(client),
@@ -279,44 +289,44 @@ impl World {
     }
 
     fn republish(&mut self, client: usize) {
-        let place = self.random.index(self.clients[client].publishers.len());
-        self.republish_one(client, place);
+        let index = self.random.index(self.clients[client].publishers.len());
+        self.republish_one(client, index);
     }
 
-    pub(crate) fn republish_one(&mut self, client: usize, place: usize) {
+    pub(crate) fn republish_one(&mut self, client: usize, index: usize) {
         let timestamp = self.clients[client].timestamp(self.now.wall_ms);
-        if let Some(one) = self.clients[client].publishers.get_mut(place)
-            && one.wanted
+        if let Some(one) = self.clients[client].publishers.get_mut(index)
+            && one.is_registered
         {
             one.version += 1;
             one.timestamp = timestamp;
             one.text = format!("{} {}", one.register_id, one.version);
-            one.sending = Sending::Due;
+            one.state = SendState::Due;
         }
     }
 
     fn unpublish(&mut self, client: usize) {
-        let place = self.random.index(self.clients[client].publishers.len());
-        self.unpublish_one(client, place);
+        let index = self.random.index(self.clients[client].publishers.len());
+        self.unpublish_one(client, index);
     }
 
-    pub(crate) fn unpublish_one(&mut self, client: usize, place: usize) {
-        if let Some(one) = self.clients[client].publishers.get_mut(place)
-            && one.wanted
+    pub(crate) fn unpublish_one(&mut self, client: usize, index: usize) {
+        if let Some(one) = self.clients[client].publishers.get_mut(index)
+            && one.is_registered
         {
             one.version += 1;
-            one.wanted = false;
-            one.sending = Sending::Due;
+            one.is_registered = false;
+            one.state = SendState::Due;
         }
     }
 
     fn unsubscribe(&mut self, client: usize) {
-        let place = self.random.index(self.clients[client].subscribers.len());
-        if let Some(one) = self.clients[client].subscribers.get_mut(place)
-            && one.wanted
+        let index = self.random.index(self.clients[client].subscribers.len());
+        if let Some(one) = self.clients[client].subscribers.get_mut(index)
+            && one.is_registered
         {
-            one.wanted = false;
-            one.sending = Sending::Due;
+            one.is_registered = false;
+            one.state = SendState::Due;
         }
     }
 
@@ -326,12 +336,15 @@ impl World {
         self.add_publisher(client);
         self.send_requests();
         let (noticed, ended_by) = if self.random.chance(700) {
-            (Duration::from_millis(self.random.below(300)), EndedBy::Peer)
+            (
+                Duration::from_millis(self.random.below(300)),
+                ClosedBy::Client,
+            )
         } else {
-            (Duration::from_secs(5), EndedBy::Silence)
+            (Duration::from_secs(5), ClosedBy::IdleTimeout)
         };
         self.leave(client, noticed, ended_by);
-        self.clients[client].lives = false;
+        self.clients[client].is_alive = false;
         self.add_client();
     }
 }

@@ -24,15 +24,15 @@ mod world;
 
 use std::time::Duration;
 
-use owners::Omitted;
-use planted::Planted;
+use owners::OmittedRule;
+use planted::PlantedBug;
 use random::Random;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::support::tables::Seed;
-use steps::Setting;
-use world::Size;
+use steps::CrashScenario;
+use world::WorldSize;
 
-const SIZES: [Size; 6] = [
+const SIZES: [WorldSize; 6] = [
     size(1, 1),
     size(1, 2),
     size(1, 5),
@@ -43,12 +43,12 @@ const SIZES: [Size; 6] = [
 /// The seeds that run at every size.
 const SEEDS: [u64; 4] = [1, 2, 3, 4];
 
-const fn size(nodes: usize, cores: u16) -> Size {
-    Size { nodes, cores }
+const fn size(nodes: usize, cores: u16) -> WorldSize {
+    WorldSize { nodes, cores }
 }
 
 /// Reads a number from an environment variable.
-fn asked_for(variable: &str) -> Option<u64> {
+fn number_from_env(variable: &str) -> Option<u64> {
     let number = std::env::var(variable).ok()?;
     let number = number.parse();
     Some(number.unwrap_or_else(|_| panic!("{variable} is no number")))
@@ -56,14 +56,14 @@ fn asked_for(variable: &str) -> Option<u64> {
 
 /// Runs a seed twice with different hash seeds. The effects must be identical, so none depends on
 /// the order of a hash table.
-fn holds(seed: u64, size: Size) {
+fn holds(seed: u64, size: WorldSize) {
     let first = life::run(seed, size, None);
     let trace = first.unwrap_or_else(|what| panic!("{size:?} {what}"));
     let again = life::run_with(seed, size, None, Seed(!seed));
     assert_eq!(again, Ok(trace), "seed={seed} {size:?} differs from itself");
 }
 
-fn holds_for_fixed_seeds(size: Size) {
+fn holds_for_fixed_seeds(size: WorldSize) {
     for seed in SEEDS {
         holds(seed, size);
     }
@@ -100,7 +100,7 @@ fn three_nodes_of_two_cores() {
 }
 
 #[test]
-fn nobody_takes_back_what_another_publishes() {
+fn a_client_cannot_unregister_the_publisher_of_another() {
     for seed in SEEDS {
         for size in SIZES {
             let lived = life::run_among_thieves(seed, size, None);
@@ -120,7 +120,7 @@ fn a_node_that_stops_removes_nothing() {
 }
 
 #[test]
-fn a_node_that_goes_down_and_comes_back_shows_nobody_less() {
+fn a_node_that_crashes_and_restarts_drops_no_live_publisher() {
     for seed in SEEDS {
         for &size in &SIZES[..3] {
             crash_holds(seed, size);
@@ -128,7 +128,7 @@ fn a_node_that_goes_down_and_comes_back_shows_nobody_less() {
     }
 }
 
-fn crash_holds(seed: u64, size: Size) {
+fn crash_holds(seed: u64, size: WorldSize) {
     for durability in [crashes::INTERVAL, Durability::Always] {
         let run = |tables| crashes::run_with(seed, size, None, tables, durability);
         let trace = run(Seed(seed)).unwrap_or_else(|what| panic!("{size:?} {durability:?} {what}"));
@@ -141,11 +141,11 @@ fn crash_holds(seed: u64, size: Size) {
 }
 
 /// Scenarios with one core and with two, with healthy disks and with disks that fail for a while.
-fn settings(durability: Durability) -> impl Iterator<Item = Setting> {
+fn settings(durability: Durability) -> impl Iterator<Item = CrashScenario> {
     let settings = [(1, false), (2, false), (1, true), (2, true)];
     settings
         .into_iter()
-        .map(move |(cores, disks_fail)| Setting {
+        .map(move |(cores, disks_fail)| CrashScenario {
             durability,
             cores,
             disks_fail,
@@ -168,12 +168,12 @@ fn a_node_that_goes_down_again_at_any_step_of_its_start_loses_nothing() {
 }
 
 #[test]
-fn a_node_that_stops_before_it_has_made_up_for_a_loss_of_power_does_so_later() {
+fn recovery_from_a_power_loss_resumes_after_an_early_shutdown() {
     settings(crashes::INTERVAL).for_each(steps::at_every_operation_and_stopped_early);
 }
 
 #[test]
-fn stories_are_told_as_written() {
+fn scripts_produce_their_recorded_traces() {
     let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/scripts");
     let mut paths: Vec<_> = std::fs::read_dir(scripts)
         .expect("the scripts")
@@ -182,14 +182,14 @@ fn stories_are_told_as_written() {
     paths.sort();
     assert!(!paths.is_empty());
     for path in paths {
-        script::tells(&path);
+        script::check(&path);
     }
 }
 
 /// The seed is 0 unless `ROLLCALL_SIM_SEED` is set, as `.ci/run soak` does.
 #[test]
 fn a_fresh_seed() {
-    let seed = asked_for("ROLLCALL_SIM_SEED").unwrap_or_default();
+    let seed = number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default();
     println!("ROLLCALL_SIM_SEED={seed}");
     let mut random = Random::new(seed);
     for size in SIZES {
@@ -208,7 +208,7 @@ fn a_fresh_seed() {
 /// many_seeds`.
 #[test]
 fn many_seeds() {
-    let count = asked_for("ROLLCALL_SIM_SEEDS").unwrap_or(1);
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(1);
     for seed in 100..100 + count {
         for size in SIZES {
             if let Err(what) = life::run(seed, size, None) {
@@ -225,8 +225,8 @@ fn many_seeds() {
 /// soak -- --nocapture`. Without a time it runs only the seed `ROLLCALL_SIM_SEED`.
 #[test]
 fn soak_of_several_nodes() {
-    let minutes = asked_for("ROLLCALL_SIM_MINUTES").unwrap_or_default();
-    let first = asked_for("ROLLCALL_SIM_SEED").unwrap_or_default();
+    let minutes = number_from_env("ROLLCALL_SIM_MINUTES").unwrap_or_default();
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default();
 
     let faults = soak::run(first, Duration::from_secs(60 * minutes));
 
@@ -235,7 +235,7 @@ fn soak_of_several_nodes() {
 
 /// Regression tests: each runs seeds that once failed, and is named for the correct behavior.
 #[test]
-fn a_take_over_that_was_lost_leaves_no_ghost_of_the_one_before() {
+fn a_lost_reregistration_leaves_no_stale_publisher() {
     holds(211, size(2, 1));
 }
 
@@ -245,27 +245,27 @@ fn a_kill_before_a_loss_of_power_loses_no_more_than_the_interval() {
 }
 
 #[test]
-fn what_is_shown_at_a_start_after_a_loss_of_power_is_in_the_journal() {
+fn versions_pushed_at_startup_after_a_power_loss_are_in_the_journal() {
     crash_holds(3_485_765_696_071_991_984, size(1, 5));
     crash_holds(134, size(1, 1));
 }
 
 #[test]
-fn who_was_lost_with_the_power_may_be_missing_until_back() {
+fn a_publisher_lost_in_a_power_loss_may_be_missing_until_it_reconnects() {
     crash_holds(157, size(1, 5));
 }
 
 #[test]
-fn nothing_counts_that_was_written_behind_what_a_failing_disk_lost() {
+fn records_after_a_journal_gap_are_not_replayed_without_a_snapshot() {
     crash_holds(197, size(1, 2));
 }
 
 #[test]
-fn a_disk_that_was_slow_when_the_process_went_may_lack_what_was_shown() {
+fn a_disk_that_was_slow_at_the_crash_may_lack_pushed_versions() {
     crash_holds(1651, size(1, 2));
 }
 
-fn nodes_hold(seeds: &[u64]) {
+fn cluster_holds(seeds: &[u64]) {
     for &seed in seeds {
         let ran = owners::run(seed, None);
         ran.unwrap_or_else(|what| panic!("{what}"));
@@ -273,71 +273,71 @@ fn nodes_hold(seeds: &[u64]) {
 }
 
 #[test]
-fn an_owner_hears_what_clients_publish_before_it_says_who_does() {
-    nodes_hold(&[1884, 1954, 11346, 13814, 13992, 51444]);
+fn an_owner_gets_a_resync_before_the_requests_for_lists() {
+    cluster_holds(&[1884, 1954, 11346, 13814, 13992, 51444]);
 }
 
 #[test]
-fn nobody_is_level_who_may_have_dropped_its_copy_between_two_tables() {
-    nodes_hold(&[4316]);
+fn a_replica_that_may_have_dropped_its_data_between_two_tables_is_not_in_sync() {
+    cluster_holds(&[4316]);
 }
 
 #[test]
-fn what_was_taken_back_may_return_where_all_died_who_knew() {
-    nodes_hold(&[1219, 51048]);
+fn a_removed_publisher_may_return_if_all_nodes_that_knew_have_crashed() {
+    cluster_holds(&[1219, 51048]);
 }
 
 #[test]
-fn nobody_is_answered_before_the_owner_has_what_stands_for_it() {
-    nodes_hold(&[2_001_238]);
+fn a_superseded_registration_is_answered_after_the_owner_has_the_newer_one() {
+    cluster_holds(&[2_001_238]);
 }
 
 #[test]
-fn a_node_that_is_taken_for_gone_speaks_for_nobody() {
-    nodes_hold(&[40_010_818]);
+fn confirmations_of_a_node_that_was_declared_dead_are_not_binding() {
+    cluster_holds(&[40_010_818]);
 }
 
 #[test]
-fn a_copy_that_begins_anew_is_in_the_journal() {
-    nodes_hold(&[1]);
+fn a_repeated_snapshot_is_in_the_journal_of_the_replica() {
+    cluster_holds(&[1]);
 }
 
 #[test]
 fn what_an_owner_takes_from_the_lists_of_sessions_is_in_the_journal() {
-    nodes_hold(&[184, 914]);
+    cluster_holds(&[184, 914]);
 }
 
 #[test]
-fn nobody_returns_older_than_it_was_seen_to_go_though_all_copies_are_lost() {
-    nodes_hold(&[11_792]);
+fn a_removed_publisher_does_not_return_in_an_older_version_after_all_replicas_are_lost() {
+    cluster_holds(&[11_792]);
 }
 
 #[test]
 fn a_list_that_was_empty_when_it_was_copied_is_in_the_journal() {
-    nodes_hold(&[16_098]);
+    cluster_holds(&[16_098]);
 }
 
 #[test]
-fn an_owner_that_never_spoke_has_not_the_newest_list_after_another_kill() {
-    nodes_hold(&[10_790]);
+fn an_incomplete_owner_does_not_have_the_newest_list_after_another_kill() {
+    cluster_holds(&[10_790]);
 }
 
 /// Every sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {
     let seeds: Vec<_> = (11..).step_by(16).take(8).collect();
-    nodes_hold(&seeds);
+    cluster_holds(&seeds);
 }
 
 /// Sixteen of every 112 worlds have clients that use the Rust client's state machine.
 #[test]
-fn what_the_library_for_rust_publishes_is_listed_wherever_it_connects() {
+fn what_the_rust_client_publishes_is_listed_wherever_it_connects() {
     let seeds: Vec<_> = (64..80).collect();
-    nodes_hold(&seeds);
+    cluster_holds(&seeds);
 }
 
 #[test]
-fn slots_change_hands_and_nobody_notices() {
+fn slots_change_owners_without_effect_on_clients() {
     for seed in 1..=14 {
         let trace = owners::run(seed, None).unwrap_or_else(|what| panic!("{what}"));
         let again = owners::run_with(seed, None, Seed(!seed));
@@ -351,9 +351,9 @@ const FINDERS: [u64; 13] = [
 ];
 
 /// Asserts that some cluster world fails without this rule.
-fn is_needed(rule: Omitted) {
+fn is_needed(rule: OmittedRule) {
     // Try the known seeds first, then the worlds with crash storms, then all.
-    let first = asked_for("ROLLCALL_SIM_SEED").unwrap_or(1);
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(1);
     let seeds = FINDERS.into_iter().chain((first..first + 1_000).step_by(4));
     let seeds = seeds.chain(first..first + 1_000);
     let mut runs = seeds.map(|seed| owners::run(seed, Some(rule)));
@@ -363,14 +363,16 @@ fn is_needed(rule: Omitted) {
 }
 
 /// Asserts that this bug violates an invariant.
-fn is_found(bug: Planted) {
+fn is_found(bug: PlantedBug) {
     let is_of_restart = matches!(
         bug,
-        Planted::WriteAnsweredEarly | Planted::CeilingForgotten | Planted::GraceForgotten
+        PlantedBug::WriteAnsweredEarly
+            | PlantedBug::VersionLimitForgotten
+            | PlantedBug::GraceForgotten
     );
     let run = match bug {
-        Planted::DrainRemoves => life::run_drain,
-        Planted::AnybodyTakesBack => life::run_among_thieves,
+        PlantedBug::DrainRemoves => life::run_drain,
+        PlantedBug::AnybodyUnregisters => life::run_among_thieves,
         _ if is_of_restart => crashes::run,
         _ => life::run,
     };
@@ -392,7 +394,7 @@ macro_rules! omitted {
         mod omitted_rule {
             $(#[test]
             fn $name() {
-                super::is_needed(super::Omitted::$rule);
+                super::is_needed(super::OmittedRule::$rule);
             })*
         }
     };
@@ -400,25 +402,25 @@ macro_rules! omitted {
 
 omitted! {
     replica_first: ReplicaFirst,
-    declared_by_all: DeclaredByAll,
+    declared_by_all: ResyncedByAll,
     interest_again: InterestAgain,
-    declare_again: DeclareAgain,
+    declare_again: ResyncAgain,
     one_stream: OneStream,
-    fenced_by_counter: FencedByCounter,
-    copied_again: CopiedAgain,
-    told_again: ToldAgain,
-    level_only: LevelOnly,
-    declared_anew: DeclaredAnew,
-    keepers_first: KeepersFirst,
-    keepers_asked: KeepersAsked,
-    shown_declared: ShownDeclared,
-    removed_declared: RemovedDeclared,
-    sessions_fenced_by_life: SessionsFencedByLife,
+    fenced_by_counter: FencedByEpoch,
+    copied_again: ReplicatedAgain,
+    told_again: ResentAfterLink,
+    level_only: InSyncOnly,
+    declared_anew: SessionRejoins,
+    keepers_first: PreviousReplicasFirst,
+    keepers_asked: PreviousReplicasQueried,
+    shown_declared: CachedListsResynced,
+    removed_declared: RemovalsResynced,
+    sessions_fenced_by_life: SessionsFencedByIncarnation,
     former_owner_silent: FormerOwnerSilent,
-    numbered_anew: NumberedAnew,
-    whole_alone: WholeAlone,
-    grace_of_the_dead: GraceOfTheDead,
-    taken_back_at_once: TakenBackAtOnce,
+    numbered_anew: NewIncarnation,
+    whole_alone: OnlyFirstReplicaIsWhole,
+    grace_of_the_dead: GraceForDeadSessions,
+    taken_back_at_once: UnregisteredAtOnce,
     claims_held: ClaimsHeld,
     followed_again: FollowedAgain,
 }
@@ -428,7 +430,7 @@ macro_rules! planted {
         mod planted_bug {
             $(#[test]
             fn $name() {
-                super::is_found(super::Planted::$bug);
+                super::is_found(super::PlantedBug::$bug);
             })*
         }
     };
@@ -439,7 +441,7 @@ planted! {
     reused_slot: ReusedSlot,
     snapshot_answered_late: SnapshotAnsweredLate,
     old_acknowledgement_counts: OldAcknowledgementCounts,
-    lane_reorders_close_and_register: LaneReordersCloseAndRegister,
+    lane_reorders_close_and_register: ChannelReordersCloseAndRegister,
     drain_removes: DrainRemoves,
     equal_version_ignored: EqualVersionIgnored,
     lost_notice_unnoticed: LostNoticeUnnoticed,
@@ -452,7 +454,7 @@ planted! {
     push_to_another: PushToAnother,
     notice_never_sent: NoticeNeverSent,
     write_answered_early: WriteAnsweredEarly,
-    ceiling_forgotten: CeilingForgotten,
+    ceiling_forgotten: VersionLimitForgotten,
     grace_forgotten: GraceForgotten,
-    anybody_takes_back: AnybodyTakesBack,
+    anybody_takes_back: AnybodyUnregisters,
 }

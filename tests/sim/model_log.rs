@@ -10,19 +10,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome, next_generation};
-use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult, next_generation};
+use rollcall_core::meta::consensus::{
+    Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
 use rollcall_core::model::names::NodeId;
 
 /// The result of a proposal, with the log index that its node must reach before it gets the result.
-type Answer = (Place, Proposal, Result<Outcome, NotCommitted>);
+type ProposalAnswer = (LogIndex, ProposalId, Result<CommandResult, NotCommitted>);
 
 /// The world's handle to the log.
 #[derive(Clone, Default)]
-pub(crate) struct ModelLog(Rc<RefCell<Log>>);
+pub(crate) struct ModelLog(Rc<RefCell<SharedLog>>);
 
 #[derive(Default)]
-struct Log {
+struct SharedLog {
     /// The commands after `compacted`.
     commands: Vec<ClusterCommand>,
     compacted: u64,
@@ -31,31 +33,31 @@ struct Log {
     newest: ClusterState,
     leader: Option<NodeId>,
     term: u64,
-    under_way: VecDeque<(NodeId, Proposal, ClusterCommand)>,
+    in_flight: VecDeque<(NodeId, ProposalId, ClusterCommand)>,
     /// Commands that were in flight to the previous leader. They may still commit.
-    strays: VecDeque<ClusterCommand>,
-    nodes: BTreeMap<NodeId, Follower>,
+    orphans: VecDeque<ClusterCommand>,
+    nodes: BTreeMap<NodeId, ModelFollower>,
 }
 
 /// How much of the log one node has received, and how much it may receive.
 #[derive(Default)]
-struct Follower {
+struct ModelFollower {
     is_cut: bool,
-    told: u64,
-    known: u64,
+    delivered: u64,
+    available: u64,
     leadership: Leadership,
-    answers: VecDeque<Answer>,
+    answers: VecDeque<ProposalAnswer>,
 }
 
 /// One node's handle to the log.
-pub(crate) struct ModelConsensus(NodeId, Rc<RefCell<Log>>);
+pub(crate) struct ModelConsensus(NodeId, Rc<RefCell<SharedLog>>);
 
 impl ModelLog {
     /// Starts a process of this node. It receives the log from the beginning.
     pub(crate) fn start(&self, node: NodeId) -> ModelConsensus {
         let mut log = self.0.borrow_mut();
-        log.under_way.retain(|(by, ..)| *by != node);
-        log.nodes.insert(node, Follower::default());
+        log.in_flight.retain(|(by, ..)| *by != node);
+        log.nodes.insert(node, ModelFollower::default());
         ModelConsensus(node, Rc::clone(&self.0))
     }
 
@@ -63,17 +65,17 @@ impl ModelLog {
     /// its next poll.
     pub(crate) fn lead(&self, node: NodeId) {
         let mut log = self.0.borrow_mut();
-        log.lose_under_way();
+        log.lose_in_flight();
         log.term += 1;
         log.leader = Some(node);
         let newest = log.last();
-        log.node(node).known = newest;
+        log.node(node).available = newest;
     }
 
     /// Leaves the cluster without a leader.
     pub(crate) fn depose(&self) {
         let mut log = self.0.borrow_mut();
-        log.lose_under_way();
+        log.lose_in_flight();
         log.leader = None;
     }
 
@@ -85,46 +87,46 @@ impl ModelLog {
     /// Commits the oldest proposal, and returns whether there was one. A partitioned leader commits
     /// nothing.
     pub(crate) fn commit(&self) -> bool {
-        self.commit_and(|place, proposal, outcome| (place, proposal, Ok(outcome)))
+        self.commit_and(|log_index, proposal, outcome| (log_index, proposal, Ok(outcome)))
     }
 
     /// Like `commit`, but the proposer never learns the outcome.
     pub(crate) fn commit_unanswered(&self) -> bool {
-        self.commit_and(|_, proposal, _| (Place(0), proposal, Err(NotCommitted::Unknown)))
+        self.commit_and(|_, proposal, _| (LogIndex(0), proposal, Err(NotCommitted::Unknown)))
     }
 
     /// Commits a command whose proposer was told that the outcome is unknown. Returns whether there
     /// was one.
-    pub(crate) fn commit_stray(&self) -> bool {
+    pub(crate) fn commit_orphan(&self) -> bool {
         let mut log = self.0.borrow_mut();
-        let stray = log.strays.pop_front().filter(|_| log.leader.is_some());
+        let stray = log.orphans.pop_front().filter(|_| log.leader.is_some());
         stray.is_some_and(|command| {
             // No node receives the outcome.
-            let _ = log.take(command);
+            let _ = log.append(command);
             true
         })
     }
 
     /// Commits an operator's command at once, since an operator retries until there is a leader.
-    pub(crate) fn order(&self, command: ClusterCommand) {
+    pub(crate) fn commit_admin_command(&self, command: ClusterCommand) {
         // No node waits for the outcome.
-        let _ = self.0.borrow_mut().take(command);
+        let _ = self.0.borrow_mut().append(command);
     }
 
     /// Discards everything except what this node has received, and continues from that in a new
     /// generation.
-    pub(crate) fn begin_anew(&self, node: NodeId) {
+    pub(crate) fn start_generation(&self, node: NodeId) {
         let mut log = self.0.borrow_mut();
-        log.lose_under_way();
-        log.strays.clear();
+        log.lose_in_flight();
+        log.orphans.clear();
         log.leader = None;
-        let told = log.node(node).told;
+        let told = log.node(node).delivered;
         let known = usize::try_from(told.saturating_sub(log.compacted)).expect("few commands");
         let mut state = log.base.clone();
         for command in &log.commands[..known] {
             let _ = state.apply(command.clone());
         }
-        state.begin_anew();
+        state.start_generation();
         log.compacted = next_generation(log.last());
         log.commands.clear();
         (log.base, log.newest) = (state.clone(), state);
@@ -135,28 +137,31 @@ impl ModelLog {
         Ref::map(self.0.borrow(), |log| &log.newest)
     }
 
-    fn commit_and(&self, answer: impl FnOnce(Place, Proposal, Outcome) -> Answer) -> bool {
+    fn commit_and(
+        &self,
+        answer: impl FnOnce(LogIndex, ProposalId, CommandResult) -> ProposalAnswer,
+    ) -> bool {
         let mut log = self.0.borrow_mut();
         if log.leader.is_none_or(|leader| log.node(leader).is_cut) {
             return false;
         }
-        let Some((by, proposal, command)) = log.under_way.pop_front() else {
+        let Some((by, proposal, command)) = log.in_flight.pop_front() else {
             return false;
         };
-        let outcome = log.take(command);
-        let answer = answer(Place(log.last()), proposal, outcome);
+        let outcome = log.append(command);
+        let answer = answer(LogIndex(log.last()), proposal, outcome);
         // Bounded by the proposals in flight, of which this was one.
         log.node(by).answers.push_back(answer);
         true
     }
 
     /// Lets this node receive `places` more entries.
-    pub(crate) fn inform(&self, node: NodeId, places: u64) {
+    pub(crate) fn inform(&self, node: NodeId, entries: u64) {
         let mut log = self.0.borrow_mut();
         let last = log.last();
         let follower = log.node(node);
         if !follower.is_cut {
-            follower.known = (follower.known + places).min(last);
+            follower.available = (follower.available + entries).min(last);
         }
     }
 
@@ -169,84 +174,87 @@ impl ModelLog {
     }
 }
 
-impl Log {
+impl SharedLog {
     fn last(&self) -> u64 {
         self.compacted + self.commands.len() as u64
     }
 
-    fn node(&mut self, node: NodeId) -> &mut Follower {
+    fn node(&mut self, node: NodeId) -> &mut ModelFollower {
         self.nodes.entry(node).or_default()
     }
 
-    fn take(&mut self, command: ClusterCommand) -> Outcome {
+    fn append(&mut self, command: ClusterCommand) -> CommandResult {
         let outcome = self.newest.apply(command.clone());
         self.commands.push(command);
         outcome
     }
 
-    fn lose_under_way(&mut self) {
-        self.strays.clear();
-        for (by, proposal, command) in std::mem::take(&mut self.under_way) {
+    fn lose_in_flight(&mut self) {
+        self.orphans.clear();
+        for (by, proposal, command) in std::mem::take(&mut self.in_flight) {
             self.node(by).refuse(proposal, NotCommitted::Unknown);
-            self.strays.push_back(command);
+            self.orphans.push_back(command);
         }
     }
 
-    fn leadership_for(&self, node: NodeId, follower: &Follower) -> Leadership {
+    fn leadership_for(&self, node: NodeId, follower: &ModelFollower) -> Leadership {
         match self.leader {
-            _ if follower.is_cut => Leadership::Nobody,
-            Some(leader) if leader == node => Leadership::Leads { term: self.term },
-            Some(leader) => Leadership::Follows(leader),
-            None => Leadership::Nobody,
+            _ if follower.is_cut => Leadership::NoLeader,
+            Some(leader) if leader == node => Leadership::Leader { term: self.term },
+            Some(leader) => Leadership::Follower(leader),
+            None => Leadership::NoLeader,
         }
     }
 
     /// The next event for a node. A result follows its log entry at once. Commands precede a
     /// leadership change, so a leader has applied everything before its term.
-    fn next_for(&mut self, node: NodeId, me: &mut Follower) -> Option<Told> {
-        let is_ready = |(place, ..): &mut Answer| place.0 <= me.told;
+    fn next_for(&mut self, node: NodeId, me: &mut ModelFollower) -> Option<ConsensusEvent> {
+        let is_ready = |(log_index, ..): &mut ProposalAnswer| log_index.0 <= me.delivered;
         if let Some((_, proposal, answer)) = me.answers.pop_front_if(is_ready) {
-            return Some(Told::Answered(proposal, answer));
+            return Some(ConsensusEvent::ProposalResult(proposal, answer));
         }
-        if me.told < me.known.min(self.compacted) {
-            me.told = self.compacted;
-            me.known = me.known.max(me.told);
-            return Some(Told::Jumped(Place(me.told), Box::new(self.base.clone())));
+        if me.delivered < me.available.min(self.compacted) {
+            me.delivered = self.compacted;
+            me.available = me.available.max(me.delivered);
+            return Some(ConsensusEvent::Snapshot(
+                LogIndex(me.delivered),
+                Box::new(self.base.clone()),
+            ));
         }
-        if me.told < me.known {
-            let command = self.commands[(me.told - self.compacted) as usize].clone();
-            me.told += 1;
-            return Some(Told::Committed(Place(me.told), command));
+        if me.delivered < me.available {
+            let command = self.commands[(me.delivered - self.compacted) as usize].clone();
+            me.delivered += 1;
+            return Some(ConsensusEvent::Committed(LogIndex(me.delivered), command));
         }
         let leadership = self.leadership_for(node, me);
         (leadership != me.leadership).then(|| {
             me.leadership = leadership;
-            Told::Leadership(leadership)
+            ConsensusEvent::Leadership(leadership)
         })
     }
 }
 
-impl Follower {
-    fn refuse(&mut self, proposal: Proposal, why: NotCommitted) {
+impl ModelFollower {
+    fn refuse(&mut self, proposal: ProposalId, why: NotCommitted) {
         // Bounded by what a node proposes between two polls.
-        self.answers.push_back((Place(0), proposal, Err(why)));
+        self.answers.push_back((LogIndex(0), proposal, Err(why)));
     }
 }
 
 impl Consensus for ModelConsensus {
-    fn propose(&mut self, proposal: Proposal, command: ClusterCommand) {
+    fn propose(&mut self, proposal: ProposalId, command: ClusterCommand) {
         let mut log = self.1.borrow_mut();
         let reaches = log.leader.is_some_and(|leader| !log.node(leader).is_cut);
-        let is_busy = log.under_way.len() >= limits::PROPOSALS_UNDER_WAY_MAX;
+        let is_busy = log.in_flight.len() >= limits::PROPOSALS_IN_FLIGHT_MAX;
         let me = log.node(self.0);
         match () {
             () if me.is_cut || !reaches => me.refuse(proposal, NotCommitted::NoLeader),
             () if is_busy => me.refuse(proposal, NotCommitted::Busy),
-            () => log.under_way.push_back((self.0, proposal, command)),
+            () => log.in_flight.push_back((self.0, proposal, command)),
         }
     }
 
-    fn next(&mut self) -> Option<Told> {
+    fn next(&mut self) -> Option<ConsensusEvent> {
         let log = &mut *self.1.borrow_mut();
         let mut me = log.nodes.remove(&self.0)?;
         let told = log.next_for(self.0, &mut me);

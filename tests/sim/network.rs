@@ -5,11 +5,11 @@
 
 use std::collections::VecDeque;
 
-use rollcall_core::cluster::peer_message::Parcel;
+use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
-use crate::world::{World, node_id, node_index};
+use crate::world::{SimWorld, node_id, node_index};
 
 /// The link from one core to another node.
 #[derive(Default)]
@@ -33,9 +33,9 @@ impl PeerLink {
     }
 }
 
-impl World {
+impl SimWorld {
     /// Sends a message, unless the link is broken or breaks at this message.
-    pub(crate) fn send_to_peer(&mut self, core: usize, to: NodeId, message: &Parcel) {
+    pub(crate) fn send_to_peer(&mut self, core: usize, to: NodeId, message: &PeerMessage) {
         let breaks = !self.calm && self.random.chance(20);
         let is_duplicated = !self.calm && self.random.chance(60);
         let (arrives_at, reconnects_at) = (self.delay(120), self.delay(300));
@@ -82,7 +82,7 @@ impl World {
                 }
             }
             LinkItem::Message(bytes) => {
-                let message: Box<Parcel> = bincode::deserialize(&bytes).expect("decodes");
+                let message: Box<PeerMessage> = bincode::deserialize(&bytes).expect("decodes");
                 let core = self.core_index(node, message.slot.core(self.size.cores).0);
                 self.engine(core).on_peer_message(from, message);
             }

@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::{Change, ToData, ToSession, Token};
-use rollcall_core::cluster::peer_message::Content;
+use rollcall_core::cluster::exchange::{DatumChange, ToData, ToSession, Token};
+use rollcall_core::cluster::peer_message::PeerPayload;
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::Observer;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{DataInfoId, Member, RegisterId};
-use rollcall_core::model::publisher::{Order, Publisher};
+use rollcall_core::model::names::{DataInfoId, NodeCore, RegisterId};
+use rollcall_core::model::publisher::{Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
 use crate::invariants::OwnerState;
-use crate::planted::Planted;
+use crate::planted::PlantedBug;
 use crate::random::Random;
 
 /// Marks a registration that a planted bug delivers again, so that it is not tampered with twice.
@@ -31,37 +31,40 @@ pub(crate) enum Observation {
     /// A message about this service reached a core that does not own it.
     Misrouted(DataInfoId),
     /// A planted bug confirms a registration to this session without the owner having seen it.
-    ForgedDone(Member, Token),
+    ForgedDone(NodeCore, Token),
 }
 
 /// Watches the shard of one core.
 pub(crate) struct ShardObserver {
-    me: Member,
+    me: NodeCore,
     /// The services that this core owns, with their numbers.
     owned: Vec<(usize, DataInfoId)>,
     /// The only service that the current step can change, if it is about one.
     current: Option<DataInfoId>,
     is_traced: bool,
     pub(crate) log: Vec<Observation>,
-    planted: Option<Planted>,
+    planted: Option<PlantedBug>,
     random: Random,
     /// The latest registration under each id.
     puts: BTreeMap<(DataInfoId, RegisterId), Arc<Publisher>>,
     /// Old registrations to deliver again, and when.
     pub(crate) replays: Vec<(Instant, data::Event)>,
     /// The start version of the notices that were dropped, by receiver.
-    dropped: BTreeMap<(Member, DataInfoId), DatumVersion>,
+    dropped: BTreeMap<(NodeCore, DataInfoId), DatumVersion>,
     /// The latest snapshot sent to each session.
-    snapshots: BTreeMap<(Member, DataInfoId), Vec<Arc<Publisher>>>,
+    snapshots: BTreeMap<(NodeCore, DataInfoId), Vec<Arc<Publisher>>>,
 }
 
 impl Observer for ShardObserver {
     fn on_data_event(&mut self, now: Now, data: &Data, event: &mut data::Event) -> bool {
         let (session, message) = match event {
             data::Event::FromSession { session, message } => (*session, message),
-            data::Event::FromNode { node, parcel } => match &mut parcel.content {
-                Content::ToData(message) => (
-                    Member {
+            data::Event::FromNode {
+                node,
+                message: parcel,
+            } => match &mut parcel.content {
+                PeerPayload::ToData(message) => (
+                    NodeCore {
                         node: *node,
                         ..self.me
                     },
@@ -104,9 +107,12 @@ impl Observer for ShardObserver {
                 }
                 self.tamper_with_response(*session, message)
             }
-            data::Effect::ToNode { node, parcel } => match &mut parcel.content {
-                Content::ToSession(message) => self.tamper_with_response(
-                    Member {
+            data::Effect::ToNode {
+                node,
+                message: parcel,
+            } => match &mut parcel.content {
+                PeerPayload::ToSession(message) => self.tamper_with_response(
+                    NodeCore {
                         node: *node,
                         ..self.me
                     },
@@ -121,9 +127,9 @@ impl Observer for ShardObserver {
 
 impl ShardObserver {
     pub(crate) fn new(
-        me: Member,
+        me: NodeCore,
         owned: Vec<(usize, DataInfoId)>,
-        planted: Option<Planted>,
+        planted: Option<PlantedBug>,
         random: Random,
         is_traced: bool,
     ) -> Self {
@@ -147,7 +153,7 @@ impl ShardObserver {
         &mut self,
         now: Now,
         data: &Data,
-        session: Member,
+        session: NodeCore,
         message: &mut ToData,
     ) -> bool {
         match message {
@@ -157,8 +163,8 @@ impl ShardObserver {
                 token,
             } if *token != REPLAYED => {
                 let is_dropped = match self.planted {
-                    Some(Planted::AnsweredWithoutOwner) => self.random.chance(50),
-                    Some(Planted::EqualVersionIgnored) => {
+                    Some(PlantedBug::AnsweredWithoutOwner) => self.random.chance(50),
+                    Some(PlantedBug::EqualVersionIgnored) => {
                         has_equal_version(data, data_info_id, publisher)
                     }
                     _ => false,
@@ -169,16 +175,16 @@ impl ShardObserver {
                 }
                 let key = (data_info_id.clone(), publisher.register_id.clone());
                 let previous = self.puts.insert(key, Arc::clone(publisher));
-                if self.planted == Some(Planted::DuplicateAppliedTwice)
+                if self.planted == Some(PlantedBug::DuplicateAppliedTwice)
                     && let Some(previous) = previous
-                    && previous.order.version < publisher.order.version
+                    && previous.precedence.version < publisher.precedence.version
                 {
                     self.replay_later(
                         now,
                         session,
                         data_info_id,
                         &previous,
-                        publisher.order.version,
+                        publisher.precedence.version,
                     );
                 }
             }
@@ -188,15 +194,15 @@ impl ShardObserver {
                 removal,
                 ..
             } => match self.planted {
-                Some(Planted::TombstoneForbidsTooMuch) => {
-                    removal.order.timestamp = i64::MAX;
-                    removal.order.stamp = 1 << 62;
+                Some(PlantedBug::TombstoneForbidsTooMuch) => {
+                    removal.precedence.timestamp = i64::MAX;
+                    removal.precedence.stamp = 1 << 62;
                 }
-                Some(Planted::SuccessorForgotten) => removal.successor = None,
-                Some(Planted::TombstoneMissing) => {
+                Some(PlantedBug::SuccessorForgotten) => removal.successor = None,
+                Some(PlantedBug::TombstoneMissing) => {
                     let key = (data_info_id.clone(), register_id.clone());
                     if let Some(previous) = self.puts.get(&key).cloned() {
-                        let version = previous.order.version + 5;
+                        let version = previous.precedence.version + 5;
                         self.replay_later(now, session, data_info_id, &previous, version);
                     }
                 }
@@ -211,7 +217,7 @@ impl ShardObserver {
     fn replay_later(
         &mut self,
         now: Now,
-        session: Member,
+        session: NodeCore,
         data_info_id: &DataInfoId,
         old: &Publisher,
         version: i64,
@@ -219,10 +225,10 @@ impl ShardObserver {
         let publisher = Publisher {
             register_id: old.register_id.clone(),
             holder: old.holder,
-            order: Order {
+            precedence: Precedence {
                 version,
                 stamp: u64::MAX,
-                ..old.order
+                ..old.precedence
             },
             zone: old.zone.clone(),
             app: old.app.clone(),
@@ -241,14 +247,16 @@ impl ShardObserver {
     }
 
     /// Applies the planted bug to a message for a session. Returns false to drop the message.
-    fn tamper_with_response(&mut self, session: Member, message: &mut ToSession) -> bool {
+    fn tamper_with_response(&mut self, session: NodeCore, message: &mut ToSession) -> bool {
         let Some(bug) = self.planted else {
             return true;
         };
         match (bug, &mut *message) {
-            (Planted::TombstoneForbidsTooMuch, ToSession::Done { refused, .. }) => *refused = None,
+            (PlantedBug::TombstoneForbidsTooMuch, ToSession::Done { refused, .. }) => {
+                *refused = None
+            }
             (
-                Planted::SnapshotAnsweredLate,
+                PlantedBug::SnapshotAnsweredLate,
                 ToSession::Snapshot {
                     data_info_id,
                     publishers,
@@ -259,7 +267,7 @@ impl ShardObserver {
                     .insert((session, data_info_id.clone()), publishers.clone());
             }
             (
-                Planted::SnapshotAnsweredLate,
+                PlantedBug::SnapshotAnsweredLate,
                 ToSession::Notice {
                     data_info_id, to, ..
                 },
@@ -275,7 +283,7 @@ impl ShardObserver {
                 }
             }
             (
-                Planted::LostNoticeUnnoticed,
+                PlantedBug::LostNoticeUnnoticed,
                 ToSession::Notice {
                     data_info_id, from, ..
                 },
@@ -287,8 +295,8 @@ impl ShardObserver {
                 }
                 *from = self.dropped.remove(&key).unwrap_or(*from);
             }
-            (Planted::PushWithoutOnePublisher, ToSession::Notice { changes, .. }) => {
-                let is_put = |change: &Change| matches!(change, Change::Put(_));
+            (PlantedBug::PushWithoutOnePublisher, ToSession::Notice { changes, .. }) => {
+                let is_put = |change: &DatumChange| matches!(change, DatumChange::Put(_));
                 if self.random.chance(200)
                     && let Some(index) = changes.iter().position(is_put)
                 {
@@ -297,7 +305,7 @@ impl ShardObserver {
                     *changes = rest.into();
                 }
             }
-            (Planted::NoticeNeverSent, ToSession::Notice { .. }) => {
+            (PlantedBug::NoticeNeverSent, ToSession::Notice { .. }) => {
                 return !self.random.chance(100);
             }
             _ => {}
@@ -312,6 +320,6 @@ fn has_equal_version(data: &Data, id: &DataInfoId, publisher: &Publisher) -> boo
         .datum(id)
         .and_then(|datum| datum.find(&publisher.register_id));
     held.is_some_and(|held| {
-        held.holder != publisher.holder && held.order.version == publisher.order.version
+        held.holder != publisher.holder && held.precedence.version == publisher.precedence.version
     })
 }

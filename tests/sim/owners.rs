@@ -25,9 +25,9 @@ use std::time::Duration;
 
 use rollcall_core::support::tables::Seed;
 
-use nodes::World;
+use nodes::ClusterWorld;
 
-pub(crate) use omissions::Omitted;
+pub(crate) use omissions::OmittedRule;
 
 const TICK: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u32 = 2_000;
@@ -36,18 +36,22 @@ const BUSY_TICKS: u32 = 2_000;
 const CALM: Duration = Duration::from_secs(60);
 const NODES_MAX: u64 = 7;
 /// The simulated duration of a run.
-pub(crate) const LASTS: Duration = TICK.saturating_mul(BUSY_TICKS).saturating_add(CALM);
+pub(crate) const RUN_DURATION: Duration = TICK.saturating_mul(BUSY_TICKS).saturating_add(CALM);
 
 /// Runs one seed. Returns the digest of what was pushed, or the first violated invariant.
-pub(crate) fn run(seed: u64, omitted: Option<Omitted>) -> Result<u64, String> {
+pub(crate) fn run(seed: u64, omitted: Option<OmittedRule>) -> Result<u64, String> {
     run_with(seed, omitted, Seed(seed))
 }
 
 /// Like `run`, with this hash seed, which must not affect the result.
-pub(crate) fn run_with(seed: u64, omitted: Option<Omitted>, tables: Seed) -> Result<u64, String> {
+pub(crate) fn run_with(
+    seed: u64,
+    omitted: Option<OmittedRule>,
+    tables: Seed,
+) -> Result<u64, String> {
     let nodes = 1 + seed % NODES_MAX;
-    let mut world = World::new(seed, nodes as usize, omitted, tables);
-    world.tell(|| format!("{nodes} nodes, seed={seed}"));
+    let mut world = ClusterWorld::new(seed, nodes as usize, omitted, tables);
+    world.log(|| format!("{nodes} nodes, seed={seed}"));
     for _ in 0..BUSY_TICKS {
         world.act();
         world.tick(TICK)?;

@@ -3,16 +3,16 @@
 //!
 //! One bug is enabled at a time, and an invariant must catch it. This tests the simulator itself.
 
-use rollcall_core::data::journal::{self, Operation};
+use rollcall_core::data::journal::{self, DiskOperation};
 use rollcall_core::session::Event;
-use rollcall_core::session::lane::{Lane, ToHome};
+use rollcall_core::session::lane::{CoreMessage, ToHome};
 
-use crate::disk::Done;
-use crate::world::{ConnectionKey, World};
+use crate::disk::DiskResult;
+use crate::world::{ConnectionKey, SimWorld};
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Planted {
+pub(crate) enum PlantedBug {
     /// Closing an old connection removes what its client registered on the next one.
     LateCloseRemovesNewHolder,
     /// An event of a closed connection is applied to the next connection in its slot.
@@ -22,7 +22,7 @@ pub(crate) enum Planted {
     /// Every acknowledgement is applied to the latest push.
     OldAcknowledgementCounts,
     /// The close of a connection overtakes its registrations.
-    LaneReordersCloseAndRegister,
+    ChannelReordersCloseAndRegister,
     /// Closing a connection removes its publishers although the node is draining.
     DrainRemoves,
     /// A registration of the same version on a new connection is ignored.
@@ -49,15 +49,15 @@ pub(crate) enum Planted {
     /// A journal write is reported as done before the kernel has it.
     WriteAnsweredEarly,
     /// Recovery ignores the version limit.
-    CeilingForgotten,
+    VersionLimitForgotten,
     /// Recovered publishers get no grace period.
     GraceForgotten,
     /// Any client that knows a registration id can unregister it.
-    AnybodyTakesBack,
+    AnybodyUnregisters,
 }
 
-impl World {
-    pub(crate) fn is_planted(&self, bug: Planted) -> bool {
+impl SimWorld {
+    pub(crate) fn is_planted(&self, bug: PlantedBug) -> bool {
         self.planted == Some(bug)
     }
 
@@ -74,31 +74,31 @@ impl World {
 
     /// Reports a write as done at once, but only creates the file. The data is written with the
     /// next write.
-    pub(crate) fn answer_early(&mut self, core: usize, number: usize, operation: Operation) {
+    pub(crate) fn answer_early(&mut self, core: usize, number: usize, operation: DiskOperation) {
         let now = self.now.monotonic;
         let mut file_only = operation.clone();
         let mut buffer = Vec::new();
-        if let Operation::Write { bytes, .. } = &mut file_only {
+        if let DiskOperation::Write { bytes, .. } = &mut file_only {
             buffer = std::mem::take(bytes);
         }
         let earlier = self.cores[core].unwritten.replace(operation);
         let disk = self.cores[core].disk_mut();
         for done in earlier.into_iter().chain([file_only]) {
-            disk.ask(number, now, journal::Lane::Turn, done);
+            disk.submit(number, now, journal::DiskQueue::Foreground, done);
             disk.finish(number);
         }
-        self.cores[core].early = Some(Done {
-            lane: journal::Lane::Turn,
+        self.cores[core].early_result = Some(DiskResult {
+            queue: journal::DiskQueue::Foreground,
             result: Ok(()),
             buffer,
         });
     }
 
     pub(crate) fn tamper_with_event(&mut self, core: usize, mut event: Event) -> Option<Event> {
-        if self.is_planted(Planted::DrainRemoves) && matches!(event, Event::Draining) {
+        if self.is_planted(PlantedBug::DrainRemoves) && matches!(event, Event::Draining) {
             return None;
         }
-        if self.is_planted(Planted::ReusedSlot)
+        if self.is_planted(PlantedBug::ReusedSlot)
             && let Event::Acknowledged { connect_id, .. }
             | Event::Sent { connect_id, .. }
             | Event::Closed { connect_id, .. } = &mut event
@@ -108,12 +108,16 @@ impl World {
         Some(event)
     }
 
-    pub(crate) fn tamper_with_lane(&mut self, core: usize, message: Lane) -> Lane {
+    pub(crate) fn tamper_with_core_message(
+        &mut self,
+        core: usize,
+        message: CoreMessage,
+    ) -> CoreMessage {
         match message {
-            Lane::ToHome(ToHome::Closed {
+            CoreMessage::ToHome(ToHome::Closed {
                 mut connect_id,
-                ended_by,
-            }) if self.is_planted(Planted::LateCloseRemovesNewHolder) => {
+                closed_by,
+            }) if self.is_planted(PlantedBug::LateCloseRemovesNewHolder) => {
                 let node = self.node_of(core);
                 let key = ConnectionKey { node, connect_id };
                 let client = self.connections.get(&key).map(|one| one.client);
@@ -121,25 +125,27 @@ impl World {
                 if let Some(newest) = newest.filter(|newest| newest.node == node) {
                     connect_id = newest.connect_id;
                 }
-                Lane::ToHome(ToHome::Closed {
+                CoreMessage::ToHome(ToHome::Closed {
                     connect_id,
-                    ended_by,
+                    closed_by,
                 })
             }
             message => message,
         }
     }
 
-    pub(crate) fn tamper_with_batch(&mut self, mut batch: Vec<Lane>) -> Vec<Lane> {
-        if self.is_planted(Planted::LaneReordersCloseAndRegister) {
-            let is_close = |lane: &Lane| matches!(lane, Lane::ToHome(ToHome::Closed { .. }));
-            batch.sort_by_key(|lane| !is_close(lane));
+    pub(crate) fn tamper_with_batch(&mut self, mut batch: Vec<CoreMessage>) -> Vec<CoreMessage> {
+        if self.is_planted(PlantedBug::ChannelReordersCloseAndRegister) {
+            let is_close = |message: &CoreMessage| {
+                matches!(message, CoreMessage::ToHome(ToHome::Closed { .. }))
+            };
+            batch.sort_by_key(|message| !is_close(message));
         }
         batch
     }
 
     pub(crate) fn tamper_with_target(&mut self, key: ConnectionKey) -> ConnectionKey {
-        if !self.is_planted(Planted::PushToAnother) || !self.random.chance(50) {
+        if !self.is_planted(PlantedBug::PushToAnother) || !self.random.chance(50) {
             return key;
         }
         let others = self.connections.iter();
@@ -152,7 +158,7 @@ impl World {
         key: ConnectionKey,
         request_id: u32,
     ) -> u32 {
-        if !self.is_planted(Planted::OldAcknowledgementCounts) {
+        if !self.is_planted(PlantedBug::OldAcknowledgementCounts) {
             return request_id;
         }
         let connection = self.connections.get(&key);

@@ -10,41 +10,41 @@ use std::path::Path;
 use std::time::Duration;
 
 use rollcall_core::model::names::Scope;
-use rollcall_core::session::{EndedBy, Event};
+use rollcall_core::session::{ClosedBy, Event};
 use rollcall_core::support::tables::Seed;
 
-use crate::client::{Client, Publishing, Sending, Subscribing};
+use crate::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
 use crate::invariants;
-use crate::life::Zone;
-use crate::world::{Size, World};
+use crate::life::ZoneName;
+use crate::world::{SimWorld, WorldSize};
 
 const TICK: Duration = Duration::from_millis(10);
 
 /// Runs the script in this file and compares the trace with the recorded one.
-pub(crate) fn tells(path: &Path) {
+pub(crate) fn check(path: &Path) {
     let written = std::fs::read_to_string(path).expect("a script");
-    let mut story = Story::new();
+    let mut script = ScriptRun::new();
     for line in written.lines() {
-        story.line(line);
+        script.line(line);
     }
-    story.end();
+    script.end();
     if std::env::var_os("ROLLCALL_REWRITE").is_some() {
-        std::fs::write(path, &story.text).expect("the script can be written");
+        std::fs::write(path, &script.text).expect("the script can be written");
         return;
     }
-    assert_eq!(story.text, written, "{}", path.display());
+    assert_eq!(script.text, written, "{}", path.display());
 }
 
-struct Story {
-    world: World,
+struct ScriptRun {
+    world: SimWorld,
     text: String,
 }
 
-impl Story {
+impl ScriptRun {
     fn new() -> Self {
-        let mut world = World::new(1, Size { nodes: 1, cores: 2 }, None, Seed(1));
+        let mut world = SimWorld::new(1, WorldSize { nodes: 1, cores: 2 }, None, Seed(1));
         world.calm = true;
-        world.story = Some(Vec::new());
+        world.script_trace = Some(Vec::new());
         Self {
             world,
             text: String::new(),
@@ -61,18 +61,18 @@ impl Story {
         writeln!(self.text, "{line}").expect("memory");
         let words: Vec<&str> = command.split_whitespace().collect();
         self.perform(&words);
-        for told in self
+        for entry in self
             .world
-            .story
+            .script_trace
             .iter_mut()
-            .flat_map(|story| story.drain(..))
+            .flat_map(|script| script.drain(..))
         {
-            writeln!(self.text, "{told}").expect("memory");
+            writeln!(self.text, "{entry}").expect("memory");
         }
     }
 
     fn end(&mut self) {
-        let broken = self.world.broken.take();
+        let broken = self.world.violation.take();
         assert_eq!(broken, None);
         assert_eq!(
             invariants::check_quiet(&self.world),
@@ -94,31 +94,32 @@ impl Story {
                 let one = self.publishing(name, register_id);
                 one.text = text.to_owned();
                 one.version += 1;
-                one.sending = Sending::Due;
+                one.state = SendState::Due;
             }
             ["unpublish", name, register_id] => {
                 let one = self.publishing(name, register_id);
-                one.wanted = false;
+                one.is_registered = false;
                 one.version += 1;
-                one.sending = Sending::Due;
+                one.state = SendState::Due;
             }
             ["subscribe", name, register_id, scope, zone] => {
                 self.subscribe(name, register_id, scope, zone);
             }
             ["leave", name, ms, by] => {
                 let noticed = Duration::from_millis(ms.parse().expect("milliseconds"));
-                self.world.leave(client(name), noticed, by_whom(by));
+                self.world.leave(client(name), noticed, parse_ended_by(by));
             }
             ["kill", name] => {
                 self.world
-                    .leave(client(name), Duration::ZERO, EndedBy::Peer);
-                self.world.clients[client(name)].lives = false;
+                    .leave(client(name), Duration::ZERO, ClosedBy::Client);
+                self.world.clients[client(name)].is_alive = false;
             }
             ["end", name, by] => {
                 let key = self.world.clients[client(name)].connection;
-                self.world.end(key.expect("it is connected"), by_whom(by));
+                self.world
+                    .end(key.expect("it is connected"), parse_ended_by(by));
             }
-            ["drain"] => (0..2).for_each(|core| self.world.tell_session(core, Event::Draining)),
+            ["drain"] => (0..2).for_each(|core| self.world.enqueue(core, Event::Draining)),
             ["run", ms] => {
                 let ms: u64 = ms.parse().expect("milliseconds");
                 for _ in 0..ms.div_ceil(10) {
@@ -136,11 +137,11 @@ impl Story {
             "clients are numbered"
         );
         let number = u16::try_from(client(name)).expect("few clients");
-        self.world.clients.push(Client {
-            clock_ms: 0,
+        self.world.clients.push(SimClient {
+            clock_offset_ms: 0,
             renews_timestamps: true,
             peer: SocketAddr::from(([10, 0, 0, 1], 10_000 + number)),
-            lives: true,
+            is_alive: true,
             connection: None,
             reconnects_at: self.world.now.monotonic,
             one_at_a_time: false,
@@ -152,20 +153,20 @@ impl Story {
     fn publish(&mut self, name: &str, register_id: &str, zone: &str) {
         self.world.clients[client(name)]
             .publishers
-            .push(Publishing {
+            .push(ClientPublisher {
                 timestamp: 0,
                 service: service(register_id),
                 register_id: register_id.to_owned(),
                 zone: known_zone(zone),
                 version: 1,
                 text: "one".to_owned(),
-                wanted: true,
-                sending: Sending::Due,
+                is_registered: true,
+                state: SendState::Due,
                 acknowledged: None,
             });
     }
 
-    fn publishing(&mut self, name: &str, register_id: &str) -> &mut Publishing {
+    fn publishing(&mut self, name: &str, register_id: &str) -> &mut ClientPublisher {
         let mut publishers = self.world.clients[client(name)].publishers.iter_mut();
         let one = publishers.find(|one| one.register_id == register_id);
         one.expect("it is published")
@@ -174,13 +175,13 @@ impl Story {
     fn subscribe(&mut self, name: &str, register_id: &str, scope: &str, zone: &str) {
         self.world.clients[client(name)]
             .subscribers
-            .push(Subscribing {
+            .push(ClientSubscriber {
                 service: service(register_id),
                 register_id: register_id.to_owned(),
                 zone: known_zone(zone),
                 scope: Scope::from_wire(Some(scope)),
-                wanted: true,
-                sending: Sending::Due,
+                is_registered: true,
+                state: SendState::Due,
                 held: None,
             });
     }
@@ -201,7 +202,7 @@ pub(crate) fn service(register_id: &str) -> usize {
     service.parse().expect("a number")
 }
 
-fn known_zone(zone: &str) -> Zone {
+fn known_zone(zone: &str) -> ZoneName {
     match zone {
         "zone-a" => "zone-a",
         "zone-b" => "zone-b",
@@ -209,11 +210,11 @@ fn known_zone(zone: &str) -> Zone {
     }
 }
 
-fn by_whom(by: &str) -> EndedBy {
+fn parse_ended_by(by: &str) -> ClosedBy {
     match by {
-        "peer" => EndedBy::Peer,
-        "silence" => EndedBy::Silence,
-        "us" => EndedBy::Us,
+        "peer" => ClosedBy::Client,
+        "silence" => ClosedBy::IdleTimeout,
+        "us" => ClosedBy::Server,
         _ => panic!("nobody ends connections so: {by}"),
     }
 }

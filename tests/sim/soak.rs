@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 use crate::owners;
 
 /// The number of seeds between two progress reports.
-const TOLD_EVERY: u64 = 1_000;
+const REPORT_EVERY: u64 = 1_000;
 
 /// Runs seeds from `first` until the time is over, and at least one. Returns the number of
 /// failures.
 pub(crate) fn run(first: u64, time: Duration) -> u64 {
-    let (began, next, faults) = (Instant::now(), AtomicU64::new(first), AtomicU64::new(0));
-    let tell = || {
+    let (started, next, faults) = (Instant::now(), AtomicU64::new(first), AtomicU64::new(0));
+    let report = || {
         let seeds = next.load(Ordering::Relaxed) - first;
-        let per_second = seeds as f64 / began.elapsed().as_secs_f64();
+        let per_second = seeds as f64 / started.elapsed().as_secs_f64();
         println!(
             "{seeds} seeds, {:.0} an hour, {:.0} times as fast as the clock, {} with a fault",
             per_second * 3_600.0,
-            per_second * owners::LASTS.as_secs_f64(),
+            per_second * owners::RUN_DURATION.as_secs_f64(),
             faults.load(Ordering::Relaxed)
         );
     };
@@ -30,11 +30,11 @@ pub(crate) fn run(first: u64, time: Duration) -> u64 {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             faults.fetch_add(u64::from(!is_sound(seed)), Ordering::Relaxed);
-            if began.elapsed() >= time {
+            if started.elapsed() >= time {
                 break;
             }
-            if seed % TOLD_EVERY == 0 {
-                tell();
+            if seed % REPORT_EVERY == 0 {
+                report();
             }
         }
     };
@@ -44,7 +44,7 @@ pub(crate) fn run(first: u64, time: Duration) -> u64 {
             scope.spawn(work);
         }
     });
-    tell();
+    report();
     faults.into_inner()
 }
 

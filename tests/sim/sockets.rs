@@ -7,55 +7,55 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 use rollcall_core::protocol::bolt::{self, Decoded, Protocol};
 use rollcall_core::protocol::sofa::ReceivedData;
-use rollcall_core::session::answer::{Answer, ReplyTo};
-use rollcall_core::session::request::Request;
-use rollcall_core::session::{self, EndedBy, Refusal};
+use rollcall_core::session::answer::{ClientResponse, ReplyTo};
+use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::{self, ClosedBy, RefusalReason};
 
-use crate::client::Zones;
+use crate::client::TextsByZone;
 use crate::invariants;
 use crate::thieves::is_of_thief;
-use crate::world::{ConnectionKey, World};
+use crate::world::{ConnectionKey, SimWorld};
 
 /// Both ends of a client connection.
-pub(crate) struct Connection {
+pub(crate) struct SimConnection {
     pub(crate) client: usize,
     /// The number of the connection, counted from 1 over the whole world.
     pub(crate) number: u64,
     /// Whether the client still uses the connection.
     pub(crate) is_used: bool,
     /// Why and when the server's end closed.
-    pub(crate) ended: Option<(EndedBy, Instant)>,
-    pub(crate) closes_at: Option<(Instant, EndedBy)>,
+    pub(crate) ended: Option<(ClosedBy, Instant)>,
+    pub(crate) closes_at: Option<(Instant, ClosedBy)>,
     to_server: VecDeque<(Instant, session::Event)>,
-    to_client: VecDeque<(Instant, ToClient)>,
+    to_client: VecDeque<(Instant, ClientInput)>,
     pub(crate) is_parked: bool,
     full_until: Option<Instant>,
     /// The last version pushed to each subscriber.
     pub(crate) pushed: BTreeMap<String, i64>,
     /// The registration ids sent on this connection.
-    pub(crate) asked: Vec<String>,
+    pub(crate) requested: Vec<String>,
     /// The request ids of the pushes on this connection, in order.
     pub(crate) sent: Vec<u32>,
 }
 
-enum ToClient {
+enum ClientInput {
     Answer(String, i64),
-    Push(Push),
+    Push(ReceivedPush),
 }
 
 /// A decoded push.
 #[derive(Clone, Debug)]
-pub(crate) struct Push {
+pub(crate) struct ReceivedPush {
     pub(crate) request_id: u32,
     pub(crate) version: i64,
     pub(crate) service: usize,
     pub(crate) scope: String,
     pub(crate) zone: String,
     pub(crate) register_ids: Vec<String>,
-    pub(crate) zones: Zones,
+    pub(crate) zones: TextsByZone,
 }
 
-impl Connection {
+impl SimConnection {
     pub(crate) fn of(client: usize, number: u64) -> Self {
         Self {
             client,
@@ -68,13 +68,13 @@ impl Connection {
             is_parked: false,
             full_until: None,
             pushed: BTreeMap::new(),
-            asked: Vec::new(),
+            requested: Vec::new(),
             sent: Vec::new(),
         }
     }
 
     /// The server crashed, and everything in flight is lost.
-    pub(crate) fn on_crash(&mut self, now: Instant, ended_by: EndedBy) {
+    pub(crate) fn on_crash(&mut self, now: Instant, ended_by: ClosedBy) {
         self.is_used = false;
         self.to_server.clear();
         self.to_client.clear();
@@ -83,18 +83,18 @@ impl Connection {
         self.ended = Some((ended_by, now));
     }
 
-    pub(crate) fn say(&mut self, at: Instant, event: session::Event) {
+    pub(crate) fn send_to_server(&mut self, at: Instant, event: session::Event) {
         let at = self.to_server.back().map_or(at, |&(last, _)| last.max(at));
         self.to_server.push_back((at, event));
     }
 
-    fn tell(&mut self, at: Instant, message: ToClient) {
+    fn send_to_client(&mut self, at: Instant, message: ClientInput) {
         let at = self.to_client.back().map_or(at, |&(last, _)| last.max(at));
         self.to_client.push_back((at, message));
     }
 }
 
-impl World {
+impl SimWorld {
     pub(crate) fn send_requests(&mut self) {
         for client in 0..self.clients.len() {
             let Some(key) = self.clients[client].connection else {
@@ -107,9 +107,9 @@ impl World {
                 let Some(connection) = self.connections.get_mut(&key) else {
                     continue;
                 };
-                connection.asked.push(register_id(&request));
+                connection.requested.push(register_id(&request));
                 if let Some(owner) = owner {
-                    request.be_owned_by(owner);
+                    request.scope_id(owner);
                 }
                 let reply_to = ReplyTo {
                     protocol: Protocol::V1,
@@ -117,12 +117,12 @@ impl World {
                     request_id: 1,
                     one_way: false,
                 };
-                let asked = session::Event::Asked {
+                let event = session::Event::Request {
                     connect_id: key.connect_id,
                     reply_to,
                     request,
                 };
-                connection.say(at, asked);
+                connection.send_to_server(at, event);
             }
         }
     }
@@ -147,20 +147,20 @@ impl World {
 
     /// Schedules a second close event. The session must not apply late events to the next
     /// connection in the slot.
-    pub(crate) fn repeat_close(&mut self, key: ConnectionKey, ended_by: EndedBy) {
+    pub(crate) fn repeat_close(&mut self, key: ConnectionKey, closed_by: ClosedBy) {
         let at = self.delay(600);
         let connect_id = key.connect_id;
         let closed = session::Event::Closed {
             connect_id,
-            ended_by,
+            closed_by,
         };
         if let Some(connection) = self.connections.get_mut(&key) {
             connection
                 .to_server
-                .retain(|(_, event)| !matches!(event, session::Event::Asked { .. }));
+                .retain(|(_, event)| !matches!(event, session::Event::Request { .. }));
             connection.is_parked = false;
             connection.full_until = None;
-            connection.say(at, closed);
+            connection.send_to_server(at, closed);
         }
     }
 
@@ -172,7 +172,7 @@ impl World {
             };
             if connection.full_until.is_some_and(|until| until <= now) {
                 connection.full_until = None;
-                self.tell_session(core, session::Event::Writable(key.connect_id));
+                self.enqueue(core, session::Event::Writable(key.connect_id));
                 continue;
             }
             let is_there = connection
@@ -182,7 +182,7 @@ impl World {
             if !is_there || connection.is_parked {
                 break;
             }
-            if let Some((_, session::Event::Asked { request, .. })) = connection.to_server.front()
+            if let Some((_, session::Event::Request { request, .. })) = connection.to_server.front()
                 && let Some(id) = request.data_info_id()
                 && !self.cores[core].engine.admit(key.connect_id, id)
             {
@@ -192,7 +192,7 @@ impl World {
             let Some((_, event)) = connection.to_server.pop_front() else {
                 return;
             };
-            self.tell_session(core, event);
+            self.enqueue(core, event);
         }
         let connection = self.connections.get(&key);
         let open = connection.filter(|connection| connection.ended.is_none());
@@ -202,23 +202,23 @@ impl World {
         }
     }
 
-    pub(crate) fn answer(&mut self, key: ConnectionKey, mut answer: Answer) {
+    pub(crate) fn answer(&mut self, key: ConnectionKey, mut answer: ClientResponse) {
         if let Some(owner) = self.owner_of_clients() {
-            answer.be_told_to(owner);
+            answer.unscope_id(owner);
         }
-        if let Answer::Refused(refused) = &answer
-            && matches!(refused.refusal, Refusal::Superseded { .. })
+        if let ClientResponse::Refused(refused) = &answer
+            && matches!(refused.refusal, RefusalReason::Superseded { .. })
         {
             // The client sends the request again.
             return;
         }
-        let Answer::Registered {
+        let ClientResponse::Registered {
             register_id,
             version,
             ..
         } = answer
         else {
-            self.break_rule(format!("{answer:?} is no answer to what is asked here"));
+            self.report_violation(format!("{answer:?} is no answer to what is asked here"));
             return;
         };
         if is_of_thief(version) {
@@ -232,13 +232,13 @@ impl World {
         if connection.ended.is_some() {
             return;
         }
-        if !connection.asked.contains(&register_id) {
-            self.break_rule(format!("{key:?} is answered what it never asked"));
+        if !connection.requested.contains(&register_id) {
+            self.report_violation(format!("{key:?} is answered what it never asked"));
             return;
         }
         let client = connection.client;
         let what = format!("c{client} answered {register_id} version {version}");
-        connection.tell(at, ToClient::Answer(register_id, version));
+        connection.send_to_client(at, ClientInput::Answer(register_id, version));
         self.narrate(&what);
     }
 
@@ -255,7 +255,7 @@ impl World {
             connection.full_until.get_or_insert(until);
             self.engine(core)
                 .session()
-                .no_room(key.connect_id, request_id);
+                .on_blocked(key.connect_id, request_id);
             return;
         }
         let mut bytes = Vec::new();
@@ -264,41 +264,45 @@ impl World {
             return;
         };
         bytes.extend_from_slice(&written.body);
-        bytes.extend(written.tail.into_iter().flatten());
+        bytes.extend(written.checksum.into_iter().flatten());
         let push = self.read(&bytes);
         self.note(format_args!("{key:?} {push:?}"));
         let key = self.tamper_with_target(key);
         if let Err(what) = invariants::check_push(self, key, &push) {
-            self.break_rule(what);
+            self.report_violation(what);
         }
         self.narrate_push(key, &push);
         let (sent_at, arrives_at) = (self.delay(40), self.delay(100));
         let connection = self.connections.get_mut(&key).expect("it was there");
         connection.sent.push(request_id);
         let connect_id = key.connect_id;
-        connection.say(
+        connection.send_to_server(
             sent_at,
             session::Event::Sent {
                 connect_id,
                 request_id,
             },
         );
-        connection.tell(arrives_at, ToClient::Push(push));
+        connection.send_to_client(arrives_at, ClientInput::Push(push));
     }
 
-    fn narrate_push(&mut self, key: ConnectionKey, push: &Push) {
-        let Some(connection) = self.connections.get(&key).filter(|_| self.story.is_some()) else {
+    fn narrate_push(&mut self, key: ConnectionKey, push: &ReceivedPush) {
+        let Some(connection) = self
+            .connections
+            .get(&key)
+            .filter(|_| self.script_trace.is_some())
+        else {
             return;
         };
         let client = connection.client;
-        let version = self.truth.ordinal(push.service, push.version);
+        let version = self.history.ordinal(push.service, push.version);
         let (to, scope, zones) = (push.register_ids.join(" "), &push.scope, &push.zones);
         self.narrate(&format!(
             "c{client} pushed to {to}, {scope}, version #{version}: {zones:?}"
         ));
     }
 
-    fn read(&self, bytes: &[u8]) -> Push {
+    fn read(&self, bytes: &[u8]) -> ReceivedPush {
         let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
             panic!("seed={}: a push is not a frame", self.seed);
         };
@@ -313,7 +317,7 @@ impl World {
             (zone.clone(), texts.collect())
         });
         let register_ids = push.subscriber_regist_ids.into_iter();
-        Push {
+        ReceivedPush {
             request_id: frame.request_id,
             version: push.version.expect("never null"),
             service: service.expect("a known service"),
@@ -348,12 +352,12 @@ impl World {
             {
                 let client = connection.client;
                 match message {
-                    ToClient::Answer(register_id, version) => {
-                        self.truth
-                            .answered(&self.clients[client], &register_id, version);
+                    ClientInput::Answer(register_id, version) => {
+                        self.history
+                            .on_response(&self.clients[client], &register_id, version);
                         self.clients[client].on_answer(key, &register_id, version);
                     }
-                    ToClient::Push(push) => self.take_push(key, client, push),
+                    ClientInput::Push(push) => self.take_push(key, client, push),
                 }
             }
         }
@@ -366,17 +370,17 @@ impl World {
     }
 
     /// The client accepts a push, rejects it, or drops it without a response.
-    fn take_push(&mut self, key: ConnectionKey, client: usize, push: Push) {
-        let fate = if self.calm {
+    fn take_push(&mut self, key: ConnectionKey, client: usize, push: ReceivedPush) {
+        let roll = if self.calm {
             999
         } else {
             self.random.below(1000)
         };
-        if fate < 80 {
+        if roll < 80 {
             return;
         }
-        let delivered = fate >= 160;
-        if delivered {
+        let is_delivered = roll >= 160;
+        if is_delivered {
             self.clients[client].on_push(&push.register_ids, push.version, &push.zones);
         }
         let at = self.delay(300);
@@ -384,22 +388,22 @@ impl World {
         let Some(connection) = self.connections.get_mut(&key) else {
             return;
         };
-        connection.say(
+        connection.send_to_server(
             at,
             session::Event::Acknowledged {
                 connect_id: key.connect_id,
                 request_id,
-                delivered,
+                is_delivered,
             },
         );
     }
 }
 
-fn register_id(request: &Request) -> String {
+fn register_id(request: &ClientRequest) -> String {
     match request {
-        Request::Publisher { declared, .. }
-        | Request::Subscriber { declared, .. }
-        | Request::Configurator { declared, .. } => declared.register_id.to_string(),
+        ClientRequest::Publisher { info, .. }
+        | ClientRequest::Subscriber { info, .. }
+        | ClientRequest::Configurator { info, .. } => info.register_id.to_string(),
         _ => String::new(),
     }
 }

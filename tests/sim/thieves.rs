@@ -6,11 +6,11 @@ use std::time::Duration;
 use rollcall_core::model::names::{Owner, RegisterId};
 use rollcall_core::session::Event;
 use rollcall_core::session::answer::ReplyTo;
-use rollcall_core::session::request::Request;
+use rollcall_core::session::request::ClientRequest;
 
 use crate::client::declared;
-use crate::planted::Planted;
-use crate::world::World;
+use crate::planted::PlantedBug;
+use crate::world::SimWorld;
 
 /// A version that no client reaches on its own.
 const STOLEN: i64 = 1_000_000;
@@ -26,19 +26,19 @@ pub(crate) fn is_of_thief(version: i64) -> bool {
 }
 
 /// The registration id as the client knows it, without the owner prefix.
-pub(crate) fn called(register_id: &RegisterId) -> String {
+pub(crate) fn client_register_id(register_id: &RegisterId) -> String {
     let text = register_id.to_string();
     let is_owned = |digits: &str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     match text.split_at_checked(OWNER_DIGITS) {
-        Some((digits, called)) if is_owned(digits) => called.to_owned(),
+        Some((digits, id)) if is_owned(digits) => id.to_owned(),
         _ => text,
     }
 }
 
-impl World {
+impl SimWorld {
     /// The owner of regular registrations. `None` if the planted bug disables ownership.
     pub(crate) fn owner_of_clients(&self) -> Option<Owner> {
-        (!self.is_planted(Planted::AnybodyTakesBack)).then_some(HONEST)
+        (!self.is_planted(PlantedBug::AnybodyUnregisters)).then_some(HONEST)
     }
 
     /// Now and then makes one client unregister the publisher of another, with a version above all
@@ -52,25 +52,25 @@ impl World {
             return;
         };
         let publishers = &self.clients[victim].publishers;
-        let Some(one) = publishers.iter().find(|one| one.wanted) else {
+        let Some(one) = publishers.iter().find(|one| one.is_registered) else {
             return;
         };
         let id = &self.services[one.service];
-        let mut request = Request::Publisher {
-            declared: declared(id, &one.register_id, STOLEN, one.timestamp, one.zone),
+        let mut request = ClientRequest::Publisher {
+            info: declared(id, &one.register_id, STOLEN, one.timestamp, one.zone),
             boxes: None,
         };
         if self.owner_of_clients().is_some() {
-            request.be_owned_by(THIEVES);
+            request.scope_id(THIEVES);
         }
-        let asked = Event::Asked {
+        let event = Event::Request {
             connect_id: key.connect_id,
-            reply_to: ReplyTo::number(1),
+            reply_to: ReplyTo::from_id(1),
             request,
         };
         let at = self.now.monotonic + Duration::from_millis(10);
         if let Some(connection) = self.connections.get_mut(&key) {
-            connection.say(at, asked);
+            connection.send_to_server(at, event);
         }
     }
 }

@@ -10,26 +10,26 @@ use std::time::Duration;
 use rollcall_core::cluster::exchange::ToSession;
 use rollcall_core::cluster::slots::{self, SlotCount};
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::{self, Durability, Journal, Operation};
+use rollcall_core::data::journal::{self, DiskOperation, Durability, Journal};
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, Member, NodeId};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeCore, NodeId};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::session::{self, EndedBy, Session};
+use rollcall_core::session::{self, ClosedBy, Session};
 use rollcall_core::support::tables::Seed;
 
-use crate::client::Client;
-use crate::cores::{Core, table_of};
+use crate::client::SimClient;
+use crate::cores::{SimCore, table_of};
 use crate::crashes::INTERVAL;
-use crate::disk::Disk;
-use crate::invariants::{self, OwnerState, Truth};
+use crate::disk::SimDisk;
+use crate::invariants::{self, OwnerHistory, OwnerState};
 use crate::network::PeerLink;
 use crate::observer::{Observation, ShardObserver};
-use crate::planted::Planted;
+use crate::planted::PlantedBug;
 use crate::random::Random;
-use crate::sockets::Connection;
-use crate::steps::{Moment, Steps};
+use crate::sockets::SimConnection;
+use crate::steps::{CrashTrigger, OperationStage};
 
 /// Identifies a connection in the world. A `ConnectId` is unique only on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,27 +40,27 @@ pub(crate) struct ConnectionKey {
 
 /// The number of nodes and of cores per node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Size {
+pub(crate) struct WorldSize {
     pub(crate) nodes: usize,
     pub(crate) cores: u16,
 }
 
-pub(crate) struct World {
+pub(crate) struct SimWorld {
     pub(crate) seed: u64,
-    pub(crate) size: Size,
-    pub(crate) tables: Seed,
+    pub(crate) size: WorldSize,
+    pub(crate) hash_seed: Seed,
     pub(crate) random: Random,
     pub(crate) now: Now,
     /// The number of process restarts. `boot` counts the power losses.
-    pub(crate) life: u64,
+    pub(crate) restarts: u64,
     pub(crate) boot: u64,
     pub(crate) durability: Durability,
     pub(crate) services: Vec<DataInfoId>,
-    pub(crate) cores: Vec<Core>,
-    pub(crate) clients: Vec<Client>,
-    pub(crate) connections: BTreeMap<ConnectionKey, Connection>,
-    pub(crate) truth: Truth,
-    pub(crate) planted: Option<Planted>,
+    pub(crate) cores: Vec<SimCore>,
+    pub(crate) clients: Vec<SimClient>,
+    pub(crate) connections: BTreeMap<ConnectionKey, SimConnection>,
+    pub(crate) history: OwnerHistory,
+    pub(crate) planted: Option<PlantedBug>,
     /// Whether fault injection has stopped.
     pub(crate) calm: bool,
     /// Whether clients try to unregister the publishers of others.
@@ -68,37 +68,42 @@ pub(crate) struct World {
     /// The links between nodes, by sending core and receiving node.
     pub(crate) links: BTreeMap<(usize, usize), PeerLink>,
     /// The slot table, which never changes. A single node runs standalone, without one.
-    table: Option<Arc<slots::Table>>,
+    table: Option<Arc<slots::SlotTable>>,
     /// The monotonic clock of each node for connection stamps.
     stamp_clocks: [u64; 3],
     /// The number of connections so far.
     pub(crate) connected: u64,
     /// The number of registrations so far, which makes their ids unique.
     pub(crate) registered: u64,
-    pub(crate) steps: Steps,
+    pub(crate) steps: CrashTrigger,
     /// Registrations lost in a power loss. They may be missing until their client reconnects.
     pub(crate) lost: BTreeSet<String>,
     /// Whether a journal had a gap, after which only the clock keeps new versions above those
     /// already pushed.
-    pub(crate) clock_counts: bool,
+    pub(crate) relies_on_clock: bool,
     /// A readable log of what clients receive, if a script is running.
-    pub(crate) story: Option<Vec<String>>,
+    pub(crate) script_trace: Option<Vec<String>>,
     /// Whether to skip computing the digest.
     pub(crate) is_untraced: bool,
     traced: Option<String>,
     /// A digest of all effects so far.
     pub(crate) trace: u64,
     /// The first violated invariant.
-    pub(crate) broken: Option<String>,
+    pub(crate) violation: Option<String>,
 }
 
-impl World {
-    pub(crate) fn new(seed: u64, size: Size, planted: Option<Planted>, tables: Seed) -> Self {
+impl SimWorld {
+    pub(crate) fn new(
+        seed: u64,
+        size: WorldSize,
+        planted: Option<PlantedBug>,
+        hash_seed: Seed,
+    ) -> Self {
         let mut world = Self {
             seed,
             size,
-            tables,
-            life: 0,
+            hash_seed,
+            restarts: 0,
             boot: 0,
             durability: INTERVAL,
             random: Random::new(seed),
@@ -112,7 +117,7 @@ impl World {
             cores: Vec::new(),
             clients: Vec::new(),
             connections: BTreeMap::new(),
-            truth: Truth::new(5),
+            history: OwnerHistory::new(5),
             planted,
             calm: false,
             has_thieves: false,
@@ -121,28 +126,29 @@ impl World {
             stamp_clocks: [0; 3],
             connected: 0,
             registered: 0,
-            steps: Steps::default(),
+            steps: CrashTrigger::default(),
             lost: BTreeSet::new(),
-            clock_counts: false,
-            story: None,
+            relies_on_clock: false,
+            script_trace: None,
             is_untraced: false,
             traced: std::env::var("ROLLCALL_SIM_TRACE").ok(),
             trace: 0,
-            broken: None,
+            violation: None,
         };
         for node in (0..size.nodes).map(node_id) {
             for core in (0..size.cores).map(CoreId) {
-                let member = Member { node, core };
-                let data = Data::new(tables, DatumVersion::NOTHING_KNOWN, Journal::off());
-                let engine = world.start_engine(member, data.protecting(limits::PROTECT));
-                world.cores.push(Core::new(member, size, engine));
+                let member = NodeCore { node, core };
+                let data = Data::new(hash_seed, DatumVersion::UNKNOWN, Journal::off());
+                let engine = world
+                    .start_engine(member, data.with_protection(limits::LIST_PROTECTION_PERIOD));
+                world.cores.push(SimCore::new(member, size, engine));
             }
         }
         world
     }
 
     /// Creates the engine of a core. In a world of several nodes it joins the cluster.
-    pub(crate) fn start_engine(&self, me: Member, data: Data) -> Engine<ShardObserver> {
+    pub(crate) fn start_engine(&self, me: NodeCore, data: Data) -> Engine<ShardObserver> {
         let index = self.core_of(me);
         let services = self.services.iter().cloned().enumerate();
         let owned = services.filter(|(_, id)| self.owner_of(id) == index);
@@ -150,9 +156,12 @@ impl World {
         let observer =
             ShardObserver::new(me, owned.collect(), self.planted, random, !self.is_untraced);
         let listed = self.table.as_ref().and_then(|table| table.session(me.node));
-        let incarnation = listed.unwrap_or(Incarnation(self.seed ^ self.life ^ me.node.0));
-        let (cores, seed) = (self.size.cores, self.tables);
-        let session = Session::new(session::Place::alone(me, incarnation.0, cores), seed);
+        let incarnation = listed.unwrap_or(Incarnation(self.seed ^ self.restarts ^ me.node.0));
+        let (cores, seed) = (self.size.cores, self.hash_seed);
+        let session = Session::new(
+            session::SessionIdentity::new(me, incarnation.0, cores),
+            seed,
+        );
         let mut engine = Engine::new(
             EngineOptions { me, cores, seed },
             self.now,
@@ -176,12 +185,12 @@ impl World {
     /// Creates a world whose nodes have journals.
     pub(crate) fn with_disks(
         seed: u64,
-        size: Size,
-        planted: Option<Planted>,
-        tables: Seed,
+        size: WorldSize,
+        planted: Option<PlantedBug>,
+        hash_seed: Seed,
         durability: Durability,
     ) -> Self {
-        let mut world = Self::without_start(seed, size, tables);
+        let mut world = Self::without_start(seed, size, hash_seed);
         world.planted = planted;
         world.durability = durability;
         for core in 0..world.cores.len() {
@@ -192,10 +201,10 @@ impl World {
     }
 
     /// Creates a world with empty disks whose nodes are not started yet.
-    pub(crate) fn without_start(seed: u64, size: Size, tables: Seed) -> Self {
-        let mut world = Self::new(seed, size, None, tables);
+    pub(crate) fn without_start(seed: u64, size: WorldSize, hash_seed: Seed) -> Self {
+        let mut world = Self::new(seed, size, None, hash_seed);
         for core in &mut world.cores {
-            core.disk = Some(Disk::new(core.member.core.0 == 0));
+            core.disk = Some(SimDisk::new(core.member.core.0 == 0));
         }
         world
     }
@@ -205,10 +214,10 @@ impl World {
         self.size.nodes == 1
     }
 
-    pub(crate) fn break_rule(&mut self, what: String) {
+    pub(crate) fn report_violation(&mut self, what: String) {
         let seed = self.seed;
         let at = self.now.monotonic.0 / 1_000_000;
-        self.broken
+        self.violation
             .get_or_insert_with(|| format!("seed={seed} at {at} ms: {what}"));
     }
 
@@ -243,8 +252,8 @@ impl World {
             local: SocketAddr::from(([127, 0, 0, 1], 9600)),
         };
         self.connections
-            .insert(key, Connection::of(client, self.connected));
-        self.tell_session(index, opened);
+            .insert(key, SimConnection::of(client, self.connected));
+        self.enqueue(index, opened);
         self.clients[client].on_connected(self.now.wall_ms, key);
         key
     }
@@ -264,7 +273,7 @@ impl World {
     }
 
     /// The client abandons its connection. The server notices after the given time.
-    pub(crate) fn leave(&mut self, client: usize, after: Duration, ended_by: EndedBy) {
+    pub(crate) fn leave(&mut self, client: usize, after: Duration, ended_by: ClosedBy) {
         let Some(key) = self.clients[client].connection.take() else {
             return;
         };
@@ -276,7 +285,7 @@ impl World {
     }
 
     /// Closes the server's end of a connection.
-    pub(crate) fn end(&mut self, key: ConnectionKey, ended_by: EndedBy) {
+    pub(crate) fn end(&mut self, key: ConnectionKey, closed_by: ClosedBy) {
         let at = self.now.monotonic;
         let Some(connection) = self.connections.get_mut(&key) else {
             return;
@@ -284,7 +293,7 @@ impl World {
         if connection.ended.is_some() {
             return;
         }
-        connection.ended = Some((ended_by, at));
+        connection.ended = Some((closed_by, at));
         let client = connection.client;
         if std::mem::take(&mut connection.is_used) && self.clients[client].connection == Some(key) {
             self.clients[client].connection = None;
@@ -293,15 +302,15 @@ impl World {
         }
         let index = self.core_index(key.node, key.connect_id.core.0);
         self.cores[index].free.push(key.connect_id.slot);
-        self.repeat_close(key, ended_by);
+        self.repeat_close(key, closed_by);
         let closed = session::Event::Closed {
             connect_id: key.connect_id,
-            ended_by,
+            closed_by,
         };
-        self.tell_session(index, closed);
+        self.enqueue(index, closed);
     }
 
-    pub(crate) fn tell_session(&mut self, core: usize, event: session::Event) {
+    pub(crate) fn enqueue(&mut self, core: usize, event: session::Event) {
         if self.steps.is_down {
             return;
         }
@@ -315,7 +324,7 @@ impl World {
         node * usize::from(self.size.cores) + usize::from(core)
     }
 
-    pub(crate) fn core_of(&self, member: Member) -> usize {
+    pub(crate) fn core_of(&self, member: NodeCore) -> usize {
         self.core_index(node_index(member.node), member.core.0)
     }
 
@@ -346,11 +355,11 @@ impl World {
         self.receive_sockets(core);
         self.engine(core).handle_queued();
         self.receive_from_peers(core);
-        self.receive_lanes(core);
+        self.receive_from_cores(core);
         self.engine(core).settle();
         self.engine(core).handle_due();
         self.end_turn(core, completed);
-        self.move_lanes(core);
+        self.flush_channels(core);
     }
 
     /// Carries out the output of a core's engine. `completed` numbers the disk operations whose results this turn has handled.
@@ -361,7 +370,7 @@ impl World {
         assert!(!has_admin_effects, "this world has no operators");
         for (lane, operation) in output.disk {
             if !self.steps.is_down {
-                self.ask_disk(core, lane, operation);
+                self.submit_to_disk(core, lane, operation);
             }
         }
         if self.steps.is_down {
@@ -374,15 +383,17 @@ impl World {
         }
         for (to, message) in output.cores {
             self.note(format_args!("{member:?} to {to:?} {message:?}"));
-            let message = self.tamper_with_lane(core, message);
-            self.cores[core].lanes[to.index()].outbox.push_back(message);
+            let message = self.tamper_with_core_message(core, message);
+            self.cores[core].channels[to.index()]
+                .outbox
+                .push_back(message);
         }
         for (to, message) in output.peers {
             self.note(format_args!("{member:?} to {to:?} {message:?}"));
             self.send_to_peer(core, to, &message);
         }
         for number in completed {
-            self.steps.pass(number, Moment::Told);
+            self.steps.pass(number, OperationStage::Handled);
         }
     }
 
@@ -399,7 +410,7 @@ impl World {
                     connection.is_parked = false;
                 }
             }
-            ClientEffect::Close(_) => self.end(key, EndedBy::Us),
+            ClientEffect::Close(_) => self.end(key, ClosedBy::Server),
         }
     }
 
@@ -410,14 +421,16 @@ impl World {
                 Observation::State(service, state) => self.record(service, state),
                 Observation::Trace(line) => self.note(format_args!("{line}")),
                 Observation::Misrouted(id) => {
-                    self.break_rule(format!("{id:?} was sent to a core that does not own it"));
+                    self.report_violation(format!(
+                        "{id:?} was sent to a core that does not own it"
+                    ));
                 }
                 Observation::ForgedDone(session, token) => {
                     let done = ToSession::Done {
                         token,
                         refused: None,
                     };
-                    self.tell_session(self.core_of(session), session::Event::FromData(done));
+                    self.enqueue(self.core_of(session), session::Event::FromData(done));
                 }
             }
         }
@@ -433,23 +446,23 @@ impl World {
     }
 
     fn record(&mut self, service: usize, state: OwnerState) {
-        if let Err(what) = self.truth.record(service, state) {
-            self.break_rule(what);
+        if let Err(what) = self.history.record(service, state) {
+            self.report_violation(what);
         }
     }
 
-    fn ask_disk(&mut self, core: usize, lane: journal::Lane, operation: Operation) {
+    fn submit_to_disk(&mut self, core: usize, lane: journal::DiskQueue, operation: DiskOperation) {
         self.note(format_args!("{core} {lane:?} {operation:?}"));
         let disk = self.cores[core].disk.as_mut().expect("a world with disks");
         let at = self.now.monotonic + disk.delay(&mut self.random);
-        let is_early = self.planted == Some(Planted::WriteAnsweredEarly);
+        let is_early = self.planted == Some(PlantedBug::WriteAnsweredEarly);
         let number = self.steps.next();
-        if is_early && lane == journal::Lane::Turn {
+        if is_early && lane == journal::DiskQueue::Foreground {
             self.answer_early(core, number, operation);
         } else {
-            disk.ask(number, at, lane, operation);
+            disk.submit(number, at, lane, operation);
         }
-        self.steps.pass(number, Moment::HandedOver);
+        self.steps.pass(number, OperationStage::Submitted);
     }
 
     /// Gives a shard the results of the disk operations that are due by `until`. Returns their numbers.
@@ -457,33 +470,38 @@ impl World {
         let disk = self.cores[core].disk.as_ref();
         let due = disk.map_or_else(Vec::new, |disk| disk.due(until));
         for &number in &due {
-            if self.steps.pass(number, Moment::Due) {
+            if self.steps.pass(number, OperationStage::Due) {
                 return Vec::new();
             }
             let done = self.cores[core].disk_mut().finish(number);
             self.engine(core).handle_data_event(done.into());
         }
-        if let Some(done) = self.cores[core].early.take() {
+        if let Some(done) = self.cores[core].early_result.take() {
             self.engine(core).handle_data_event(done.into());
         }
         self.engine(core).route_data_effects();
-        self.notice_trouble(core);
+        self.note_degraded(core);
         due
     }
 
     /// Records the time if the journal is degraded, since pushes may then get ahead of the disk.
-    pub(crate) fn notice_trouble(&mut self, core: usize) {
-        if self.cores[core].data().journal().trouble().is_some() {
-            self.cores[core].troubled_at = Some(self.now.monotonic);
+    pub(crate) fn note_degraded(&mut self, core: usize) {
+        if self.cores[core]
+            .data()
+            .journal()
+            .degraded_reason()
+            .is_some()
+        {
+            self.cores[core].degraded_at = Some(self.now.monotonic);
         }
     }
 
-    fn receive_lanes(&mut self, core: usize) {
+    fn receive_from_cores(&mut self, core: usize) {
         let node = self.node_of(core);
         for from in 0..self.size.cores {
             let sender = self.core_index(node, from);
             let to = self.cores[core].member.core.index();
-            let lane = &mut self.cores[sender].lanes[to];
+            let lane = &mut self.cores[sender].channels[to];
             let Some((_, batch)) = lane.slot.take_if(|(at, _)| *at <= self.now.monotonic) else {
                 continue;
             };
@@ -494,20 +512,20 @@ impl World {
                     core: core_id,
                     message,
                 };
-                self.tell_session(core, event);
+                self.enqueue(core, event);
             }
             if is_relieved {
-                self.tell_congested(sender, core, false);
+                self.notify_congestion(sender, core, false);
             }
         }
     }
 
     /// Moves each outbox into its channel if that is empty. Otherwise the channel is congested.
-    fn move_lanes(&mut self, core: usize) {
+    fn flush_channels(&mut self, core: usize) {
         let node = self.node_of(core);
         for to in 0..self.size.cores {
             let at = self.delay(60);
-            let lane = &mut self.cores[core].lanes[usize::from(to)];
+            let lane = &mut self.cores[core].channels[usize::from(to)];
             if lane.outbox.is_empty() {
                 continue;
             }
@@ -516,14 +534,14 @@ impl World {
                 lane.slot = Some((at, batch));
             } else if !std::mem::replace(&mut lane.is_congested, true) {
                 let receiver = self.core_index(node, to);
-                self.tell_congested(core, receiver, true);
+                self.notify_congestion(core, receiver, true);
             }
         }
     }
 
-    fn tell_congested(&mut self, sender: usize, receiver: usize, full: bool) {
+    fn notify_congestion(&mut self, sender: usize, receiver: usize, is_full: bool) {
         let core = self.cores[receiver].member.core;
-        self.tell_session(sender, session::Event::Congested { core, full });
+        self.enqueue(sender, session::Event::Congested { core, is_full });
     }
 
     pub(crate) fn node_of(&self, core: usize) -> usize {
@@ -533,7 +551,7 @@ impl World {
     /// Adds a line to the trace of a script.
     pub(crate) fn narrate(&mut self, what: &str) {
         let at = (self.now.monotonic.0 - 1_000_000_000) / 1_000_000;
-        if let Some(story) = &mut self.story {
+        if let Some(story) = &mut self.script_trace {
             story.push(format!("{at:>6} ms  {what}"));
         }
     }

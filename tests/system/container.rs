@@ -20,15 +20,15 @@ fn a_container_with_the_default_seccomp_profile_serves_on_epoll() {
 }
 
 fn serves_and_keeps_its_lists(run: fn(&Image) -> Container<'_>, runtime: &str) {
-    let image = Image::built();
+    let image = Image::build();
     let service = Registration::new("service", "publisher");
 
     let container = run(&image);
 
     let mut publisher = RawClient::connect(at(9600));
-    publisher.register_well(&service.publish(Some(&["10.0.0.7:80".into()])));
+    publisher.register_ok(&service.publish(Some(&["10.0.0.7:80".into()])));
     let mut subscriber = RawClient::connect(at(9600));
-    subscriber.register_well(&Registration::new("service", "subscriber").subscribe("global"));
+    subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["10.0.0.7:80"]);
     let shown = http::get(at(8848), "/v1/services/service").body;
     assert!(shown.contains("10.0.0.7"), "{shown}");
@@ -44,6 +44,6 @@ fn serves_and_keeps_its_lists(run: fn(&Image) -> Container<'_>, runtime: &str) {
 
     let _next = run(&image);
     let mut subscriber = RawClient::connect(at(9600));
-    subscriber.register_well(&Registration::new("service", "subscriber").subscribe("global"));
+    subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["10.0.0.7:80"]);
 }

@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
-use rollcall_tests::workload::{Crowd, Workload};
-use rollcall_tests::{Published, Random, Rollcall};
+use rollcall_tests::workload::{Workload, WorkloadOptions};
+use rollcall_tests::{ClientKind, Random, Rollcall};
 
-const CLIENT: Published = Published::Java("6.5.6");
+const CLIENT: ClientKind = ClientKind::Java("6.5.6");
 const CORES: usize = 2;
 const SERVICES: usize = 200;
 const PUBLISHERS: usize = 3;
@@ -24,7 +24,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
     let mut nodes = [Rollcall::start(CORES)];
-    let crowd = Crowd {
+    let crowd = WorkloadOptions {
         publishers: CLIENT,
         services: SERVICES,
         processes: PUBLISHERS,
@@ -35,8 +35,8 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
 
     let began = Instant::now();
     for kill in 0..KILLS {
-        let life = Duration::from_millis(random.below(LIFE_MS_MAX));
-        workload.goes_on_for(life);
+        let incarnation = Duration::from_millis(random.below(LIFE_MS_MAX));
+        workload.run_for(incarnation);
         node.kill();
         if kill % 4 == 0 {
             node.restart_on_and_kill(CORES, Duration::from_millis(random.below(START_MS_MAX)));
@@ -44,7 +44,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
         node.restart();
     }
     let took = began.elapsed();
-    let (_publishers, lists) = workload.end();
+    let (_publishers, lists) = workload.finish();
 
     println!(
         "{KILLS} crashes in {took:?}, all over after {:?}; lists checked: {lists:?}; degraded {} times",

@@ -15,11 +15,11 @@ const SERVICES: usize = 40;
 const DISK_BYTES: u64 = 4 << 20;
 
 /// A small file system that fills quickly. It is unmounted when dropped.
-struct Disk {
+struct SimDisk {
     folder: TempDir,
 }
 
-impl Disk {
+impl SimDisk {
     /// Mounts the file system.
     fn mount() -> Self {
         require_root("a full disk");
@@ -55,7 +55,7 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
+impl Drop for SimDisk {
     fn drop(&mut self) {
         unmount_lazily(self.folder.path());
     }
@@ -64,7 +64,7 @@ impl Drop for Disk {
 /// A file system on a thin-provisioned device. Once the backing disk is full, writes still succeed
 /// but syncs fail.
 struct ThinDisk {
-    behind: Disk,
+    behind: SimDisk,
 }
 
 impl ThinDisk {
@@ -75,7 +75,7 @@ impl ThinDisk {
             "cannot test a failing disk: this kernel has no loop devices"
         );
         let disk = Self {
-            behind: Disk::mount(),
+            behind: SimDisk::mount(),
         };
         run(Command::new("truncate")
             .args(["-s", "256M"])
@@ -209,7 +209,7 @@ fn shows_again(node: &Rollcall, round: i64, shown: &[List]) {
 
 on_one_and_two_cores! {
     fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
-        let disk = Disk::mount();
+        let disk = SimDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut observer);
@@ -227,7 +227,7 @@ on_one_and_two_cores! {
     }
 
     fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
-        let disk = Disk::mount();
+        let disk = SimDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut observer);
@@ -269,7 +269,7 @@ on_one_and_two_cores! {
     }
 
     fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
-        let disk = Disk::mount();
+        let disk = SimDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut before) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut before);
@@ -298,7 +298,7 @@ on_one_and_two_cores! {
     }
 
     fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
-        let disk = Disk::mount();
+        let disk = SimDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         // The log's size limit is far larger than this disk.
@@ -318,7 +318,7 @@ on_one_and_two_cores! {
     }
 
     fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
-        let disk = Disk::mount();
+        let disk = SimDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut before) = (node.client(), observer(&node));
         let shown = pass(1, &mut publisher, &mut before);

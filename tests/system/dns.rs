@@ -10,13 +10,13 @@ use rollcall_tests::{RawClient, Registration, Text, eventually};
 const ECHO: &str = "com.example.Echo";
 
 fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
-    client.register_well(&registration.publish(Some(&[Text::from(string)])));
+    client.register_ok(&registration.publish(Some(&[Text::from(string)])));
 }
 
 #[test]
 fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
     let packages = fetched("systemd-resolved");
-    let host = SystemdHost::boot_copy();
+    let host = SystemdHost::boot_on_overlay();
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../docs/getting-started/curl-and-dns.md"

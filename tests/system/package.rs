@@ -9,7 +9,7 @@ use rollcall_tests::{RawClient, Registration, eventually, package};
 fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_purged() {
     // Build first: booting the host moves this thread into a network without outside access.
     let made = package::debian();
-    let host = SystemdHost::boot_copy();
+    let host = SystemdHost::boot_on_overlay();
     fs::copy(made, host.path("/tmp/rollcall.deb")).expect("a host of ours");
     let install = || host.run("dpkg", &["--install", "/tmp/rollcall.deb"]);
     let clients = "127.0.0.1:9600".parse().expect("an address");
@@ -25,7 +25,7 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
     assert_eq!(host.property("StatusText"), "serving");
     let mut publisher = RawClient::connect(clients);
     let service = Registration::new("service", "publisher");
-    publisher.register_well(&service.publish(Some(&["here".into()])));
+    publisher.register_ok(&service.publish(Some(&["here".into()])));
 
     // Reinstalling the package acts as an upgrade.
     install().expect("it is there");
@@ -34,7 +34,7 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
         host.property("StatusText") == "serving"
     });
     let mut subscriber = RawClient::connect(clients);
-    subscriber.register_well(&Registration::new("service", "subscriber").subscribe("global"));
+    subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["here"]);
 
     let is_there = |path| host.path(path).exists();

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{free_port, freeze, signal};
-use rollcall_tests::{Client, Cluster, Network, Published, Rollcall, timing};
+use rollcall_tests::{ClientKind, Cluster, Network, Rollcall, SimClient, timing};
 
-use rollcall_tests::truth::settled;
+use rollcall_tests::truth::wait_until_settled;
 
 /// The service, which is also the name of its publishers and subscribers.
 const ECHO: &str = "echo";
@@ -17,15 +17,15 @@ const SOON: Duration = Duration::from_secs(15);
 const NO_ADDRESS: &str = "SofaRouteException";
 
 /// Starts a provider process and returns it with its address.
-fn provider(node: &Rollcall) -> (Client, String) {
-    let mut client = Client::of(Published::Rpc, node);
-    let address = free_port(Network::HERE).to_string();
+fn provider(node: &Rollcall) -> (SimClient, String) {
+    let mut client = SimClient::connected_to(ClientKind::Rpc, node);
+    let address = free_port(Network::TEST_IP).to_string();
     client.publish(ECHO, ECHO, &[address.as_str().into()]);
     (client, address)
 }
 
 /// Asserts that for a few seconds every call succeeds and the provider list does not change.
-fn is_served(consumer: &mut Client) {
+fn is_served(consumer: &mut SimClient) {
     let lists = consumer.lists_during(ECHO, AWAY);
     assert!(lists.is_empty(), "all providers were there: {lists:?}");
     let calls = consumer.calls(ECHO);
@@ -35,14 +35,14 @@ fn is_served(consumer: &mut Client) {
 #[test]
 fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged() {
     // Build the driver first, because the virtual network has no outside access.
-    Published::Rpc.command();
+    ClientKind::Rpc.command();
     let network = Network::of(3);
     let cluster = Cluster::on(&network);
     let mut nodes = cluster.start_all();
-    settled(&nodes);
+    wait_until_settled(&nodes);
     let (first, first_at) = provider(&nodes[0]);
     let (_second, second_at) = provider(&nodes[1]);
-    let mut consumer = Client::of(Published::Rpc, &nodes[2]);
+    let mut consumer = SimClient::connected_to(ClientKind::Rpc, &nodes[2]);
     consumer.subscribe(ECHO, ECHO, "global");
     consumer.lists_until_strings(ECHO, &[first_at.as_str(), &second_at]);
 
@@ -50,22 +50,22 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
         nodes[lost].kill();
         is_served(&mut consumer);
         nodes[lost].restart();
-        settled(&nodes);
+        wait_until_settled(&nodes);
     }
     let clients = |node: &usize| nodes[*node].addresses.connections("").len();
     let busiest = (0..3).max_by_key(clients).expect("there are three");
     freeze(nodes[busiest].pid());
     is_served(&mut consumer);
     signal(nodes[busiest].pid(), "CONT");
-    settled(&nodes);
+    wait_until_settled(&nodes);
     network.unplug(busiest);
     is_served(&mut consumer);
     network.plug(busiest);
-    settled(&nodes);
+    wait_until_settled(&nodes);
 
     let (_third, third_at) = provider(&nodes[0]);
     let provided = Instant::now();
-    consumer.called(ECHO, &third_at);
+    consumer.wait_for_call(ECHO, &third_at);
     timing::report(
         "SOFARPC calls a provider that joined",
         provided.elapsed(),

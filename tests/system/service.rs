@@ -18,7 +18,7 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
     // No wait is needed, because the start completes only when the node is ready.
     let mut publisher = RawClient::connect(CLIENTS);
     let service = Registration::new("service", "publisher");
-    publisher.register_well(&service.publish(Some(&["here".into()])));
+    publisher.register_ok(&service.publish(Some(&["here".into()])));
     assert_eq!(host.property("StatusText"), "serving");
     host.systemctl("reload rollcall").expect("it goes on");
     publisher.heartbeat();
@@ -31,7 +31,7 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
             == ("1".to_owned(), "active".to_owned())
     });
     let mut subscriber = RawClient::connect(CLIENTS);
-    subscriber.register_well(&Registration::new("service", "subscriber").subscribe("global"));
+    subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["here"]);
     subscriber.close();
 
@@ -70,6 +70,6 @@ fn a_unit_is_handed_what_only_root_can_read() {
 
     host.systemctl("start rollcall").expect("it starts");
 
-    let status = certificates.operate("operator", &["status"], META);
+    let status = certificates.run_as_operator("operator", &["status"], META);
     assert!(status.status.success(), "{status:?}");
 }

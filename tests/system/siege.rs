@@ -5,10 +5,10 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::workload::{Crowd, Workload};
-use rollcall_tests::{Cluster, Published, Random, Rollcall};
+use rollcall_tests::workload::{Workload, WorkloadOptions};
+use rollcall_tests::{ClientKind, Cluster, Random, Rollcall};
 
-use rollcall_tests::truth::settled;
+use rollcall_tests::truth::wait_until_settled;
 
 const SERVICES: usize = 60;
 const PROCESSES: usize = 2;
@@ -25,12 +25,12 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
     let mut random = Random::new(seed);
     let cluster = Cluster::new().full_size();
     let mut nodes = cluster.start_all();
-    settled(&nodes);
-    let crowd = Crowd {
-        publishers: Published::Java("6.5.6"),
+    wait_until_settled(&nodes);
+    let crowd = WorkloadOptions {
+        publishers: ClientKind::Java("6.5.6"),
         services: SERVICES,
         processes: PROCESSES,
-        watchers: &[Published::Java("5.4.2"), Published::Node],
+        watchers: &[ClientKind::Java("5.4.2"), ClientKind::Node],
     };
     let workload = Workload::start(&nodes, crowd, &mut random);
 
@@ -44,16 +44,16 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
         strike(&mut nodes[node], kind, &workload, &mut random);
         if fault % 2 == 1 {
             // Kill all nodes before the cluster has recovered from the fault.
-            workload.goes_on_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
+            workload.run_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
             println!("{:?}: all are killed", began.elapsed());
             kill_all(&mut nodes, &mut random);
         }
-        settled(&nodes);
-        workload.goes_on_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
+        wait_until_settled(&nodes);
+        workload.run_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
     }
     println!("{:?}: all are killed", began.elapsed());
     kill_all(&mut nodes, &mut random);
-    let (_publishers, lists) = workload.end();
+    let (_publishers, lists) = workload.finish();
 
     println!("{:?}; lists checked: {lists:?}", began.elapsed());
     assert!(
@@ -66,12 +66,12 @@ fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Rand
     match kind {
         0 => {
             node.kill();
-            workload.goes_on_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
+            workload.run_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
             node.restart();
         }
         1 => {
             freeze(node.pid());
-            workload.goes_on_for(Duration::from_millis(random.below(FROZEN_MS_MAX)));
+            workload.run_for(Duration::from_millis(random.below(FROZEN_MS_MAX)));
             signal(node.pid(), "CONT");
         }
         _ => {

@@ -4,9 +4,11 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Cluster, Network, Rollcall, Weather, eventually, http};
+use rollcall_tests::{Cluster, Network, PacketFaults, Rollcall, eventually, http};
 
-use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
+use rollcall_tests::truth::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
 
 /// A three-node cluster on a virtual network.
 struct Site {
@@ -20,7 +22,7 @@ impl Site {
         let network = Network::of(3);
         let cluster = Cluster::on(&network);
         let nodes = cluster.start_all();
-        settled(&nodes);
+        wait_until_settled(&nodes);
         Self {
             nodes,
             network,
@@ -43,18 +45,18 @@ fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: im
         .iter()
         .flat_map(|&node| subscribers(&site.nodes[node..=node]))
         .collect();
-    all_see(&mut watching, &[&first, &second, &far]);
+    assert_all_receive(&mut watching, &[&first, &second, &far]);
 
     happens(&site.network);
     changing.publish_all(&services(), &first, 2, "meanwhile");
-    all_see(&mut watching, &["meanwhile", &second, &far]);
+    assert_all_receive(&mut watching, &["meanwhile", &second, &far]);
     ends(&site.network);
-    settled(&site.nodes);
+    wait_until_settled(&site.nodes);
     changing.publish_all(&services(), &first, 3, "afterwards");
 
-    all_see(&mut watching, &["afterwards", &second, &far]);
+    assert_all_receive(&mut watching, &["afterwards", &second, &far]);
     let mut back = subscribers(&site.nodes[lost..=lost]);
-    all_see(&mut back, &["afterwards", &second, &far]);
+    assert_all_receive(&mut back, &["afterwards", &second, &far]);
     changing.close();
     others.into_iter().for_each(RawClient::close);
     for client in &mut watching {
@@ -77,7 +79,11 @@ fn whoever_hears_and_is_not_heard_is_missed_by_nobody_else() {
     for lost in 0..3 {
         let others = [(lost + 1) % 3, (lost + 2) % 3];
         let deafen = |network: &Network| others.iter().for_each(|&other| network.cut(lost, other));
-        let mend = |network: &Network| others.iter().for_each(|&other| network.mend(lost, other));
+        let mend = |network: &Network| {
+            others
+                .iter()
+                .for_each(|&other| network.restore(lost, other))
+        };
         nobody_notices(&site, lost, deafen, mend);
     }
 }
@@ -96,7 +102,7 @@ fn all_is_told_at_last(
         .map(|(node, name)| publisher(node, name))
         .collect();
     let mut watching = subscribers(&site.nodes);
-    all_see(&mut watching, &names.each_ref().map(String::as_str));
+    assert_all_receive(&mut watching, &names.each_ref().map(String::as_str));
 
     happens(&site.network);
     // Long enough that a node whose packets are dropped is considered dead by a peer.
@@ -111,8 +117,8 @@ fn all_is_told_at_last(
     ends(&site.network);
 
     let newest = names.each_ref().map(|name| format!("{name}, {version}"));
-    all_see(&mut watching, &newest.each_ref().map(String::as_str));
-    settled(&site.nodes);
+    assert_all_receive(&mut watching, &newest.each_ref().map(String::as_str));
+    wait_until_settled(&site.nodes);
     publishers.into_iter().for_each(RawClient::close);
     for client in &mut watching {
         client.lists_until(&services(), &[]);
@@ -125,7 +131,7 @@ fn two_that_do_not_hear_each_other_catch_up_when_they_do() {
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         let cut = |network: &Network| network.cut(from, to);
         let time = format!("while {from} is not heard");
-        all_is_told_at_last(&site, &time, cut, |network| network.mend(from, to));
+        all_is_told_at_last(&site, &time, cut, |network| network.restore(from, to));
     }
 }
 
@@ -138,7 +144,7 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
         .map(|(node, name)| publisher(node, name))
         .collect();
     let mut watching = subscribers(&site.nodes);
-    all_see(&mut watching, &names);
+    assert_all_receive(&mut watching, &names);
 
     for (turn, (one, other)) in [(0, 1), (1, 2)].into_iter().enumerate() {
         let both = [(one, other), (other, one)];
@@ -147,7 +153,7 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
             for ((publisher, name), value) in publishers.iter_mut().zip(names).zip(&changed) {
                 publisher.publish_all(&services(), name, version, value);
             }
-            all_see(&mut watching, &changed.each_ref().map(String::as_str));
+            assert_all_receive(&mut watching, &changed.each_ref().map(String::as_str));
         };
         let version = 2 + 2 * turn as i64;
 
@@ -155,11 +161,11 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
             .for_each(|&(from, to)| site.network.cut(from, to));
         all_change("without the wire of", version);
         both.iter()
-            .for_each(|&(from, to)| site.network.mend(from, to));
+            .for_each(|&(from, to)| site.network.restore(from, to));
         for node in &site.nodes {
             eventually("no relay is needed", || relays(node).is_empty());
         }
-        settled(&site.nodes);
+        wait_until_settled(&site.nodes);
         all_change("with the wire of", version + 1);
     }
 }
@@ -175,13 +181,13 @@ fn relays(node: &Rollcall) -> Vec<String> {
 #[test]
 fn packets_that_are_lost_late_or_doubled_shorten_no_list() {
     let site = Site::new();
-    let bad = Weather {
-        lost: 20,
-        doubled: 10,
+    let bad = PacketFaults {
+        lost_per_mille: 20,
+        duplicated_per_mille: 10,
         delay_max: Duration::from_millis(20),
     };
-    let storm = |network: &Network| network.set_weather(bad);
+    let storm = |network: &Network| network.set_faults(bad);
     all_is_told_at_last(&site, "in a storm", storm, |network| {
-        network.set_weather(Weather::default());
+        network.set_faults(PacketFaults::default());
     });
 }

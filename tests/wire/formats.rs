@@ -9,13 +9,13 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use bincode::Options;
-use rollcall_core::cluster::exchange::{self, Bound, Denial, ToData, ToSession};
-use rollcall_core::cluster::link::{Advertised, Hello, Meant, Protocols, Roles};
-use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::exchange::{self, Denial, OwnerLimit, ToData, ToSession};
+use rollcall_core::cluster::link::{Advertised, DialTarget, Hello, ProtocolRange, Roles};
+use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, Node};
-use rollcall_core::meta::{MetaCommand, Side, Switch};
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
+use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -55,33 +55,33 @@ impl Layouts {
 /// The layouts of the handshake and of the messages between sessions, owners and replicas.
 fn links() -> Json {
     let layouts = Layouts::new()
-        .with::<Meant>()
+        .with::<DialTarget>()
         .with::<IpAddr>()
         .with::<SocketAddr>();
     let layouts = layouts.with::<Hello>().with::<RegisterId>();
-    let layouts = layouts.with::<Bound>().with::<Denial>();
-    let layouts = layouts.with::<exchange::Change>().with::<ToData>();
+    let layouts = layouts.with::<OwnerLimit>().with::<Denial>();
+    let layouts = layouts.with::<exchange::DatumChange>().with::<ToData>();
     let layouts = layouts.with::<ToSession>().with::<ToReplica>();
-    layouts.with::<Content>().with::<Parcel>().listed()
+    layouts.with::<PeerPayload>().with::<PeerMessage>().listed()
 }
 
 /// The layouts of the commands in the Raft log.
 fn commands() -> Json {
-    let layouts = Layouts::new().with::<Side>().with::<Switch>();
+    let layouts = Layouts::new().with::<RegistrationSide>().with::<Switch>();
     let layouts = layouts.with::<IpAddr>().with::<NodeState>();
-    let layouts = layouts.with::<MetaCommand>().with::<slots::Change>();
+    let layouts = layouts.with::<MetaCommand>().with::<slots::TableChange>();
     layouts.with::<ClusterCommand>().listed()
 }
 
 /// The snapshot of a new cluster that two nodes have joined, in hexadecimal.
 fn snapshot() -> String {
     let mut state = ClusterState::default();
-    let founded = ClusterCommand::Founded {
+    let founded = ClusterCommand::Bootstrap {
         cluster: ClusterId(1),
         slots: SlotCount::new(8),
     };
     let joined = [1, 2].map(|id| {
-        ClusterCommand::NodeJoined(Node {
+        ClusterCommand::NodeJoined(NodeRecord {
             id: NodeId(id),
             incarnation: 10 + id,
             name: "node".into(),
@@ -90,7 +90,7 @@ fn snapshot() -> String {
             zone: "zone".into(),
             weight: 2,
             version: "1".into(),
-            remembers: false,
+            has_previous_data: false,
         })
     });
     for command in [founded].into_iter().chain(joined) {
@@ -102,7 +102,7 @@ fn snapshot() -> String {
 
 #[test]
 fn formats_of_a_protocol_never_change() {
-    let Protocols { highest, .. } = Protocols::OURS;
+    let ProtocolRange { highest, .. } = ProtocolRange::SUPPORTED;
     let file = golden::folder()
         .join("nodes")
         .join(format!("{highest}.json"));

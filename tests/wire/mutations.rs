@@ -1,7 +1,7 @@
 //! Runs the fuzz targets' entry points on mutated recordings: a small, deterministic sample of a
 //! fuzzing run.
 
-use rollcall_core::cluster::link::{Frame, Handshake, Kind};
+use rollcall_core::cluster::link::{Handshake, LinkFrame, LinkFrameKind};
 
 use crate::entry_points::{
     bolt_frame, dns_question, grpc_frames, hessian_value, journal_segment, nacos_form,
@@ -46,8 +46,8 @@ fn no_mutation_of_what_a_node_says_first_makes_somebody_a_node() {
     let mut hello = Vec::new();
     Handshake::dial(some_node(), None, [9; 32], &mut hello);
     let mut proof = Vec::new();
-    let bare = Frame::bare(1, Kind::Proof);
-    Frame {
+    let bare = LinkFrame::bare(1, LinkFrameKind::Proof);
+    LinkFrame {
         body: &[1; 32],
         ..bare
     }

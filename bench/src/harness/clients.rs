@@ -17,53 +17,59 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use socket2::{Domain, Socket, Type};
 
 use crate::harness::interrupt;
-use crate::harness::network::Visit;
-use crate::harness::tls::Sealed;
+use crate::harness::network::NetnsGuard;
+use crate::harness::tls::TlsClient;
 use crate::harness::wire;
 
 /// Bytes read from a socket at a time.
 const READ_BYTES: usize = 256 << 10;
 /// The maximum number of events per `epoll_wait`.
-const EVENTS: usize = 512;
+const EVENTS_MAX: usize = 512;
 /// Read interest. It is edge-triggered because level triggering costs an extra check of each
 /// socket.
-const READS: EventFlags = EventFlags::IN
+const READ_INTEREST: EventFlags = EventFlags::IN
     .union(EventFlags::RDHUP)
     .union(EventFlags::ET);
 /// Connections per source address, well below the number of available ports.
 const CONNECTIONS_PER_SOURCE: usize = 10_000;
 
 /// Handles received bytes, for any protocol.
-pub(crate) trait Receives {
+pub(crate) trait ByteHandler {
     /// Handles new bytes, preceded by those left over from the last call, and returns how many were
     /// consumed. Bytes appended to `out` are sent on the same connection.
-    fn receive(&mut self, connection: usize, bytes: &[u8], out: &mut Vec<u8>) -> io::Result<usize>;
+    fn on_bytes(&mut self, connection: usize, bytes: &[u8], out: &mut Vec<u8>)
+    -> io::Result<usize>;
 
     /// Called when the server closes a connection.
-    fn closed(&mut self, connection: usize);
+    fn on_close(&mut self, connection: usize);
 }
 
 /// Handles received Bolt frames.
-pub(crate) trait Hears {
+pub(crate) trait FrameHandler {
     /// Handles one frame. Bytes appended to `out` are sent on the same connection.
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
 
     /// Called when the server closes a connection.
-    fn closed(&mut self, connection: usize);
+    fn on_close(&mut self, connection: usize);
 }
 
-impl<H: Hears> Receives for H {
-    fn receive(&mut self, connection: usize, bytes: &[u8], out: &mut Vec<u8>) -> io::Result<usize> {
-        let mut taken = 0;
-        while let Some((frame, len)) = first_frame(&bytes[taken..])? {
-            self.frame(connection, &frame, out);
-            taken += len;
+impl<H: FrameHandler> ByteHandler for H {
+    fn on_bytes(
+        &mut self,
+        connection: usize,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> io::Result<usize> {
+        let mut consumed = 0;
+        while let Some((frame, len)) = first_frame(&bytes[consumed..])? {
+            self.on_frame(connection, &frame, out);
+            consumed += len;
         }
-        Ok(taken)
+        Ok(consumed)
     }
 
-    fn closed(&mut self, connection: usize) {
-        Hears::closed(self, connection);
+    fn on_close(&mut self, connection: usize) {
+        FrameHandler::on_close(self, connection);
     }
 }
 
@@ -78,7 +84,7 @@ pub(crate) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>
         // Only pushed lists exceed the frame size that a server accepts.
         Err(FrameError::TooLarge { bytes: len, .. }) => {
             let whole = bytes.get(..len);
-            Ok(whole.map(|whole| (wire::push_of_a_long_list(whole), len)))
+            Ok(whole.map(|whole| (wire::oversized_push(whole), len)))
         }
         Err(error) => Err(io::Error::new(ErrorKind::InvalidData, error.to_string())),
     }
@@ -90,17 +96,17 @@ pub(crate) struct Address {
     /// The server's socket address.
     pub(crate) socket: SocketAddr,
     /// The server's process id, if it runs in its own network namespace.
-    pub(crate) network_of: Option<u32>,
+    pub(crate) netns_pid: Option<u32>,
     /// Whether the endpoint uses TLS.
-    pub(crate) speaks_tls: bool,
+    pub(crate) is_tls: bool,
 }
 
 impl From<SocketAddr> for Address {
     fn from(socket: SocketAddr) -> Self {
         Self {
             socket,
-            network_of: None,
-            speaks_tls: false,
+            netns_pid: None,
+            is_tls: false,
         }
     }
 }
@@ -112,13 +118,13 @@ pub(crate) struct Clients {
     buffer: Vec<u8>,
     out: Vec<u8>,
     /// Scratch buffer for decrypted input.
-    text: Vec<u8>,
+    plaintext: Vec<u8>,
     source: Ipv4Addr,
 }
 
 struct Connection {
     stream: Option<TcpStream>,
-    tls: Option<Sealed>,
+    tls: Option<TlsClient>,
     /// The start of an incomplete frame.
     partial: Vec<u8>,
     /// Bytes that did not fit in the socket's send buffer.
@@ -133,24 +139,24 @@ impl Clients {
             connections: Vec::new(),
             buffer: vec![0; READ_BYTES],
             out: Vec::new(),
-            text: Vec::new(),
+            plaintext: Vec::new(),
             source: fresh_source(),
         })
     }
 
     /// Opens `count` more connections and returns their indexes.
     pub(crate) fn connect(&mut self, server: Address, count: usize) -> io::Result<Range<usize>> {
-        let _there = server.network_of.map(Visit::to).transpose()?;
+        let _netns = server.netns_pid.map(NetnsGuard::enter).transpose()?;
         let first = self.connections.len();
         for number in first..first + count {
             if number > 0 && number % CONNECTIONS_PER_SOURCE == 0 {
                 self.source = fresh_source();
             }
             let stream = connect(self.source, server.socket)?;
-            epoll::add(&self.epoll, &stream, data(number), READS)?;
+            epoll::add(&self.epoll, &stream, event_data(number), READ_INTEREST)?;
             self.connections.push(Connection {
                 stream: Some(stream),
-                tls: server.speaks_tls.then(Sealed::new).transpose()?,
+                tls: server.is_tls.then(TlsClient::new).transpose()?,
                 partial: Vec::new(),
                 unsent: Vec::new(),
             });
@@ -160,44 +166,47 @@ impl Clients {
 
     /// Returns the local addresses, by which the server identifies the connections.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        let streams = self.connections.iter().filter_map(|at| at.stream.as_ref());
+        let streams = self
+            .connections
+            .iter()
+            .filter_map(|state| state.stream.as_ref());
         streams.filter_map(|stream| stream.local_addr().ok())
     }
 
     /// Sends bytes, and buffers what the socket does not accept until it is writable.
     pub(crate) fn send(&mut self, connection: usize, bytes: &[u8]) -> io::Result<()> {
         match &mut self.connections[connection].tls {
-            None => self.send_as_it_is(connection, bytes),
+            None => self.send_raw(connection, bytes),
             Some(tls) => {
-                let records = tls.say(bytes)?;
-                self.send_as_it_is(connection, &records)
+                let records = tls.encrypt(bytes)?;
+                self.send_raw(connection, &records)
             }
         }
     }
 
-    fn send_as_it_is(&mut self, connection: usize, bytes: &[u8]) -> io::Result<()> {
-        let at = &mut self.connections[connection];
-        let Some(stream) = &mut at.stream else {
+    fn send_raw(&mut self, connection: usize, bytes: &[u8]) -> io::Result<()> {
+        let state = &mut self.connections[connection];
+        let Some(stream) = &mut state.stream else {
             return Ok(());
         };
-        if !at.unsent.is_empty() {
-            at.unsent.extend_from_slice(bytes);
+        if !state.unsent.is_empty() {
+            state.unsent.extend_from_slice(bytes);
             return Ok(());
         }
         let sent = match stream.write(bytes) {
             Ok(sent) => sent,
             Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
             // The next read reports the closed connection.
-            Err(error) if is_end(&error) => return Ok(()),
+            Err(error) if is_disconnect(&error) => return Ok(()),
             Err(error) => return Err(error),
         };
         if sent < bytes.len() {
-            at.unsent.extend_from_slice(&bytes[sent..]);
+            state.unsent.extend_from_slice(&bytes[sent..]);
             epoll::modify(
                 &self.epoll,
                 &*stream,
-                data(connection),
-                READS | EventFlags::OUT,
+                event_data(connection),
+                READ_INTEREST | EventFlags::OUT,
             )?;
         }
         Ok(())
@@ -209,19 +218,32 @@ impl Clients {
     }
 
     /// Pauses or resumes reading from a connection.
-    pub(crate) fn read(&mut self, connection: usize, on: bool) -> io::Result<()> {
-        let flags = if on { READS } else { EventFlags::empty() };
+    pub(crate) fn set_reading(&mut self, connection: usize, on: bool) -> io::Result<()> {
+        let flags = if on {
+            READ_INTEREST
+        } else {
+            EventFlags::empty()
+        };
         let stream = self.connections[connection].stream.as_ref();
         stream.map_or(Ok(()), |stream| {
-            Ok(epoll::modify(&self.epoll, stream, data(connection), flags)?)
+            Ok(epoll::modify(
+                &self.epoll,
+                stream,
+                event_data(connection),
+                flags,
+            )?)
         })
     }
 
     /// Handles ready connections, waiting up to `wait` if there are none. Returns the number of
     /// connections with events.
-    pub(crate) fn poll(&mut self, wait: Duration, hears: &mut impl Receives) -> io::Result<usize> {
+    pub(crate) fn poll(
+        &mut self,
+        wait: Duration,
+        handler: &mut impl ByteHandler,
+    ) -> io::Result<usize> {
         interrupt::check()?;
-        let mut events = [const { MaybeUninit::<Event>::uninit() }; EVENTS];
+        let mut events = [const { MaybeUninit::<Event>::uninit() }; EVENTS_MAX];
         let timeout = wait
             .try_into()
             .map_err(|_| io::Error::from(ErrorKind::InvalidInput))?;
@@ -234,103 +256,103 @@ impl Clients {
             let connection = usize::try_from(event.data.u64()).expect("it was a number of ours");
             let flags = event.flags;
             if flags.contains(EventFlags::OUT) {
-                self.send_rest(connection)?;
+                self.flush(connection)?;
             }
-            let is_over = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
-            if is_over || flags.contains(EventFlags::IN) {
-                while self.hear(connection, is_over, hears)? {}
+            let is_closed = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
+            if is_closed || flags.contains(EventFlags::IN) {
+                while self.read_once(connection, is_closed, handler)? {}
             }
         }
         Ok(events.len())
     }
 
     /// Polls until `done` returns true. Returns false if that takes longer than `within`.
-    pub(crate) fn poll_until<H: Receives>(
+    pub(crate) fn poll_until<H: ByteHandler>(
         &mut self,
         within: Duration,
-        hears: &mut H,
+        handler: &mut H,
         done: impl Fn(&H) -> bool,
     ) -> io::Result<bool> {
         let deadline = Instant::now() + within;
-        while !done(hears) {
+        while !done(handler) {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Ok(false);
             }
-            self.poll(left, hears)?;
+            self.poll(left, handler)?;
         }
         Ok(true)
     }
 
     /// Handles input until none has arrived for `quiet`, but for no longer than `within`.
-    pub(crate) fn settle<H: Receives>(
+    pub(crate) fn drain<H: ByteHandler>(
         &mut self,
         quiet: Duration,
         within: Duration,
-        hears: &mut H,
+        handler: &mut H,
     ) -> io::Result<()> {
         let end = Instant::now() + within;
-        let mut heard = Instant::now();
-        while heard.elapsed() < quiet && Instant::now() < end {
-            if self.poll(quiet.saturating_sub(heard.elapsed()), hears)? > 0 {
-                heard = Instant::now();
+        let mut last_input = Instant::now();
+        while last_input.elapsed() < quiet && Instant::now() < end {
+            if self.poll(quiet.saturating_sub(last_input.elapsed()), handler)? > 0 {
+                last_input = Instant::now();
             }
         }
         Ok(())
     }
 
-    fn send_rest(&mut self, connection: usize) -> io::Result<()> {
-        let at = &mut self.connections[connection];
-        if let Some(stream) = &at.stream {
-            epoll::modify(&self.epoll, stream, data(connection), READS)?;
+    fn flush(&mut self, connection: usize) -> io::Result<()> {
+        let state = &mut self.connections[connection];
+        if let Some(stream) = &state.stream {
+            epoll::modify(&self.epoll, stream, event_data(connection), READ_INTEREST)?;
         }
-        let rest = std::mem::take(&mut at.unsent);
-        self.send_as_it_is(connection, &rest)
+        let rest = std::mem::take(&mut state.unsent);
+        self.send_raw(connection, &rest)
     }
 
     /// Reads once and returns whether more may be available. A short read has drained the socket,
     /// unless the end of the stream follows.
-    fn hear(
+    fn read_once(
         &mut self,
         connection: usize,
-        is_over: bool,
-        hears: &mut impl Receives,
+        is_closed: bool,
+        handler: &mut impl ByteHandler,
     ) -> io::Result<bool> {
-        let at = &mut self.connections[connection];
-        let Some(stream) = &mut at.stream else {
+        let state = &mut self.connections[connection];
+        let Some(stream) = &mut state.stream else {
             return Ok(false);
         };
         let len = match stream.read(&mut self.buffer) {
             Ok(len) => len,
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(true),
-            Err(error) if is_end(&error) => 0,
+            Err(error) if is_disconnect(&error) => 0,
             Err(error) => return Err(error),
         };
         if len == 0 {
-            at.stream = None;
-            hears.closed(connection);
+            state.stream = None;
+            handler.on_close(connection);
             return Ok(false);
         }
         let mut out = std::mem::take(&mut self.out);
         out.clear();
         let mut bytes = &self.buffer[..len];
         let mut records = Vec::new();
-        if let Some(tls) = &mut at.tls {
-            self.text.clear();
-            records = tls.hear(bytes, &mut self.text)?;
-            bytes = &self.text;
+        if let Some(tls) = &mut state.tls {
+            self.plaintext.clear();
+            records = tls.decrypt(bytes, &mut self.plaintext)?;
+            bytes = &self.plaintext;
         }
-        if at.partial.is_empty() {
-            let taken = hears.receive(connection, bytes, &mut out)?;
-            at.partial.extend_from_slice(&bytes[taken..]);
+        if state.partial.is_empty() {
+            let consumed = handler.on_bytes(connection, bytes, &mut out)?;
+            state.partial.extend_from_slice(&bytes[consumed..]);
         } else {
-            at.partial.extend_from_slice(bytes);
-            let taken = hears.receive(connection, &at.partial, &mut out)?;
-            at.partial.drain(..taken);
+            state.partial.extend_from_slice(bytes);
+            let consumed = handler.on_bytes(connection, &state.partial, &mut out)?;
+            state.partial.drain(..consumed);
         }
         if !records.is_empty() {
-            self.send_as_it_is(connection, &records)?;
+            self.send_raw(connection, &records)?;
         }
         let sent = if out.is_empty() {
             Ok(())
@@ -339,7 +361,7 @@ impl Clients {
         };
         self.out = out;
         sent?;
-        Ok(is_over || len == READ_BYTES)
+        Ok(is_closed || len == READ_BYTES)
     }
 }
 
@@ -369,11 +391,11 @@ fn connect(source: Ipv4Addr, server: SocketAddr) -> io::Result<TcpStream> {
     Ok(socket.into())
 }
 
-fn data(connection: usize) -> EventData {
+fn event_data(connection: usize) -> EventData {
     EventData::new_u64(connection as u64)
 }
 
-fn is_end(error: &io::Error) -> bool {
+fn is_disconnect(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::ConnectionReset | ErrorKind::BrokenPipe

@@ -7,20 +7,20 @@ use std::time::Duration;
 use rollcall_core::protocol::bolt::{Frame, Kind, Status};
 use rollcall_core::protocol::sofa::{RegisterResponse, received_data};
 
-use crate::harness::clients::{Clients, Hears};
+use crate::harness::clients::{Clients, FrameHandler};
 use crate::harness::wire;
 
 /// Connections that send their registrations before the responses are awaited.
 const BATCH: usize = 500;
 /// The time limit for one batch.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Counters of what a group of clients has received.
 #[derive(Debug)]
-pub(crate) struct Crowd {
+pub(crate) struct PassiveClients {
     acknowledgement: Vec<u8>,
     /// Accepted registrations.
-    pub(crate) taken: usize,
+    pub(crate) accepted: usize,
     /// Refused registrations.
     pub(crate) refused: usize,
     /// Pushes received.
@@ -31,11 +31,11 @@ pub(crate) struct Crowd {
     pub(crate) closed: usize,
 }
 
-impl Default for Crowd {
+impl Default for PassiveClients {
     fn default() -> Self {
         Self {
             acknowledgement: wire::acknowledgement(),
-            taken: 0,
+            accepted: 0,
             refused: 0,
             pushes: 0,
             heartbeats: 0,
@@ -44,7 +44,7 @@ impl Default for Crowd {
     }
 }
 
-impl Crowd {
+impl PassiveClients {
     /// Sends the frames that `write` produces for each connection, in batches. Waits for every
     /// response and for `pushes_each` pushes per connection.
     pub(crate) fn register(
@@ -55,22 +55,22 @@ impl Crowd {
         mut write: impl FnMut(usize, &mut Vec<u8>) -> usize,
     ) -> io::Result<()> {
         let mut frames = Vec::new();
-        let (mut answers, mut pushes) = (self.taken + self.refused, self.pushes);
+        let (mut responses, mut pushes) = (self.accepted + self.refused, self.pushes);
         let mut next = connections.start;
         while next < connections.end {
             let end = connections.end.min(next + BATCH);
             for connection in next..end {
                 frames.clear();
-                answers += write(connection, &mut frames);
+                responses += write(connection, &mut frames);
                 pushes += pushes_each;
                 clients.send(connection, &frames)?;
             }
             next = end;
-            let done = clients.poll_until(PATIENCE, self, |crowd| {
-                crowd.taken + crowd.refused >= answers && crowd.pushes >= pushes
+            let done = clients.poll_until(TIMEOUT, self, |passive| {
+                passive.accepted + passive.refused >= responses && passive.pushes >= pushes
             })?;
             if !done {
-                let missing = answers - self.taken - self.refused;
+                let missing = responses - self.accepted - self.refused;
                 return Err(io::Error::other(format!(
                     "{missing} registrations were not answered"
                 )));
@@ -89,8 +89,8 @@ impl Crowd {
     }
 }
 
-impl Hears for Crowd {
-    fn frame(&mut self, _: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for PassiveClients {
+    fn on_frame(&mut self, _: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             Kind::Request { .. } => {
                 self.pushes += usize::from(frame.class == received_data::CLASS.as_bytes());
@@ -98,18 +98,19 @@ impl Hears for Crowd {
             }
             Kind::Response {
                 status: Status::Success,
-            } if is_taken(frame) => self.taken += 1,
+            } if is_accepted(frame) => self.accepted += 1,
             Kind::HeartbeatAck { .. } => self.heartbeats += 1,
             _ => self.refused += 1,
         }
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }
 
 /// Whether a response accepts the registration.
-pub(crate) fn is_taken(frame: &Frame<'_>) -> bool {
-    RegisterResponse::decode(frame.content).is_ok_and(|answer| answer.success && !answer.refused)
+pub(crate) fn is_accepted(frame: &Frame<'_>) -> bool {
+    RegisterResponse::decode(frame.content)
+        .is_ok_and(|response| response.success && !response.refused)
 }

@@ -21,7 +21,7 @@ const DESCRIPTORS: u64 = 100_000;
 
 /// The CPUs assigned to the server and to the load generator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seats {
+pub(crate) struct CpuLayout {
     /// The server's CPU.
     pub(crate) server: usize,
     /// A second CPU for the server, used when two cores run on separate CPUs.
@@ -29,20 +29,20 @@ pub(crate) struct Seats {
     /// The load generator's CPU.
     pub(crate) client: usize,
     /// Two CPUs for each side, if the host has at least four.
-    pub(crate) apart: Option<Apart>,
+    pub(crate) dedicated: Option<DedicatedCpus>,
     /// The number of CPUs available to this process.
     pub(crate) cpus: usize,
 }
 
 /// Two CPUs for each side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Apart {
+pub(crate) struct DedicatedCpus {
     servers: [usize; 2],
     /// One for each thread of the load generator.
     pub(crate) clients: [usize; 2],
 }
 
-impl Seats {
+impl CpuLayout {
     /// Picks the first two CPUs available to this process. Both sides share the CPU if there is
     /// only one.
     pub(crate) fn of_this_host() -> io::Result<Self> {
@@ -50,9 +50,9 @@ impl Seats {
         let cpus = (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_set(cpu));
         let cpus: Vec<_> = cpus.collect();
         let server = *cpus.first().expect("this thread runs somewhere");
-        let apart = cpus
+        let dedicated = cpus
             .first_chunk()
-            .map(|&[first, second, third, fourth]| Apart {
+            .map(|&[first, second, third, fourth]| DedicatedCpus {
                 servers: [first, second],
                 clients: [third, fourth],
             });
@@ -60,13 +60,13 @@ impl Seats {
             server,
             second: None,
             client: cpus.get(1).copied().unwrap_or(server),
-            apart,
+            dedicated,
             cpus: cpus.len(),
         })
     }
 
     /// Returns a layout with the server on two CPUs and this thread on a third.
-    pub(crate) fn with(self, apart: Apart) -> Self {
+    pub(crate) fn with_dedicated(self, apart: DedicatedCpus) -> Self {
         Self {
             server: apart.servers[0],
             second: Some(apart.servers[1]),
@@ -109,11 +109,11 @@ fn pin_to(cpus: impl Iterator<Item = usize>) -> io::Result<()> {
 /// allows. Returns the limit.
 pub(crate) fn raise_descriptors() -> u64 {
     let limits = getrlimit(Resource::Nofile);
-    let wanted = [
+    let candidates = [
         Some(DESCRIPTORS.max(limits.maximum.unwrap_or(0))),
         limits.maximum,
     ];
-    for limit in wanted {
+    for limit in candidates {
         let raised = Rlimit {
             current: limit,
             maximum: limit,
@@ -138,18 +138,18 @@ pub(crate) fn raise_priority() -> String {
 }
 
 /// Reports properties of this host or build that make the results unreliable.
-pub(crate) fn warn(seats: Seats, report: &mut Report) {
+pub(crate) fn warn(layout: CpuLayout, report: &mut Report) {
     if cfg!(debug_assertions) {
         report.note("debug build: it shows that things work, not how fast".to_owned());
     }
-    if seats.server == seats.client {
+    if layout.server == layout.client {
         report
             .doubt("one CPU for both sides: the load generator takes the server's time".to_owned());
     }
 }
 
 /// Whether `folder` is on tmpfs.
-pub(crate) fn is_memory(folder: &Path) -> bool {
+pub(crate) fn is_tmpfs(folder: &Path) -> bool {
     statfs(folder).is_ok_and(|system| system.f_type == libc::TMPFS_MAGIC)
 }
 
@@ -162,14 +162,14 @@ pub(crate) fn load_average() -> Json {
 /// Gives this thread real-time priority over all normal threads on its CPU. Returns whether that
 /// was granted.
 #[expect(unsafe_code, reason = "no safe wrapper asks for real-time scheduling")]
-pub(crate) fn run_first() -> bool {
+pub(crate) fn set_realtime_priority() -> bool {
     let lowest = libc::sched_param { sched_priority: 1 };
     // SAFETY: the call only reads the parameter, which outlives it, and affects only this thread.
     unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const lowest) == 0 }
 }
 
 /// Describes the host and the build for the report.
-pub(crate) fn environment(seats: Seats, priority: &str, descriptors: u64) -> Json {
+pub(crate) fn environment(layout: CpuLayout, priority: &str, descriptors: u64) -> Json {
     let cpu = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
         let line = text.lines().find(|line| line.starts_with("model name"))?;
         Some(line.split_once(':')?.1.trim().to_owned())
@@ -181,18 +181,18 @@ pub(crate) fn environment(seats: Seats, priority: &str, descriptors: u64) -> Jso
     };
     json!({
         "command": command_line(),
-        "date": said_by("date", &["--utc", "+%Y-%m-%d %H:%M UTC"]),
+        "date": output_of("date", &["--utc", "+%Y-%m-%d %H:%M UTC"]),
         "cpu": cpu,
-        "cpus": seats.cpus,
+        "cpus": layout.cpus,
         "kernel": first_line("/proc/sys/kernel/osrelease"),
-        "pinning": format!("server on CPU {}, load generator on CPU {}", seats.server, seats.client),
+        "pinning": format!("server on CPU {}, load generator on CPU {}", layout.server, layout.client),
         "priority": priority,
         "load_average_before": load_average(),
         "descriptors": descriptors,
         "version": env!("CARGO_PKG_VERSION"),
-        "commit": said_by("git", &["describe", "--always", "--dirty", "--exclude=*"]),
+        "commit": output_of("git", &["describe", "--always", "--dirty", "--exclude=*"]),
         "build": build,
-        "compiler": said_by("rustc", &["--version"]),
+        "compiler": output_of("rustc", &["--version"]),
     })
 }
 
@@ -212,7 +212,7 @@ fn first_line(path: &str) -> String {
 }
 
 /// Runs a program in the source directory and returns its output, or `None` if it fails.
-fn said_by(program: &str, arguments: &[&str]) -> Option<String> {
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program)
         .args(arguments)
         .current_dir(env!("CARGO_MANIFEST_DIR"))

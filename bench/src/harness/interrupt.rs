@@ -8,20 +8,20 @@ use std::sync::{Arc, LazyLock};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-static IS_TOLD: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Installs handlers for SIGINT and SIGTERM. A second signal terminates the process immediately.
 pub(crate) fn listen() -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
-        flag::register_conditional_default(signal, Arc::clone(&IS_TOLD))?;
-        flag::register(signal, Arc::clone(&IS_TOLD))?;
+        flag::register_conditional_default(signal, Arc::clone(&IS_INTERRUPTED))?;
+        flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
     }
     Ok(())
 }
 
 /// Fails once a signal has been received.
 pub(crate) fn check() -> io::Result<()> {
-    if IS_TOLD.load(Ordering::Relaxed) {
+    if IS_INTERRUPTED.load(Ordering::Relaxed) {
         Err(io::Error::other("stopped by a signal"))
     } else {
         Ok(())

@@ -89,12 +89,12 @@ impl Kind {
     }
 
     /// Whether its clients use Bolt, so that every scenario can measure it.
-    pub(crate) fn speaks_bolt(self) -> bool {
-        let is_asked_otherwise = matches!(
+    pub(crate) fn uses_bolt(self) -> bool {
+        let uses_other_protocol = matches!(
             self,
             Self::ForNacos | Self::ForWatchers | Self::ForDns | Self::Echo
         );
-        !self.is_peer() && !is_asked_otherwise || self == Self::Sofaregistry
+        !self.is_peer() && !uses_other_protocol || self == Self::Sofaregistry
     }
 
     /// Whether its clients acknowledge pushes.
@@ -117,7 +117,7 @@ impl Kind {
 
     /// Whether it lacks these guarantees of Rollcall: no registration is refused, every later list
     /// contains an acknowledged registration, and no push repeats the previous one.
-    pub(crate) fn promises_less(self) -> bool {
+    pub(crate) fn has_weaker_guarantees(self) -> bool {
         self == Self::Sofaregistry
     }
 
@@ -127,7 +127,7 @@ impl Kind {
     }
 
     /// Describes what subscribers receive for a change.
-    pub(crate) fn delivers(self) -> &'static str {
+    pub(crate) fn delivery(self) -> &'static str {
         match self {
             Self::Zookeeper => "notice, then a read",
             _ => "value",
@@ -135,7 +135,7 @@ impl Kind {
     }
 
     /// Describes how published values are stored.
-    pub(crate) fn keeps(self) -> &'static str {
+    pub(crate) fn durability(self) -> &'static str {
         match self {
             Self::Rollcall
             | Self::Epoll

@@ -15,22 +15,22 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::process::Threads;
+use crate::harness::process::ThreadTimes;
 use crate::harness::target::Target;
 use crate::report::{Report, median};
 
 /// The client is saturated at or above this CPU demand.
-const CLIENT_IS_FULL: f64 = 0.95;
+const CLIENT_SATURATED_FROM: f64 = 0.95;
 /// The server has spare capacity below this CPU demand.
-const SERVER_HAS_ROOM: f64 = 0.9;
+const SERVER_SATURATED_FROM: f64 = 0.9;
 
 /// A running measurement: the CPU counters of both sides at its start.
 #[derive(Debug)]
 pub(crate) struct Meter {
     start: Instant,
     /// Each server's process id and counters.
-    server: Option<Vec<(u32, Threads)>>,
-    client: Threads,
+    server: Option<Vec<(u32, ThreadTimes)>>,
+    client: ThreadTimes,
 }
 
 /// The CPU usage of both sides during one measurement.
@@ -39,14 +39,14 @@ pub(crate) struct Window {
     /// The elapsed wall-clock time.
     pub(crate) wall: Duration,
     /// The server's usage, or `None` if this program did not start it.
-    pub(crate) server: Option<Used>,
+    pub(crate) server: Option<CpuUsage>,
     /// The load generator's usage.
-    pub(crate) client: Used,
+    pub(crate) client: CpuUsage,
 }
 
 /// The CPU usage of one side.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Used {
+pub(crate) struct CpuUsage {
     /// CPU time of all its threads.
     pub(crate) cpu: Duration,
     /// CPU time plus run-queue time of its busiest thread.
@@ -61,10 +61,10 @@ impl Meter {
 
     /// Starts measuring several servers that share the work.
     pub(crate) fn of_all<'a>(targets: impl IntoIterator<Item = &'a Target>) -> Self {
-        let ids = targets.into_iter().map(Target::id);
+        let ids = targets.into_iter().map(Target::pid);
         Self {
-            server: ids.map(|id| Some((id?, Threads::of(id?)))).collect(),
-            client: Threads::of(std::process::id()),
+            server: ids.map(|id| Some((id?, ThreadTimes::of(id?)))).collect(),
+            client: ThreadTimes::of(std::process::id()),
             start: Instant::now(),
         }
     }
@@ -72,43 +72,43 @@ impl Meter {
     /// Stops the measurement.
     pub(crate) fn stop(self) -> Window {
         let wall = self.start.elapsed();
-        let client = used(&self.client, &Threads::of(std::process::id()));
-        let each = |(id, before): &(u32, Threads)| used(before, &Threads::of(*id));
+        let client = usage_between(&self.client, &ThreadTimes::of(std::process::id()));
+        let each = |(id, before): &(u32, ThreadTimes)| usage_between(before, &ThreadTimes::of(*id));
         let server = self
             .server
             .map(|all| all.iter().map(each).collect::<Vec<_>>());
         Window {
             wall,
-            server: server.map(|all| Used::whole(all.into_iter())),
+            server: server.map(|all| CpuUsage::sum(all.into_iter())),
             client,
         }
     }
 }
 
-fn used(before: &Threads, after: &Threads) -> Used {
-    Used {
+fn usage_between(before: &ThreadTimes, after: &ThreadTimes) -> CpuUsage {
+    CpuUsage {
         cpu: after.cpu.saturating_sub(before.cpu),
-        busiest: after.most_wanted_since(before),
+        busiest: after.max_demand_since(before),
     }
 }
 
-impl Used {
-    fn whole(pieces: impl Iterator<Item = Self> + Clone) -> Self {
+impl CpuUsage {
+    fn sum(parts: impl Iterator<Item = Self> + Clone) -> Self {
         Self {
-            cpu: pieces.clone().map(|piece| piece.cpu).sum(),
-            busiest: pieces.map(|piece| piece.busiest).sum(),
+            cpu: parts.clone().map(|part| part.cpu).sum(),
+            busiest: parts.map(|part| part.busiest).sum(),
         }
     }
 }
 
 impl Window {
     /// Sums the parts of one round. The time between them is excluded.
-    pub(crate) fn whole(pieces: &[Self]) -> Self {
-        let servers: Option<Vec<_>> = pieces.iter().map(|piece| piece.server).collect();
+    pub(crate) fn sum(parts: &[Self]) -> Self {
+        let servers: Option<Vec<_>> = parts.iter().map(|part| part.server).collect();
         Self {
-            wall: pieces.iter().map(|piece| piece.wall).sum(),
-            server: servers.map(|pieces| Used::whole(pieces.into_iter())),
-            client: Used::whole(pieces.iter().map(|piece| piece.client)),
+            wall: parts.iter().map(|part| part.wall).sum(),
+            server: servers.map(|parts| CpuUsage::sum(parts.into_iter())),
+            client: CpuUsage::sum(parts.iter().map(|part| part.client)),
         }
     }
 
@@ -134,7 +134,7 @@ impl Window {
 
     /// Divides the server's usage by the number of its CPUs.
     pub(crate) fn per_cpu(self, cpus: u32) -> Self {
-        let each = |used: Used| Used {
+        let each = |used: CpuUsage| CpuUsage {
             cpu: used.cpu / cpus,
             busiest: used.busiest / cpus,
         };
@@ -145,12 +145,12 @@ impl Window {
     }
 
     /// The CPU demand of the load generator's busiest thread, which can use at most one CPU.
-    fn client_wanted(&self) -> f64 {
+    fn client_demand(&self) -> f64 {
         self.share(self.client.busiest)
     }
 
     /// A lower bound of the server's CPU demand.
-    fn server_wanted(&self) -> Option<f64> {
+    fn server_demand(&self) -> Option<f64> {
         let server = self.server?;
         Some(self.share(server.cpu.max(server.busiest)))
     }
@@ -161,31 +161,31 @@ impl Window {
 }
 
 /// Adds a doubt to the report if the load generator was the bottleneck.
-pub(crate) fn judge(load: &str, server: &str, windows: &[Window], report: &mut Report) {
-    if let Some(limit) = client_was_the_limit(windows) {
+pub(crate) fn check_bottleneck(load: &str, server: &str, windows: &[Window], report: &mut Report) {
+    if let Some(limit) = client_bottleneck(windows) {
         report.doubt(format!("{load}, {server}: {limit}"));
     }
 }
 
 /// Explains why the load generator was the bottleneck, if it was and the server's CPU time is
 /// known.
-pub(crate) fn held_back(windows: &[Window]) -> Option<String> {
+pub(crate) fn confirmed_client_bottleneck(windows: &[Window]) -> Option<String> {
     let is_known = windows.iter().all(|window| window.server.is_some());
-    client_was_the_limit(windows).filter(|_| is_known)
+    client_bottleneck(windows).filter(|_| is_known)
 }
 
 /// Explains why the load generator was or may have been the bottleneck, if so.
-fn client_was_the_limit(windows: &[Window]) -> Option<String> {
-    let client = median(windows.iter().map(Window::client_wanted));
-    if client < CLIENT_IS_FULL {
+fn client_bottleneck(windows: &[Window]) -> Option<String> {
+    let client = median(windows.iter().map(Window::client_demand));
+    if client < CLIENT_SATURATED_FROM {
         return None;
     }
-    let server = windows.iter().map(Window::server_wanted);
+    let server = windows.iter().map(Window::server_demand);
     let server = server.collect::<Option<Vec<_>>>().map(median);
     let percent = |share: f64| share.min(1.0) * 100.0;
     let ran = percent(median(windows.iter().map(Window::client_busy)));
     match server {
-        Some(server) if server >= SERVER_HAS_ROOM => None,
+        Some(server) if server >= SERVER_SATURATED_FROM => None,
         Some(server) => Some(format!(
             "the load generator was the limit: it wanted its CPU {:.0} % of the time and had it {ran:.0} %, the server wanted only {:.0} %",
             percent(client),
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     fn window(client: u64, server: Option<u64>) -> Window {
-        let used = |percent| Used {
+        let used = |percent| CpuUsage {
             cpu: Duration::from_millis(percent),
             busiest: Duration::from_millis(percent),
         };
@@ -215,38 +215,38 @@ mod tests {
     }
 
     #[test]
-    fn a_full_client_beside_a_server_with_room_is_the_limit() {
-        assert!(client_was_the_limit(&[window(99, Some(60))]).is_some());
-        assert!(client_was_the_limit(&[window(99, None)]).is_some());
-        assert!(held_back(&[window(99, Some(60))]).is_some());
-        assert!(held_back(&[window(99, None)]).is_none());
+    fn a_saturated_client_with_an_unsaturated_server_is_the_bottleneck() {
+        assert!(client_bottleneck(&[window(99, Some(60))]).is_some());
+        assert!(client_bottleneck(&[window(99, None)]).is_some());
+        assert!(confirmed_client_bottleneck(&[window(99, Some(60))]).is_some());
+        assert!(confirmed_client_bottleneck(&[window(99, None)]).is_none());
     }
 
     #[test]
-    fn a_client_with_room_or_a_full_server_is_no_reason_to_doubt() {
-        assert_eq!(client_was_the_limit(&[window(90, Some(60))]), None);
-        assert_eq!(client_was_the_limit(&[window(99, Some(97))]), None);
-        assert_eq!(client_was_the_limit(&[]), None);
+    fn an_unsaturated_client_or_a_saturated_server_is_no_client_bottleneck() {
+        assert_eq!(client_bottleneck(&[window(90, Some(60))]), None);
+        assert_eq!(client_bottleneck(&[window(99, Some(97))]), None);
+        assert_eq!(client_bottleneck(&[]), None);
     }
 
     #[test]
-    fn pieces_of_a_turn_count_together_and_what_lies_between_does_not() {
-        let whole = Window::whole(&[window(40, Some(10)), window(60, Some(90))]);
+    fn parts_of_a_round_are_summed_without_the_gaps() {
+        let whole = Window::sum(&[window(40, Some(10)), window(60, Some(90))]);
 
         assert_eq!(whole.wall, Duration::from_millis(200));
         assert_eq!(whole.client_busy(), 0.5);
         assert_eq!(whole.server_busy(), Some(0.5));
-        assert_eq!(Window::whole(&[window(1, None)]).server_busy(), None);
+        assert_eq!(Window::sum(&[window(1, None)]).server_busy(), None);
     }
 
     #[test]
-    fn one_disturbed_round_of_three_is_not_the_rule() {
+    fn one_disturbed_round_of_three_is_ignored() {
         let rounds = [
             window(99, Some(20)),
             window(80, Some(99)),
             window(80, Some(99)),
         ];
 
-        assert_eq!(client_was_the_limit(&rounds), None);
+        assert_eq!(client_bottleneck(&rounds), None);
     }
 }

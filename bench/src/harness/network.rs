@@ -12,28 +12,28 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Keeps this thread in another process's network namespace until dropped.
 #[derive(Debug)]
-pub(crate) struct Visit {
-    home: File,
+pub(crate) struct NetnsGuard {
+    original: File,
 }
 
-impl Visit {
+impl NetnsGuard {
     /// Enters the network namespace of a process.
-    pub(crate) fn to(process: u32) -> io::Result<Self> {
-        let home = File::open("/proc/thread-self/ns/net")?;
-        let there = File::open(format!("/proc/{process}/ns/net"))?;
-        enter(there.as_fd())?;
-        Ok(Self { home })
+    pub(crate) fn enter(process: u32) -> io::Result<Self> {
+        let original = File::open("/proc/thread-self/ns/net")?;
+        let namespace = File::open(format!("/proc/{process}/ns/net"))?;
+        enter(namespace.as_fd())?;
+        Ok(Self { original })
     }
 }
 
-impl Drop for Visit {
+impl Drop for NetnsGuard {
     fn drop(&mut self) {
-        enter(self.home.as_fd()).expect("the thread came from there");
+        enter(self.original.as_fd()).expect("the thread came from there");
     }
 }
 
 /// Whether a process is still in this thread's network namespace.
-pub(crate) fn is_ours(process: u32) -> bool {
+pub(crate) fn is_shared_with(process: u32) -> bool {
     let inode = |path: &str| fs::metadata(path).map(|network| network.ino()).ok();
     inode(&format!("/proc/{process}/ns/net")) == inode("/proc/thread-self/ns/net")
 }

@@ -10,7 +10,7 @@ use crate::report::goal::{Measured, figure};
 
 /// Options shared by all scenarios.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Common {
+pub(crate) struct CommonOptions {
     /// Measure a running server instead of starting one.
     #[arg(long, global = true, value_name = "ADDRESS", conflicts_with = "spawn")]
     pub(crate) target: Option<SocketAddr>,
@@ -39,7 +39,7 @@ pub(crate) struct Common {
 }
 
 /// The result for a third-party server, or the hint to install it if it was not measured.
-pub(crate) fn of_peer(common: &Common, peer: Kind, measured: Option<f64>) -> Measured {
+pub(crate) fn peer_result(common: &CommonOptions, peer: Kind, measured: Option<f64>) -> Measured {
     if common.vs.contains(&peer) {
         figure(measured)
     } else {

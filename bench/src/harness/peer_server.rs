@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use crate::harness::clients::Address;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
-use crate::harness::network::{self, Visit};
+use crate::harness::network::{self, NetnsGuard};
 
 /// The startup time limit. A JVM on a busy CPU needs most of it.
-const START_MAX: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between readiness probes.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// The time limit for one readiness probe.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// SOFARegistry's address in its own network namespace, because it refuses loopback.
-const OWN_NETWORK: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
+const NETNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 
 /// A readiness probe: a request to a port, and a string that the response contains once the server
 /// is ready.
@@ -45,7 +45,7 @@ pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
 /// Returns the command that starts a server, and the address it will listen on.
 pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketAddr)> {
     let address = if kind.has_own_network() {
-        SocketAddr::from((OWN_NETWORK, 9600))
+        SocketAddr::from((NETNS_ADDRESS, 9600))
     } else {
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?
     };
@@ -58,7 +58,7 @@ pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketA
 }
 
 /// Waits until the server is ready.
-pub(crate) fn serving(
+pub(crate) fn wait_until_ready(
     kind: Kind,
     process: &mut Child,
     socket: SocketAddr,
@@ -66,12 +66,12 @@ pub(crate) fn serving(
 ) -> io::Result<Address> {
     let address = Address {
         socket,
-        network_of: kind.has_own_network().then(|| process.id()),
-        speaks_tls: false,
+        netns_pid: kind.has_own_network().then(|| process.id()),
+        is_tls: false,
     };
-    let deadline = Instant::now() + START_MAX;
+    let deadline = Instant::now() + START_TIMEOUT;
     let probes = probes(kind, socket.port());
-    while !probes.iter().all(|probe| answers(address, *probe)) {
+    while !probes.iter().all(|probe| passes_probe(address, *probe)) {
         interrupt::check()?;
         if let Some(status) = process.try_wait()? {
             return Err(io::Error::other(format!(
@@ -82,10 +82,10 @@ pub(crate) fn serving(
         if Instant::now() > deadline {
             let last = last_line(folder);
             return Err(io::Error::other(format!(
-                "not ready within {START_MAX:?}: {last}"
+                "not ready within {START_TIMEOUT:?}: {last}"
             )));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(PROBE_INTERVAL);
     }
     Ok(address)
 }
@@ -145,22 +145,22 @@ fn probes(kind: Kind, port: u16) -> Vec<Probe> {
     }
 }
 
-fn answers(address: Address, probe: Probe) -> bool {
-    let ask = || -> io::Result<bool> {
-        if address.network_of.is_some_and(network::is_ours) {
+fn passes_probe(address: Address, probe: Probe) -> bool {
+    let attempt = || -> io::Result<bool> {
+        if address.netns_pid.is_some_and(network::is_shared_with) {
             return Ok(false);
         }
-        let _there = address.network_of.map(Visit::to).transpose()?;
+        let _netns = address.netns_pid.map(NetnsGuard::enter).transpose()?;
         let socket = SocketAddr::new(address.socket.ip(), probe.port);
-        let mut stream = TcpStream::connect_timeout(&socket, ANSWER_MAX)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        let mut stream = TcpStream::connect_timeout(&socket, PROBE_TIMEOUT)?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
         stream.write_all(probe.request.as_bytes())?;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let mut part = [0; 4096];
         loop {
             let len = stream.read(&mut part)?;
-            answer.extend_from_slice(&part[..len]);
-            if String::from_utf8_lossy(&answer).contains(probe.expected) {
+            response.extend_from_slice(&part[..len]);
+            if String::from_utf8_lossy(&response).contains(probe.expected) {
                 return Ok(true);
             }
             if len == 0 {
@@ -169,5 +169,5 @@ fn answers(address: Address, probe: Probe) -> bool {
         }
     };
     // Any error means that the server is not ready yet.
-    ask().unwrap_or(false)
+    attempt().unwrap_or(false)
 }

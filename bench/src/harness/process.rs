@@ -33,18 +33,18 @@ pub(crate) fn cpu_time(pid: u32) -> Duration {
 
 /// A snapshot of the CPU counters of a process's threads.
 #[derive(Debug, Default)]
-pub(crate) struct Threads {
+pub(crate) struct ThreadTimes {
     /// The CPU time of all threads.
     pub(crate) cpu: Duration,
     /// CPU time plus run-queue time, by thread id.
-    wanted: BTreeMap<u32, Duration>,
+    demand: BTreeMap<u32, Duration>,
 }
 
-impl Threads {
+impl ThreadTimes {
     /// Reads the counters of a process. They are empty if it is gone.
     pub(crate) fn of(pid: u32) -> Self {
         let tasks = fs::read_dir(format!("/proc/{pid}/task"));
-        let wanted = tasks.into_iter().flatten().flatten().filter_map(|task| {
+        let demand = tasks.into_iter().flatten().flatten().filter_map(|task| {
             let line = fs::read_to_string(task.path().join("schedstat")).ok()?;
             let mut nanos = line.split(' ').map_while(|nanos| nanos.parse().ok());
             let (ran, waited): (u64, u64) = (nanos.next()?, nanos.next()?);
@@ -52,16 +52,16 @@ impl Threads {
             Some((id, Duration::from_nanos(ran + waited)))
         });
         Self {
-            wanted: wanted.collect(),
+            demand: demand.collect(),
             cpu: cpu_time(pid),
         }
     }
 
     /// Returns how long the busiest thread has run or waited for a CPU since `before`.
-    pub(crate) fn most_wanted_since(&self, before: &Self) -> Duration {
-        let since = self.wanted.iter().map(|(id, wanted)| {
-            let before = before.wanted.get(id).copied().unwrap_or_default();
-            wanted.saturating_sub(before)
+    pub(crate) fn max_demand_since(&self, before: &Self) -> Duration {
+        let since = self.demand.iter().map(|(id, demand)| {
+            let before = before.demand.get(id).copied().unwrap_or_default();
+            demand.saturating_sub(before)
         });
         since.max().unwrap_or_default()
     }

@@ -10,36 +10,36 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 
 /// The minimum interval between lines when there is no terminal.
-const LINE_EVERY: Duration = Duration::from_secs(2);
+const LINE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A progress bar, cleared on drop.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    what: String,
+    label: String,
     steps: usize,
     /// Present only on a terminal.
     bar: Option<ProgressBar>,
     done: Cell<usize>,
-    told: Cell<Option<Instant>>,
+    printed_at: Cell<Option<Instant>>,
 }
 
 impl Progress {
     /// Creates a bar with the given number of steps.
-    pub(crate) fn new(what: impl Into<String>, steps: usize) -> Self {
-        let what = what.into();
+    pub(crate) fn new(label: impl Into<String>, steps: usize) -> Self {
+        let label = label.into();
         let bar = stderr().is_terminal().then(|| {
             let style = "{prefix} [{bar:30.cyan/blue}] {pos}/{len} {msg}";
             let style = ProgressStyle::with_template(style).expect("a valid template");
             ProgressBar::new(steps as u64)
                 .with_style(style.progress_chars("=> "))
-                .with_prefix(what.clone())
+                .with_prefix(label.clone())
         });
         Self {
-            what,
+            label,
             steps,
             bar,
             done: Cell::new(0),
-            told: Cell::new(None),
+            printed_at: Cell::new(None),
         }
     }
 
@@ -49,13 +49,13 @@ impl Progress {
             bar.set_message(phase.to_string());
             bar.tick();
         } else if self
-            .told
+            .printed_at
             .get()
-            .is_none_or(|told| told.elapsed() >= LINE_EVERY)
+            .is_none_or(|printed_at| printed_at.elapsed() >= LINE_INTERVAL)
         {
-            let (what, next) = (&self.what, self.done.get() + 1);
+            let (what, next) = (&self.label, self.done.get() + 1);
             eprintln!("{what}: {phase} ({next} of {})", self.steps);
-            self.told.set(Some(Instant::now()));
+            self.printed_at.set(Some(Instant::now()));
         }
     }
 

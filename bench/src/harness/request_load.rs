@@ -3,28 +3,28 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use crate::harness::clients::{Clients, Receives};
+use crate::harness::clients::{ByteHandler, Clients};
 use crate::harness::meter::{self, Meter, Window};
 use crate::harness::target::Target;
 use crate::report::Report;
 
 /// The time limit for the first responses, and for those in flight at the end of a round.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The protocol of a closed-loop load: how to write requests and recognize responses.
-pub(crate) trait Speaks {
+pub(crate) trait RequestProtocol {
     /// Selects the server address to connect to.
     fn address(target: &Target) -> io::Result<crate::harness::clients::Address>;
 
     /// Appends the connection's handshake.
-    fn greet(&mut self, _connection: usize, _out: &mut Vec<u8>) {}
+    fn write_handshake(&mut self, _connection: usize, _out: &mut Vec<u8>) {}
 
     /// Appends the connection's next request.
-    fn ask(&mut self, connection: usize, out: &mut Vec<u8>);
+    fn write_request(&mut self, connection: usize, out: &mut Vec<u8>);
 
     /// Parses the first message in `bytes`, if it is complete. Returns its length and whether it is
     /// a response.
-    fn hear(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
@@ -33,20 +33,20 @@ pub(crate) trait Speaks {
 }
 
 /// One server with its clients.
-pub(crate) struct Stage<S> {
+pub(crate) struct RequestBench<S> {
     pub(crate) target: Target,
     clients: Clients,
-    load: Load<S>,
-    pub(crate) rounds: Vec<Round>,
+    load: RequestLoad<S>,
+    pub(crate) rounds: Vec<RequestRound>,
 }
 
 /// The result of one round.
-pub(crate) struct Round {
+pub(crate) struct RequestRound {
     answered: usize,
     window: Window,
 }
 
-impl Round {
+impl RequestRound {
     pub(crate) fn per_second(&self) -> f64 {
         self.answered as f64 / self.window.wall.as_secs_f64()
     }
@@ -61,39 +61,39 @@ impl Round {
     }
 }
 
-struct Load<S> {
-    speaks: S,
+struct RequestLoad<S> {
+    protocol: S,
     answered: usize,
-    under_way: usize,
-    stops: bool,
+    in_flight: usize,
+    is_stopping: bool,
     closed: u64,
 }
 
-impl<S: Speaks> Stage<S> {
+impl<S: RequestProtocol> RequestBench<S> {
     /// Connects the clients and completes one request on each connection.
-    pub(crate) fn set_up(speaks: S, target: Target, connections: usize) -> io::Result<Self> {
+    pub(crate) fn set_up(protocol: S, target: Target, connections: usize) -> io::Result<Self> {
         let mut clients = Clients::new()?;
-        let mut load = Load {
-            speaks,
+        let mut load = RequestLoad {
+            protocol,
             answered: 0,
-            under_way: 0,
-            stops: true,
+            in_flight: 0,
+            is_stopping: true,
             closed: 0,
         };
         for connection in clients.connect(S::address(&target)?, connections)? {
-            let mut greeting = Vec::new();
-            load.speaks.greet(connection, &mut greeting);
-            clients.send(connection, &greeting)?;
+            let mut handshake = Vec::new();
+            load.protocol.write_handshake(connection, &mut handshake);
+            clients.send(connection, &handshake)?;
         }
-        let mut stage = Self {
+        let mut bench = Self {
             target,
             clients,
             load,
             rounds: Vec::new(),
         };
-        stage.begin()?;
-        stage.end()?;
-        Ok(stage)
+        bench.send_requests()?;
+        bench.await_responses()?;
+        Ok(bench)
     }
 
     /// Sends requests on all connections for `length`.
@@ -103,73 +103,81 @@ impl<S: Speaks> Stage<S> {
             Meter::start(&self.target),
             Instant::now(),
         );
-        self.load.stops = false;
-        self.begin()?;
+        self.load.is_stopping = false;
+        self.send_requests()?;
         self.clients
             .poll_until(length, &mut self.load, |_| start.elapsed() >= length)?;
-        self.rounds.push(Round {
+        self.rounds.push(RequestRound {
             window: meter.stop(),
             answered: self.load.answered - before,
         });
-        self.load.stops = true;
-        self.end()
+        self.load.is_stopping = true;
+        self.await_responses()
     }
 
-    fn begin(&mut self) -> io::Result<()> {
+    fn send_requests(&mut self) -> io::Result<()> {
         for connection in 0..self.clients.addresses().count() {
             let mut out = Vec::new();
-            self.load.ask(connection, &mut out);
+            self.load.write_request(connection, &mut out);
             self.clients.send(connection, &out)?;
         }
         Ok(())
     }
 
-    fn end(&mut self) -> io::Result<()> {
+    fn await_responses(&mut self) -> io::Result<()> {
         let done = self
             .clients
-            .poll_until(PATIENCE, &mut self.load, |load| load.under_way == 0)?;
+            .poll_until(TIMEOUT, &mut self.load, |load| load.in_flight == 0)?;
         done.then_some(()).ok_or_else(|| {
-            let Load {
-                under_way, closed, ..
+            let RequestLoad {
+                in_flight, closed, ..
             } = self.load;
             io::Error::other(format!(
-                "{}: {under_way} questions were never answered, {closed} connections ended",
+                "{}: {in_flight} questions were never answered, {closed} connections ended",
                 self.target.name
             ))
         })
     }
 
     /// Adds a doubt to the report if the load generator was the bottleneck.
-    pub(crate) fn judge(&self, what: &str, report: &mut Report) {
+    pub(crate) fn check_bottleneck(&self, what: &str, report: &mut Report) {
         let windows: Vec<_> = self.rounds.iter().map(|round| round.window).collect();
-        meter::judge(what, &self.target.name, &windows, report);
+        meter::check_bottleneck(what, &self.target.name, &windows, report);
     }
 }
 
-impl<S: Speaks> Load<S> {
-    fn ask(&mut self, connection: usize, out: &mut Vec<u8>) {
-        self.under_way += 1;
-        self.speaks.ask(connection, out);
+impl<S: RequestProtocol> RequestLoad<S> {
+    fn write_request(&mut self, connection: usize, out: &mut Vec<u8>) {
+        self.in_flight += 1;
+        self.protocol.write_request(connection, out);
     }
 }
 
-impl<S: Speaks> Receives for Load<S> {
-    fn receive(&mut self, connection: usize, bytes: &[u8], out: &mut Vec<u8>) -> io::Result<usize> {
-        let mut taken = 0;
-        while let Some((len, answers)) = self.speaks.hear(connection, &bytes[taken..], out)? {
-            taken += len;
-            if answers {
+impl<S: RequestProtocol> ByteHandler for RequestLoad<S> {
+    fn on_bytes(
+        &mut self,
+        connection: usize,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> io::Result<usize> {
+        let mut consumed = 0;
+        while let Some((len, is_response)) =
+            self.protocol
+                .parse_message(connection, &bytes[consumed..], out)?
+        {
+            consumed += len;
+            if is_response {
                 self.answered += 1;
-                self.under_way -= 1;
-                if !self.stops {
-                    self.ask(connection, out);
+                self.in_flight -= 1;
+                if !self.is_stopping {
+                    self.write_request(connection, out);
                 }
             }
         }
-        Ok(taken)
+        Ok(consumed)
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }

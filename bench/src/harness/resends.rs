@@ -11,50 +11,45 @@ use crate::harness::kind::Kind;
 
 /// Registrations that were sent but not yet accepted.
 #[derive(Debug)]
-pub(crate) struct Resends {
+pub(crate) struct Retries {
     may_refuse: bool,
     /// Frames by connection and request id.
-    waiting: BTreeMap<(usize, u32), Vec<u8>>,
+    pending: BTreeMap<(usize, u32), Vec<u8>>,
     /// The number of retries.
     pub(crate) count: usize,
 }
 
-impl Resends {
+impl Retries {
     /// Creates an empty tracker for a server of this kind.
     pub(crate) fn new(kind: Kind) -> Self {
         Self {
-            may_refuse: kind.promises_less(),
-            waiting: BTreeMap::new(),
+            may_refuse: kind.has_weaker_guarantees(),
+            pending: BTreeMap::new(),
             count: 0,
         }
     }
 
     /// Remembers sent frames if the server is allowed to refuse them.
-    pub(crate) fn sent(&mut self, connection: usize, mut frames: &[u8]) {
+    pub(crate) fn on_sent(&mut self, connection: usize, mut frames: &[u8]) {
         while self.may_refuse
             && let Ok(Some((frame, len))) = first_frame(frames)
         {
             let (first, rest) = frames.split_at(len);
             let key = (connection, frame.request_id);
-            self.waiting.insert(key, first.to_vec());
+            self.pending.insert(key, first.to_vec());
             frames = rest;
         }
     }
 
     /// Forgets an accepted registration.
-    pub(crate) fn taken(&mut self, connection: usize, request_id: u32) {
-        self.waiting.remove(&(connection, request_id));
+    pub(crate) fn on_accepted(&mut self, connection: usize, request_id: u32) {
+        self.pending.remove(&(connection, request_id));
     }
 
     /// Appends a refused frame to `out` for a retry. Returns false if the server was not allowed to
     /// refuse it.
-    pub(crate) fn refused(
-        &mut self,
-        connection: usize,
-        request_id: u32,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        let Some(frame) = self.waiting.get(&(connection, request_id)) else {
+    pub(crate) fn retry(&mut self, connection: usize, request_id: u32, out: &mut Vec<u8>) -> bool {
+        let Some(frame) = self.pending.get(&(connection, request_id)) else {
             return false;
         };
         out.extend_from_slice(frame);
@@ -77,27 +72,27 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_sent_again_until_it_is_taken() {
+    fn a_refused_frame_is_retried_until_it_is_accepted() {
         let [first, second] = heartbeats();
-        let mut resends = Resends::new(Kind::Sofaregistry);
-        resends.sent(7, &[first, second.clone()].concat());
+        let mut retries = Retries::new(Kind::Sofaregistry);
+        retries.on_sent(7, &[first, second.clone()].concat());
         let mut out = Vec::new();
 
-        assert!(resends.refused(7, 2, &mut out));
+        assert!(retries.retry(7, 2, &mut out));
         assert_eq!(out, second);
-        resends.taken(7, 2);
+        retries.on_accepted(7, 2);
 
-        assert!(!resends.refused(7, 2, &mut out));
-        assert!(!resends.refused(8, 1, &mut out));
-        assert_eq!(resends.count, 1);
+        assert!(!retries.retry(7, 2, &mut out));
+        assert!(!retries.retry(8, 1, &mut out));
+        assert_eq!(retries.count, 1);
     }
 
     #[test]
-    fn the_product_must_not_refuse() {
-        let mut resends = Resends::new(Kind::Rollcall);
+    fn rollcall_must_not_refuse() {
+        let mut retries = Retries::new(Kind::Rollcall);
 
-        resends.sent(7, &heartbeats().concat());
+        retries.on_sent(7, &heartbeats().concat());
 
-        assert!(!resends.refused(7, 1, &mut Vec::new()));
+        assert!(!retries.retry(7, 1, &mut Vec::new()));
     }
 }

@@ -15,13 +15,13 @@ const TICKS_MIN: u64 = 100;
 
 /// A snapshot of the tick counters of all CPUs.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Steal {
+pub(crate) struct StealTime {
     stolen: u64,
     /// Busy ticks, including stolen ones.
-    wanted: u64,
+    demanded: u64,
 }
 
-impl Steal {
+impl StealTime {
     /// Reads the current counters. They are zero if the kernel does not provide them.
     pub(crate) fn now() -> Self {
         let text = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -35,7 +35,7 @@ impl Steal {
     }
 
     /// Adds a note to the report if much time was stolen since this snapshot.
-    pub(crate) fn tell(self, what: &str, report: &mut Report) {
+    pub(crate) fn note_if_high(self, what: &str, report: &mut Report) {
         if let Some(percent @ NOTED_FROM_PERCENT..) = self.percent_since() {
             report.note(format!(
                 "{what}: this machine waited for its host for {percent} % of the CPU time that it wanted: compare only with runs that waited as much"
@@ -48,13 +48,13 @@ impl Steal {
         let words = text.lines().next()?.split_whitespace().skip(1);
         let ticks: Vec<u64> = words.map_while(|word| word.parse().ok()).collect();
         let &[user, nice, system, _idle, _iowait, irq, softirq, stolen] = ticks.first_chunk()?;
-        let wanted = user + nice + system + irq + softirq + stolen;
-        Some(Self { stolen, wanted })
+        let demanded = user + nice + system + irq + softirq + stolen;
+        Some(Self { stolen, demanded })
     }
 
     fn percent_until(self, later: Self) -> Option<u64> {
-        let wanted = later.wanted.saturating_sub(self.wanted);
-        (wanted >= TICKS_MIN).then(|| 100 * later.stolen.saturating_sub(self.stolen) / wanted)
+        let demanded = later.demanded.saturating_sub(self.demanded);
+        (demanded >= TICKS_MIN).then(|| 100 * later.stolen.saturating_sub(self.stolen) / demanded)
     }
 }
 
@@ -63,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stolen_counts_against_what_was_wanted_and_not_against_idleness() {
-        let at = |line| Steal::parse(line).expect("eight numbers");
+    fn steal_is_relative_to_demanded_time_and_ignores_idle_time() {
+        let at = |line| StealTime::parse(line).expect("eight numbers");
         let before = at("cpu  1000 0 500 9000 70 0 100 40 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0");
 
         let later = at("cpu  1100 10 530 99000 900 5 105 90 0 0");
@@ -72,6 +72,6 @@ mod tests {
 
         assert_eq!(before.percent_until(later), Some(25));
         assert_eq!(before.percent_until(soon), None);
-        assert!(Steal::now().wanted > 0);
+        assert!(StealTime::now().demanded > 0);
     }
 }

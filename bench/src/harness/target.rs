@@ -15,21 +15,21 @@ use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal
 use tempfile::TempDir;
 
 use crate::harness::clients::Address;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::peer_server;
 use crate::harness::process;
 
-pub(crate) use start::Start;
+pub(crate) use start::Startup;
 
 /// The time limit for a server to log that it is ready.
-const START_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The registration memory limit. It fits all of `box`, which exceeds a node's default limit on a
 /// host that is just large enough.
 const REGISTERED_BYTES_MAX: u64 = 14 << 30;
 /// The read buffer size for HTTP responses.
-const ANSWER_PIECE: usize = 64 << 10;
+const READ_BYTES: usize = 64 << 10;
 
 /// A server to measure. If this program started it, it is killed on drop.
 #[derive(Debug)]
@@ -44,26 +44,26 @@ pub(crate) struct Target {
     http: Option<SocketAddr>,
     /// The Nacos HTTP port, if any.
     nacos_http: Option<u16>,
-    process: Option<Server>,
-    data: Option<TempDir>,
+    process: Option<ChildProcess>,
+    data_dir: Option<TempDir>,
 }
 
 impl Target {
     /// Returns the server under test, followed by the servers to compare it with.
-    pub(crate) fn all(common: &Common, seats: Seats) -> io::Result<Vec<Self>> {
-        let first = Self::first(common, seats)?;
+    pub(crate) fn all(common: &CommonOptions, layout: CpuLayout) -> io::Result<Vec<Self>> {
+        let first = Self::first(common, layout)?;
         let others = common
             .vs
             .iter()
-            .map(|&kind| Self::start(kind, seats, common.cores));
+            .map(|&kind| Self::start(kind, layout, common.cores));
         std::iter::once(Ok(first)).chain(others).collect()
     }
 
     /// Returns the server under test.
-    pub(crate) fn first(common: &Common, seats: Seats) -> io::Result<Self> {
+    pub(crate) fn first(common: &CommonOptions, layout: CpuLayout) -> io::Result<Self> {
         match common.target {
             Some(address) => Ok(Self::running(address)),
-            None => Self::start(common.spawn, seats, common.cores),
+            None => Self::start(common.spawn, layout, common.cores),
         }
     }
 
@@ -76,27 +76,28 @@ impl Target {
             http: None,
             nacos_http: None,
             process: None,
-            data: None,
+            data_dir: None,
         }
     }
 
     /// Starts a server on its CPU and waits until it is ready.
-    pub(crate) fn start(kind: Kind, seats: Seats, cores: usize) -> io::Result<Self> {
+    pub(crate) fn start(kind: Kind, layout: CpuLayout, cores: usize) -> io::Result<Self> {
         let data = data_directory()?;
         let not_started = |error| not_started(kind, &error);
         let (process, address, http, nacos_http) = if kind.is_peer() {
-            let (process, address) = start_peer(kind, seats, &data).map_err(not_started)?;
+            let (process, address) = start_peer(kind, layout, &data).map_err(not_started)?;
             // The r-nacos script puts HTTP on the next port.
             let nacos_http = address.socket.port().checked_add(1);
             (process, address, None, nacos_http)
         } else {
-            let (process, start) = start_ours(kind, seats, cores, &data).map_err(not_started)?;
+            let (process, start) =
+                start_local_build(kind, layout, cores, &data).map_err(not_started)?;
             let address = match kind {
                 Kind::ForNacos => start.nacos_address()?,
-                Kind::ForWatchers => start.plain_address()?,
+                Kind::ForWatchers => start.http_api_address()?,
                 Kind::ForDns | Kind::Echo => start.dns_address()?,
                 Kind::Tls => Address {
-                    speaks_tls: true,
+                    is_tls: true,
                     ..start.address()?
                 },
                 _ => start.address()?,
@@ -110,7 +111,7 @@ impl Target {
             http,
             nacos_http,
             process: Some(process),
-            data: Some(data),
+            data_dir: Some(data),
         })
     }
 
@@ -128,28 +129,28 @@ impl Target {
         name: &str,
         address: Address,
         settings: &[String],
-        seats: Seats,
+        layout: CpuLayout,
     ) -> io::Result<Starting> {
         let binary = match kind {
-            Kind::Other => other()?,
+            Kind::Other => other_binary()?,
             _ => binary()?,
         };
         let mut command = without_nacos(Command::new(binary));
         command.args(settings).args(["--log-format", "json"]);
-        let (process, heard) = execute(command, seats)?;
+        let (process, log) = execute(command, layout)?;
         Ok(Starting {
             name: name.to_owned(),
             address,
             process,
-            heard,
+            log,
         })
     }
 
     /// Kills the server with SIGKILL and restarts it on the same data directory.
-    pub(crate) fn crash(&mut self, seats: Seats, cores: usize) -> io::Result<Start> {
+    pub(crate) fn crash(&mut self, layout: CpuLayout, cores: usize) -> io::Result<Startup> {
         self.process = None;
-        let data = self.data.as_ref().expect("it was started here");
-        let (process, start) = start_ours(self.kind, seats, cores, data)
+        let data = self.data_dir.as_ref().expect("it was started here");
+        let (process, start) = start_local_build(self.kind, layout, cores, data)
             .map_err(|error| not_started(self.kind, &error))?;
         self.process = Some(process);
         self.address = start.address()?;
@@ -168,7 +169,7 @@ impl Target {
     }
 
     fn signal(&self, signal: Signal) {
-        let id = self.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let id = self.pid().and_then(|id| Pid::from_raw(id.cast_signed()));
         if let Some(id) = id {
             // The process may have exited already.
             let _ = kill_process(id, signal);
@@ -176,24 +177,24 @@ impl Target {
     }
 
     /// Returns the data directory.
-    pub(crate) fn data(&self) -> Option<&Path> {
-        Some(self.data.as_ref()?.path())
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        Some(self.data_dir.as_ref()?.path())
     }
 
     /// Returns the process id, if this program started the server.
-    pub(crate) fn id(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         Some(self.process.as_ref()?.0.id())
     }
 
     /// Returns the CPU time used so far, if this program started the server.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
-        Some(process::cpu_time(self.id()?))
+        Some(process::cpu_time(self.pid()?))
     }
 
     /// Sends a GET request and returns the response body, regardless of the status.
     pub(crate) fn get(&self, path: &str) -> io::Result<String> {
-        let nowhere = || io::Error::other(format!("{} has no HTTP port", self.name));
-        get(self.http.ok_or_else(nowhere)?, path)
+        let no_port = || io::Error::other(format!("{} has no HTTP port", self.name));
+        get(self.http.ok_or_else(no_port)?, path)
     }
 
     /// Reads one metric.
@@ -208,29 +209,29 @@ impl Target {
 
     /// Sends a raw HTTP request to the data port and reads the whole response. Returns its size and
     /// the time to the first byte. Fails with `Interrupted` as soon as `is_over` is set.
-    pub(crate) fn ask(
+    pub(crate) fn query(
         &self,
-        question: &[u8],
+        request: &[u8],
         is_over: &AtomicBool,
     ) -> io::Result<(usize, Duration)> {
-        let nowhere = || io::Error::other(format!("{} answers no questions", self.name));
-        let mut stream = TcpStream::connect(self.http.ok_or_else(nowhere)?)?;
-        stream.set_read_timeout(Some(START_MAX))?;
-        let asked_at = Instant::now();
-        stream.write_all(question)?;
-        let (mut buffer, mut len) = (vec![0; ANSWER_PIECE], 0);
-        let mut began = Duration::ZERO;
+        let no_port = || io::Error::other(format!("{} answers no questions", self.name));
+        let mut stream = TcpStream::connect(self.http.ok_or_else(no_port)?)?;
+        stream.set_read_timeout(Some(START_TIMEOUT))?;
+        let sent_at = Instant::now();
+        stream.write_all(request)?;
+        let (mut buffer, mut len) = (vec![0; READ_BYTES], 0);
+        let mut first_byte = Duration::ZERO;
         loop {
             let read = stream.read(&mut buffer)?;
             if len == 0 {
-                began = asked_at.elapsed();
+                first_byte = sent_at.elapsed();
             }
             if len == 0 && buffer[..read].get(8..12) != Some(b" 200") {
                 let line = String::from_utf8_lossy(&buffer[..read.min(200)]).into_owned();
                 return Err(io::Error::other(line));
             }
             if read == 0 {
-                return Ok((len, began));
+                return Ok((len, first_byte));
             }
             if is_over.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
@@ -241,18 +242,18 @@ impl Target {
 
     /// Its resident memory in KiB.
     pub(crate) fn resident_kib(&self) -> Option<u64> {
-        Some(process::resident_kib(self.id()?))
+        Some(process::resident_kib(self.pid()?))
     }
 }
 
 /// Sends a GET request and returns the response body, regardless of the status.
 pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(START_MAX))?;
+    stream.set_read_timeout(Some(START_TIMEOUT))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body);
     Ok(body.unwrap_or_default().to_owned())
 }
 
@@ -261,15 +262,15 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
 pub(crate) struct Starting {
     name: String,
     address: Address,
-    process: Server,
-    heard: start::Heard,
+    process: ChildProcess,
+    log: start::StartupLog,
 }
 
 impl Starting {
     /// Waits until the server is ready.
     pub(crate) fn ready(self) -> io::Result<Target> {
         let name = self.name;
-        let start = self.heard.ready();
+        let start = self.log.ready();
         let start = start.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
         Ok(Target {
             kind: Kind::Rollcall,
@@ -278,7 +279,7 @@ impl Starting {
             http: start.http,
             nacos_http: None,
             process: Some(self.process),
-            data: None,
+            data_dir: None,
         })
     }
 }
@@ -300,17 +301,17 @@ fn not_started(kind: Kind, error: &io::Error) -> io::Error {
 
 /// A child process. It is killed on drop, and when this program exits for any reason.
 #[derive(Debug)]
-struct Server(Child);
+struct ChildProcess(Child);
 
-impl Server {
-    fn spawn(mut command: Command, seats: Seats) -> io::Result<Self> {
+impl ChildProcess {
+    fn spawn(mut command: Command, layout: CpuLayout) -> io::Result<Self> {
         command.stdin(Stdio::null());
-        end_with_this_program(&mut command);
-        Ok(Self(seats.on_server(|| command.spawn())??))
+        kill_on_parent_exit(&mut command);
+        Ok(Self(layout.on_server(|| command.spawn())??))
     }
 }
 
-impl Drop for Server {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Its state is not needed after the measurement.
         let _ = self.0.kill();
@@ -322,19 +323,19 @@ impl Drop for Server {
     unsafe_code,
     reason = "what a process does between fork and exec is only safe if it allocates nothing and takes no lock"
 )]
-fn end_with_this_program(command: &mut Command) {
+fn kill_on_parent_exit(command: &mut Command) {
     // SAFETY: the closure makes one system call and nothing else.
     unsafe {
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
 }
 
-fn start_ours(
+fn start_local_build(
     kind: Kind,
-    seats: Seats,
+    layout: CpuLayout,
     cores: usize,
     data: &TempDir,
-) -> io::Result<(Server, Start)> {
+) -> io::Result<(ChildProcess, Startup)> {
     let command = match kind {
         Kind::Rollcall => without_nacos(rollcall(&binary()?, cores, data)),
         Kind::Unjournaled => {
@@ -347,8 +348,8 @@ fn start_ours(
             command.env("ROLLCALL__NODE__RUNTIME", "epoll");
             command
         }
-        Kind::Tls => sealed(without_nacos(rollcall(&binary()?, cores, data)), data)?,
-        Kind::Other => rollcall(&other()?, cores, data),
+        Kind::Tls => with_tls(without_nacos(rollcall(&binary()?, cores, data)), data)?,
+        Kind::Other => rollcall(&other_binary()?, cores, data),
         Kind::ForNacos | Kind::ForWatchers => {
             let mut command = rollcall(&binary()?, cores, data);
             command.env("ROLLCALL__NACOS__GRPC", "127.0.0.1:0");
@@ -365,38 +366,45 @@ fn start_ours(
         }
         _ => yardstick(kind)?,
     };
-    let (process, heard) = execute(command, seats)?;
-    Ok((process, heard.ready()?))
+    let (process, log) = execute(command, layout)?;
+    Ok((process, log.ready()?))
 }
 
-fn execute(mut command: Command, seats: Seats) -> io::Result<(Server, start::Heard)> {
+fn execute(
+    mut command: Command,
+    layout: CpuLayout,
+) -> io::Result<(ChildProcess, start::StartupLog)> {
     command.stdout(Stdio::null()).stderr(Stdio::piped());
     let executed = Instant::now();
-    let mut process = Server::spawn(command, seats)?;
+    let mut process = ChildProcess::spawn(command, layout)?;
     let lines = process.0.stderr.take().map(BufReader::new);
-    let heard = start::hear(lines.expect("it was piped"), executed);
-    Ok((process, heard))
+    let log = start::read_log(lines.expect("it was piped"), executed);
+    Ok((process, log))
 }
 
-fn start_peer(kind: Kind, seats: Seats, data: &TempDir) -> io::Result<(Server, Address)> {
+fn start_peer(
+    kind: Kind,
+    layout: CpuLayout,
+    data: &TempDir,
+) -> io::Result<(ChildProcess, Address)> {
     if let Err(missing) = peer_server::installed(kind)? {
         return Err(io::Error::other(missing));
     }
     let (command, socket) = peer_server::command(kind, data.path())?;
-    let mut process = Server::spawn(command, seats)?;
-    let address = peer_server::serving(kind, &mut process.0, socket, data.path())?;
+    let mut process = ChildProcess::spawn(command, layout)?;
+    let address = peer_server::wait_until_ready(kind, &mut process.0, socket, data.path())?;
     Ok((process, address))
 }
 
 /// Enables TLS with certificates generated by `rollcall tls init`.
-fn sealed(mut command: Command, data: &TempDir) -> io::Result<Command> {
+fn with_tls(mut command: Command, data: &TempDir) -> io::Result<Command> {
     let folder = data.path().join("tls");
     let mut certify = Command::new(binary()?);
     let hosts = ["tls", "init", "--name", "bench", "--hosts", "localhost"];
     let made = certify.args(hosts).arg("--folder").arg(&folder).output()?;
     if !made.status.success() {
-        let why = String::from_utf8_lossy(&made.stderr).into_owned();
-        return Err(io::Error::other(why));
+        let reason = String::from_utf8_lossy(&made.stderr).into_owned();
+        return Err(io::Error::other(reason));
     }
     command.env("ROLLCALL__TLS__CERTIFICATE", folder.join("node.pem"));
     command.env("ROLLCALL__TLS__KEY", folder.join("node.key"));
@@ -429,7 +437,7 @@ fn rollcall(binary: &Path, cores: usize, data: &TempDir) -> Command {
     command
 }
 
-fn other() -> io::Result<PathBuf> {
+fn other_binary() -> io::Result<PathBuf> {
     let binary = std::env::var_os("ROLLCALL_OTHER").map(PathBuf::from);
     binary.ok_or_else(|| io::Error::other("ROLLCALL_OTHER does not name another build"))
 }

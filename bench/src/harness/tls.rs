@@ -10,9 +10,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
 /// The client side of a TLS connection.
-pub(crate) struct Sealed(Box<ClientConnection>);
+pub(crate) struct TlsClient(Box<ClientConnection>);
 
-impl Sealed {
+impl TlsClient {
     /// Creates a connection. All connections share a session cache and resume sessions, like the
     /// clients of one application.
     pub(crate) fn new() -> io::Result<Self> {
@@ -23,7 +23,7 @@ impl Sealed {
                 .with_safe_default_protocol_versions()
                 .expect("the provider knows them")
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+                .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
                 .with_no_client_auth();
             Arc::new(config)
         });
@@ -33,12 +33,12 @@ impl Sealed {
     }
 
     /// Encrypts plaintext and returns all records that are ready to send.
-    pub(crate) fn say(&mut self, text: &[u8]) -> io::Result<Vec<u8>> {
+    pub(crate) fn encrypt(&mut self, text: &[u8]) -> io::Result<Vec<u8>> {
         self.0.writer().write_all(text)?;
-        self.unsent()
+        self.take_records()
     }
 
-    fn unsent(&mut self) -> io::Result<Vec<u8>> {
+    fn take_records(&mut self) -> io::Result<Vec<u8>> {
         let mut records = Vec::new();
         while self.0.wants_write() {
             self.0.write_tls(&mut records)?;
@@ -48,7 +48,11 @@ impl Sealed {
 
     /// Decrypts `records` and appends the plaintext to `text`. Returns the records to send in
     /// response.
-    pub(crate) fn hear(&mut self, mut records: &[u8], text: &mut Vec<u8>) -> io::Result<Vec<u8>> {
+    pub(crate) fn decrypt(
+        &mut self,
+        mut records: &[u8],
+        text: &mut Vec<u8>,
+    ) -> io::Result<Vec<u8>> {
         while !records.is_empty() {
             self.0.read_tls(&mut records)?;
             self.0.process_new_packets().map_err(io::Error::other)?;
@@ -57,15 +61,15 @@ impl Sealed {
                 _ => {}
             }
         }
-        self.unsent()
+        self.take_records()
     }
 }
 
 /// A verifier that accepts any server certificate.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

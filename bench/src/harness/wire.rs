@@ -28,8 +28,8 @@ const REGISTER_ID_LEN: usize = 36;
 /// Returns a registration id in UUID form that is unique for each `kind` and `number`.
 pub(crate) fn register_id(kind: u16, number: usize) -> String {
     // Real ids are random, so scramble the prefix to avoid a sorted order.
-    let drawn = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-    format!("{drawn:08x}-0000-4000-{kind:04x}-{number:012x}")
+    let scrambled = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    format!("{scrambled:08x}-0000-4000-{kind:04x}-{number:012x}")
 }
 
 /// A publisher or subscriber registration.
@@ -59,7 +59,7 @@ impl Registration {
 
     /// The minimum size of the registration's data: its names, its id as a binary UUID, the
     /// client's address and `text`.
-    pub(crate) fn own_len(&self, text: &str) -> usize {
+    pub(crate) fn data_len(&self, text: &str) -> usize {
         let names = [self.data_id.as_str(), GROUP, ZONE, APP];
         names.map(str::len).iter().sum::<usize>() + UUID_LEN + ADDRESS_LEN + text.len()
     }
@@ -108,7 +108,7 @@ pub(crate) fn text(change: u64, bytes: usize) -> String {
 
 /// Builds a stand-in for a version 1 push that is too large to decode. It has the request id but no
 /// content.
-pub(crate) fn push_of_a_long_list(frame: &[u8]) -> Frame<'_> {
+pub(crate) fn oversized_push(frame: &[u8]) -> Frame<'_> {
     let mut request_id = [0; 4];
     request_id.copy_from_slice(&frame[REQUEST_ID_AT..][..4]);
     Frame {
@@ -184,7 +184,7 @@ fn push_list(boxes: &Boxes) -> Vec<u8> {
 
 /// A template of a service's push to one subscriber, up to the list.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct PushTemplate {
     bytes: Vec<u8>,
     version_at: usize,
     register_id_at: usize,
@@ -192,7 +192,7 @@ pub(crate) struct Opening {
 
 /// The parts of a push, extracted without decoding it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Opened<'a> {
+pub(crate) struct PushParts<'a> {
     /// The datum version.
     pub(crate) version: i64,
     /// The encoded list.
@@ -200,44 +200,44 @@ pub(crate) struct Opened<'a> {
     register_id: &'a [u8],
 }
 
-impl Opening {
+impl PushTemplate {
     /// Builds the template with Rollcall's own encoder.
     pub(crate) fn new(data_id: &str) -> Self {
         let register_id = register_id(0xffff, 0);
         let version = 0x1122_3344_5566_7788;
         let bytes = push_prefix(data_id, &register_id, version);
-        let place = |wanted: &[u8]| {
+        let offset_of = |needle: &[u8]| {
             let found = bytes
-                .windows(wanted.len())
-                .position(|window| window == wanted);
+                .windows(needle.len())
+                .position(|window| window == needle);
             found.expect("it was just written")
         };
         Self {
-            version_at: place(&version.to_be_bytes()),
-            register_id_at: place(register_id.as_bytes()),
+            version_at: offset_of(&version.to_be_bytes()),
+            register_id_at: offset_of(register_id.as_bytes()),
             bytes,
         }
     }
 
     /// Splits a push into its parts. Returns `None` if it does not match the template.
-    pub(crate) fn open<'a>(&self, content: &'a [u8]) -> Option<Opened<'a>> {
+    pub(crate) fn split<'a>(&self, content: &'a [u8]) -> Option<PushParts<'a>> {
         let (prefix, list) = content.split_at_checked(self.bytes.len())?;
-        let behind_version = self.version_at + 8;
-        let behind_id = self.register_id_at + REGISTER_ID_LEN;
+        let version_end = self.version_at + 8;
+        let id_end = self.register_id_at + REGISTER_ID_LEN;
         let is_same = |from: usize, to: usize| prefix[from..to] == self.bytes[from..to];
-        let begins_so = is_same(0, self.version_at)
-            && is_same(behind_version, self.register_id_at)
-            && is_same(behind_id, prefix.len());
-        let version = prefix[self.version_at..behind_version].try_into();
-        begins_so.then(|| Opened {
+        let is_match = is_same(0, self.version_at)
+            && is_same(version_end, self.register_id_at)
+            && is_same(id_end, prefix.len());
+        let version = prefix[self.version_at..version_end].try_into();
+        is_match.then(|| PushParts {
             version: i64::from_be_bytes(version.expect("eight bytes")),
-            register_id: &prefix[self.register_id_at..behind_id],
+            register_id: &prefix[self.register_id_at..id_end],
             list,
         })
     }
 }
 
-impl Opened<'_> {
+impl PushParts<'_> {
     /// Whether the push is addressed to exactly this subscriber.
     pub(crate) fn is_for(&self, register_id: &str) -> bool {
         self.register_id == register_id.as_bytes()
@@ -252,17 +252,17 @@ pub(crate) fn list_len(boxes: &Boxes, publishers: usize) -> usize {
 
 /// The list that every subscriber of a service must receive.
 #[derive(Debug)]
-pub(crate) struct Expected {
-    opening: Opening,
+pub(crate) struct ExpectedList {
+    template: PushTemplate,
     list: Vec<u8>,
     boxes: Boxes,
 }
 
-impl Expected {
+impl ExpectedList {
     /// Expects a list with a single publisher.
     pub(crate) fn new(data_id: &str, boxes: Boxes) -> Self {
         Self {
-            opening: Opening::new(data_id),
+            template: PushTemplate::new(data_id),
             list: push_list(&boxes),
             boxes,
         }
@@ -276,7 +276,7 @@ impl Expected {
 
     /// The fast path: compares bytes with the output of Rollcall's own encoder.
     fn version_if_same_bytes(&self, content: &[u8], register_id: Option<&str>) -> Option<i64> {
-        let push = self.opening.open(content)?;
+        let push = self.template.split(content)?;
         let is_same = push.list == self.list && register_id.is_none_or(|id| push.is_for(id));
         is_same.then_some(push.version)
     }
@@ -295,9 +295,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_push_of_the_expected_list_tells_its_version() {
+    fn a_push_of_the_expected_list_yields_its_version() {
         let boxes: Boxes = ["a"].into_iter().collect();
-        let expected = Expected::new("service", boxes.clone());
+        let expected = ExpectedList::new("service", boxes.clone());
         let me = register_id(1, 7);
 
         let content = push_content("service", &me, 1 << 50, &boxes);
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_push_of_another_list_or_for_another_subscriber_is_not_expected() {
-        let expected = Expected::new("service", ["a"].into_iter().collect());
+        let expected = ExpectedList::new("service", ["a"].into_iter().collect());
         let (me, other) = (register_id(1, 7), register_id(1, 8));
 
         let wrong_list = push_content("service", &me, 1 << 50, &["b"].into_iter().collect());

@@ -5,11 +5,11 @@ use std::io;
 use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 
-use super::{Dialect, Heard, PUBLISHER};
+use super::{PUBLISHER, PubSubProtocol, Received};
 use crate::harness::clients::first_frame;
-use crate::harness::crowd::is_taken;
+use crate::harness::crowd::is_accepted;
 use crate::harness::kind::Kind;
-use crate::harness::wire::{self, Expected, Registration};
+use crate::harness::wire::{self, ExpectedList, Registration};
 
 const DATA_ID: &str = "com.example.Fanout:1.0@DEFAULT";
 
@@ -20,7 +20,7 @@ pub(super) struct Bolt {
     acknowledgement: Vec<u8>,
     register_ids: Vec<String>,
     /// `None` before the first change.
-    expected: Option<Expected>,
+    expected: Option<ExpectedList>,
 }
 
 impl Bolt {
@@ -38,16 +38,16 @@ impl Bolt {
 
     /// SOFARegistry refuses a registration that arrives before another thread has recorded the
     /// connection. Its clients retry.
-    fn may_try_again(&self, connection: usize) -> bool {
+    fn may_retry(&self, connection: usize) -> bool {
         self.kind == Kind::Sofaregistry && connection != PUBLISHER && self.expected.is_none()
     }
 
-    fn on_push(&self, subscriber: usize, frame: &Frame<'_>) -> Heard {
+    fn on_push(&self, subscriber: usize, frame: &Frame<'_>) -> Received {
         let Some(expected) = &self.expected else {
             let push = ReceivedData::decode(frame.content).ok();
             return push
                 .and_then(|push| push.version)
-                .map_or(Heard::Wrong, Heard::Ready);
+                .map_or(Received::Wrong, Received::Ready);
         };
         let named = self
             .kind
@@ -55,11 +55,11 @@ impl Bolt {
             .then(|| self.register_ids[subscriber - 1].as_str());
         expected
             .version_of(frame.content, named)
-            .map_or(Heard::Wrong, Heard::Value)
+            .map_or(Received::Wrong, Received::Value)
     }
 }
 
-impl Dialect for Bolt {
+impl PubSubProtocol for Bolt {
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
         let registration = Registration {
             data_id: DATA_ID.to_owned(),
@@ -78,7 +78,7 @@ impl Dialect for Bolt {
         };
         let request_id = u32::try_from(change).expect("a run ends");
         registration.publish(request_id, &boxes, out);
-        self.expected = Some(Expected::new(DATA_ID, boxes));
+        self.expected = Some(ExpectedList::new(DATA_ID, boxes));
     }
 
     fn ping(&mut self, out: &mut Vec<u8>) {
@@ -89,31 +89,31 @@ impl Dialect for Bolt {
         true
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         let Some((frame, len)) = first_frame(bytes)? else {
             return Ok(None);
         };
-        let heard = match frame.kind {
+        let received = match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
-                let heard = self.on_push(connection, &frame);
+                let received = self.on_push(connection, &frame);
                 if self.kind.is_acknowledged() {
                     wire::append_as(out, &self.acknowledgement, frame.request_id);
                 }
-                heard
+                received
             }
-            FrameKind::HeartbeatAck { .. } => Heard::Pong,
-            FrameKind::Response { .. } if is_taken(&frame) => Heard::Nothing,
-            FrameKind::Response { .. } if self.may_try_again(connection) => {
+            FrameKind::HeartbeatAck { .. } => Received::Pong,
+            FrameKind::Response { .. } if is_accepted(&frame) => Received::Nothing,
+            FrameKind::Response { .. } if self.may_retry(connection) => {
                 self.subscribe(connection, out);
-                Heard::Nothing
+                Received::Nothing
             }
-            _ => Heard::Wrong,
+            _ => Received::Wrong,
         };
-        Ok(Some((heard, len)))
+        Ok(Some((received, len)))
     }
 }

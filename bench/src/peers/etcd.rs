@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value as Json, json};
 
 use super::http1::{chunk, head};
-use super::{Dialect, Heard, invalid};
+use super::{PubSubProtocol, Received, invalid};
 
 const KEY: &str = "com.example.Fanout";
 
@@ -24,24 +24,24 @@ pub(super) struct Etcd {
 
 impl Etcd {
     /// Parses one event, which spans one or more chunks and ends with a newline.
-    fn event(&mut self, bytes: &[u8]) -> io::Result<Option<(Heard, usize)>> {
+    fn parse_event(&mut self, bytes: &[u8]) -> io::Result<Option<(Received, usize)>> {
         self.line.clear();
         let mut at = 0;
         while let Some((data, len)) = chunk(&bytes[at..])? {
             self.line.extend_from_slice(data);
             at += len;
             if data.ends_with(b"\n") {
-                return Ok(Some((self.heard()?, at)));
+                return Ok(Some((self.parse_line()?, at)));
             }
         }
         Ok(None)
     }
 
-    fn heard(&self) -> io::Result<Heard> {
+    fn parse_line(&self) -> io::Result<Received> {
         let event = parsed(&self.line)?;
         let result = &event["result"];
         if result["created"] == true {
-            return Ok(Heard::Ready(0));
+            return Ok(Received::Ready(0));
         }
         let Some(kv) = result["events"].get(0).map(|event| &event["kv"]) else {
             return Err(invalid(event.to_string()));
@@ -51,13 +51,13 @@ impl Etcd {
             .and_then(|text| text.parse().ok());
         let is_expected = kv["value"].as_str() == Some(&self.value);
         Ok(match version {
-            Some(version) if is_expected => Heard::Value(version),
-            _ => Heard::Wrong,
+            Some(version) if is_expected => Received::Value(version),
+            _ => Received::Wrong,
         })
     }
 }
 
-impl Dialect for Etcd {
+impl PubSubProtocol for Etcd {
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
         self.is_watching.resize(subscriber + 1, false);
         let watch = json!({"create_request": {"key": BASE64.encode(KEY)}});
@@ -74,33 +74,33 @@ impl Dialect for Etcd {
         out.extend_from_slice(b"GET /health HTTP/1.1\r\nHost: etcd\r\n\r\n");
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         _: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         if connection != super::PUBLISHER && self.is_watching[connection] {
-            return self.event(bytes);
+            return self.parse_event(bytes);
         }
         let Some(head) = head(bytes)? else {
             return Ok(None);
         };
         let Some(content_len) = head.content_len else {
             self.is_watching[connection] = true;
-            return Ok(Some((Heard::Nothing, head.len)));
+            return Ok(Some((Received::Nothing, head.len)));
         };
         let end = head.len + content_len;
         let Some(body) = bytes.get(head.len..end) else {
             return Ok(None);
         };
-        let answer = parsed(body)?;
-        let heard = match (answer.get("health"), answer.get("header")) {
-            (Some(health), _) if health == "true" => Heard::Pong,
-            (None, Some(_)) => Heard::Nothing,
-            _ => return Err(invalid(answer.to_string())),
+        let response = parsed(body)?;
+        let received = match (response.get("health"), response.get("header")) {
+            (Some(health), _) if health == "true" => Received::Pong,
+            (None, Some(_)) => Received::Nothing,
+            _ => return Err(invalid(response.to_string())),
         };
-        Ok(Some((heard, end)))
+        Ok(Some((received, end)))
     }
 }
 
@@ -129,18 +129,22 @@ mod tests {
         etcd.subscribe(1, &mut Vec::new());
         etcd.publish(7, "seven", &mut Vec::new());
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-        let heard = etcd.next(1, head, &mut Vec::new()).expect("no fault");
-        assert_eq!(heard, Some((Heard::Nothing, head.len())));
+        let received = etcd
+            .parse_message(1, head, &mut Vec::new())
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Nothing, head.len())));
 
         let event = r#"{"result":{"events":[{"kv":{"mod_revision":"42","value":"c2V2ZW4="}}]}}"#;
         let bytes = format!("{:x}\r\n{event}\r\n1\r\n\n\r\n", event.len());
         let bytes = bytes.as_bytes();
         for len in 0..bytes.len() {
-            let heard = etcd.next(1, &bytes[..len], &mut Vec::new());
-            assert_eq!(heard.expect("no fault"), None);
+            let received = etcd.parse_message(1, &bytes[..len], &mut Vec::new());
+            assert_eq!(received.expect("no fault"), None);
         }
 
-        let heard = etcd.next(1, bytes, &mut Vec::new()).expect("no fault");
-        assert_eq!(heard, Some((Heard::Value(42), bytes.len())));
+        let received = etcd
+            .parse_message(1, bytes, &mut Vec::new())
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Value(42), bytes.len())));
     }
 }

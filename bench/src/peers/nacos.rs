@@ -12,19 +12,19 @@ use super::http2::{
     ACK, DATA, END_STREAM, Frame, GO_AWAY, HEADERS, PING, RESET, SETTINGS, call, first_frame,
     first_message, frame, message, preface,
 };
-use super::{Dialect, Heard, Newest, PUBLISHER, invalid};
+use super::{LatestValue, PUBLISHER, PubSubProtocol, Received, invalid};
 use crate::harness::clients::Address;
-use crate::harness::request_load::Speaks;
+use crate::harness::request_load::RequestProtocol;
 use crate::harness::target::Target;
 
 const SERVICE: &str = "com.example.Fanout";
 const GROUP: &str = "DEFAULT_GROUP";
 /// The push stream, which is the first stream of every connection.
-const PUSHES: u32 = 1;
+const PUSH_STREAM: u32 = 1;
 /// Clients of one service.
 #[derive(Debug, Default)]
 pub(super) struct Nacos {
-    newest: Newest,
+    newest: LatestValue,
     /// How many instances the service has.
     instances: usize,
     connections: Vec<Connection>,
@@ -43,52 +43,52 @@ struct Connection {
 
 impl Connection {
     /// Appends the request as a unary call, or holds it back until the connection is open.
-    fn ask(&mut self, kind: &str, request: &Json, out: &mut Vec<u8>) {
+    fn write_request(&mut self, kind: &str, request: &Json, out: &mut Vec<u8>) {
         self.calls += 1;
-        let stream = PUSHES + 2 * self.calls;
+        let stream = PUSH_STREAM + 2 * self.calls;
         let out = if self.is_open { out } else { &mut self.waiting };
         call(stream, "/Request/request", out);
         message(stream, &payload(kind, request), true, out);
     }
 
     /// Handles the response headers or trailers of a call.
-    fn on_headers(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> io::Result<Heard> {
-        let is_begun = self.data.contains_key(&frame.stream);
+    fn on_headers(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> io::Result<Received> {
+        let has_started = self.data.contains_key(&frame.stream);
         if frame.has(END_STREAM) {
-            if frame.stream == PUSHES || !is_begun {
+            if frame.stream == PUSH_STREAM || !has_started {
                 return Err(invalid(format!("call {} failed", frame.stream)));
             }
             self.data.remove(&frame.stream);
-            return Ok(Heard::Nothing);
+            return Ok(Received::Nothing);
         }
         self.data.insert(frame.stream, Vec::new());
-        if frame.stream == PUSHES {
+        if frame.stream == PUSH_STREAM {
             self.is_open = true;
             out.append(&mut self.waiting);
         }
-        Ok(Heard::Nothing)
+        Ok(Received::Nothing)
     }
 
     fn on_data(
         &mut self,
-        newest: &Newest,
+        newest: &LatestValue,
         frame: &Frame<'_>,
         out: &mut Vec<u8>,
-    ) -> io::Result<Heard> {
+    ) -> io::Result<Received> {
         let data = self.data.entry(frame.stream).or_default();
         data.extend_from_slice(frame.payload);
-        let mut heard = Heard::Nothing;
-        let mut taken = 0;
-        while let Some((bytes, len)) = first_message(&data[taken..]) {
+        let mut received = Received::Nothing;
+        let mut consumed = 0;
+        while let Some((bytes, len)) = first_message(&data[consumed..]) {
             let (kind, body) = fields_of(bytes)?;
             match on_message(newest, kind, body, out)? {
-                Heard::Nothing => {}
-                counts => heard = counts,
+                Received::Nothing => {}
+                counts => received = counts,
             }
-            taken += len;
+            consumed += len;
         }
-        data.drain(..taken);
-        Ok(heard)
+        data.drain(..consumed);
+        Ok(received)
     }
 }
 
@@ -135,12 +135,12 @@ impl Nacos {
                 "BatchInstanceRequest"
             }
         };
-        self.connections[PUBLISHER].ask(kind, &request, out);
+        self.connections[PUBLISHER].write_request(kind, &request, out);
     }
 }
 
-impl Dialect for Nacos {
-    fn greet(&mut self, out: &mut Vec<u8>) {
+impl PubSubProtocol for Nacos {
+    fn write_handshake(&mut self, out: &mut Vec<u8>) {
         self.open(PUBLISHER, out);
         // Metadata from an instance's first registration is kept forever. Register without any, so
         // that it can change later.
@@ -153,7 +153,7 @@ impl Dialect for Nacos {
             "module": "naming", "requestId": "1", "namespace": "public", "serviceName": SERVICE, "groupName": GROUP,
             "subscribe": true, "clusters": "",
         });
-        self.connections[subscriber].ask("SubscribeServiceRequest", &request, out);
+        self.connections[subscriber].write_request("SubscribeServiceRequest", &request, out);
     }
 
     fn publish(&mut self, change: u64, text: &str, out: &mut Vec<u8>) {
@@ -168,85 +168,94 @@ impl Dialect for Nacos {
 
     fn ping(&mut self, out: &mut Vec<u8>) {
         let request = json!({"module": "internal", "requestId": "3"});
-        self.connections[PUBLISHER].ask("HealthCheckRequest", &request, out);
+        self.connections[PUBLISHER].write_request("HealthCheckRequest", &request, out);
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
-        let Some((came, len)) = first_frame(bytes)? else {
+    ) -> io::Result<Option<(Received, usize)>> {
+        let Some((incoming, len)) = first_frame(bytes)? else {
             return Ok(None);
         };
         let at = &mut self.connections[connection];
-        let heard = match came.kind {
-            HEADERS => at.on_headers(&came, out)?,
-            DATA => at.on_data(&self.newest, &came, out)?,
-            SETTINGS | PING if !came.has(ACK) => {
-                let back = if came.kind == PING { came.payload } else { &[] };
-                frame(came.kind, ACK, 0, back, out);
-                Heard::Nothing
+        let received = match incoming.kind {
+            HEADERS => at.on_headers(&incoming, out)?,
+            DATA => at.on_data(&self.newest, &incoming, out)?,
+            SETTINGS | PING if !incoming.has(ACK) => {
+                let back = if incoming.kind == PING {
+                    incoming.payload
+                } else {
+                    &[]
+                };
+                frame(incoming.kind, ACK, 0, back, out);
+                Received::Nothing
             }
             RESET | GO_AWAY => {
                 return Err(invalid(format!(
                     "the server ended call {}: {:?}",
-                    came.stream, came.payload
+                    incoming.stream, incoming.payload
                 )));
             }
-            _ => Heard::Nothing,
+            _ => Received::Nothing,
         };
-        Ok(Some((heard, len)))
+        Ok(Some((received, len)))
     }
 }
 
-fn on_message(newest: &Newest, kind: &[u8], body: &[u8], out: &mut Vec<u8>) -> io::Result<Heard> {
+fn on_message(
+    newest: &LatestValue,
+    kind: &[u8],
+    body: &[u8],
+    out: &mut Vec<u8>,
+) -> io::Result<Received> {
     if kind == b"NotifySubscriberRequest" {
         return on_push(newest, body, out);
     }
-    let said: Json = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
+    let json: Json = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
     match kind {
         b"ClientDetectionRequest" => {
-            answer("ClientDetectionResponse", &said, out);
-            Ok(Heard::Nothing)
+            write_response("ClientDetectionResponse", &json, out);
+            Ok(Received::Nothing)
         }
-        _ if said["resultCode"] != 200 => Err(invalid(said.to_string())),
-        b"SubscribeServiceResponse" => Ok(Heard::Ready(0)),
-        b"HealthCheckResponse" => Ok(Heard::Pong),
-        b"InstanceResponse" | b"BatchInstanceResponse" => Ok(Heard::Nothing),
-        _ => Ok(Heard::Wrong),
+        _ if json["resultCode"] != 200 => Err(invalid(json.to_string())),
+        b"SubscribeServiceResponse" => Ok(Received::Ready(0)),
+        b"HealthCheckResponse" => Ok(Received::Pong),
+        b"InstanceResponse" | b"BatchInstanceResponse" => Ok(Received::Nothing),
+        _ => Ok(Received::Wrong),
     }
 }
 
 /// Scans a push for the relevant fields. Parsing all of it would take longer than the server needs
 /// to send it.
-fn on_push(newest: &Newest, body: &[u8], out: &mut Vec<u8>) -> io::Result<Heard> {
-    let number = behind(br#""requestId":""#, body).map_or("", |it| until_quote(it));
-    answer(
+fn on_push(newest: &LatestValue, body: &[u8], out: &mut Vec<u8>) -> io::Result<Received> {
+    let number = after_marker(br#""requestId":""#, body).map_or("", |it| until_quote(it));
+    write_response(
         "NotifySubscriberResponse",
         &json!({ "requestId": number }),
         out,
     );
     let mut expected = &newest.text[..];
     let mut rest = body;
-    while let Some(found) = behind(br#""text":""#, rest) {
+    while let Some(found) = after_marker(br#""text":""#, rest) {
         let text = until_quote(found);
         let Some(left) = expected.strip_prefix(text.as_bytes()) else {
-            return Ok(Heard::Wrong);
+            return Ok(Received::Wrong);
         };
         (expected, rest) = (left, &found[text.len()..]);
     }
-    let version = behind(br#""lastRefTime":"#, body).unwrap_or_default();
+    let version = after_marker(br#""lastRefTime":"#, body).unwrap_or_default();
     let digits = version.iter().take_while(|byte| byte.is_ascii_digit());
     let version = std::str::from_utf8(&version[..digits.count()]).ok();
     Ok(match version.and_then(|version| version.parse().ok()) {
-        Some(version) if expected.is_empty() => Heard::Value(version),
-        _ => Heard::Wrong,
+        Some(version) if expected.is_empty() => Received::Value(version),
+        _ => Received::Wrong,
     })
 }
 
-fn behind<'a>(text: &[u8], bytes: &'a [u8]) -> Option<&'a [u8]> {
+fn after_marker<'a>(text: &[u8], bytes: &'a [u8]) -> Option<&'a [u8]> {
     let at = memchr::memmem::find(bytes, text)?;
     Some(&bytes[at + text.len()..])
 }
@@ -259,10 +268,10 @@ fn until_quote(bytes: &[u8]) -> &str {
 /// Appends the connection preface and the setup request.
 fn open(out: &mut Vec<u8>) {
     preface(out);
-    call(PUSHES, "/BiRequestStream/requestBiStream", out);
+    call(PUSH_STREAM, "/BiRequestStream/requestBiStream", out);
     let setup = json!({"module": "internal", "clientVersion": "Nacos-Rust-Client:v1", "tenant": "", "labels": {}});
     let setup = payload("ConnectionSetupRequest", &setup);
-    message(PUSHES, &setup, false, out);
+    message(PUSH_STREAM, &setup, false, out);
 }
 
 /// Builds the JSON of an instance registration.
@@ -274,9 +283,9 @@ fn instance(number: usize, service: &str, metadata: Json) -> Json {
 }
 
 /// Appends the response to a server request.
-fn answer(kind: &str, asked: &Json, out: &mut Vec<u8>) {
-    let answer = json!({"resultCode": 200, "errorCode": 0, "success": true, "requestId": asked["requestId"]});
-    message(PUSHES, &payload(kind, &answer), false, out);
+fn write_response(kind: &str, request: &Json, out: &mut Vec<u8>) {
+    let response = json!({"resultCode": 200, "errorCode": 0, "success": true, "requestId": request["requestId"]});
+    message(PUSH_STREAM, &payload(kind, &response), false, out);
 }
 
 /// Encodes a Nacos `Payload`. Field 2 is the metadata, with the type in its field 3. Field 3 is the
@@ -299,7 +308,7 @@ fn fields_of(payload: &[u8]) -> io::Result<(&[u8], &[u8])> {
 
 /// Appends a length-delimited protobuf field.
 fn field(number: u8, bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(number << 3 | BYTES);
+    out.push(number << 3 | LENGTH_DELIMITED);
     let mut len = bytes.len();
     while len >= 0x80 {
         out.push(u8::try_from(len & 0x7f).expect("seven bits") | 0x80);
@@ -310,10 +319,10 @@ fn field(number: u8, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The protobuf wire type of length-delimited fields.
-const BYTES: u8 = 2;
+const LENGTH_DELIMITED: u8 = 2;
 
 /// Returns the first field with the given number. All fields before it must be length-delimited.
-fn find(wanted: u8, mut message: &[u8]) -> io::Result<&[u8]> {
+fn find(field_number: u8, mut message: &[u8]) -> io::Result<&[u8]> {
     while let Some((&tag, rest)) = message.split_first() {
         let mut len = 0;
         let mut digits = 0;
@@ -326,10 +335,10 @@ fn find(wanted: u8, mut message: &[u8]) -> io::Result<&[u8]> {
         }
         let start = digits as usize;
         let bytes = rest.get(start..start.saturating_add(len));
-        let Some(bytes) = bytes.filter(|_| tag & 7 == BYTES) else {
+        let Some(bytes) = bytes.filter(|_| tag & 7 == LENGTH_DELIMITED) else {
             return Err(invalid("a message of another form"));
         };
-        if tag >> 3 == wanted {
+        if tag >> 3 == field_number {
             return Ok(bytes);
         }
         message = &rest[start + len..];
@@ -341,11 +350,11 @@ fn find(wanted: u8, mut message: &[u8]) -> io::Result<&[u8]> {
 /// and only a few digits change.
 #[derive(Debug)]
 pub(crate) struct Registrations {
-    connections: Vec<Registering>,
+    connections: Vec<RegistrationConnection>,
 }
 
 #[derive(Debug)]
-struct Registering {
+struct RegistrationConnection {
     /// A complete encoded call. The stream id appears in both frame headers.
     call: Vec<u8>,
     streams_at: [usize; 2],
@@ -353,7 +362,7 @@ struct Registering {
     calls: u32,
     is_open: bool,
     /// Whether a request is waiting for the connection to open.
-    waits: bool,
+    has_pending_request: bool,
 }
 
 /// The placeholder for the changing digits.
@@ -375,13 +384,13 @@ impl Registrations {
             let second = bytes.len();
             message(0, &payload("InstanceRequest", &request), true, &mut bytes);
             let number_at = bytes.windows(NUMBER.len()).position(|it| it == NUMBER.as_bytes());
-            Registering {
+            RegistrationConnection {
                 streams_at: [STREAM_AT, second + STREAM_AT],
                 number_at: number_at.expect("it was written there"),
                 call: bytes,
                 calls: 0,
                 is_open: false,
-                waits: false,
+                has_pending_request: false,
             }
         });
         Self {
@@ -390,10 +399,10 @@ impl Registrations {
     }
 }
 
-impl Registering {
-    fn ask(&mut self, out: &mut Vec<u8>) {
+impl RegistrationConnection {
+    fn write_request(&mut self, out: &mut Vec<u8>) {
         self.calls += 1;
-        let (stream, number) = (PUSHES + 2 * self.calls, format!("{:010}", self.calls));
+        let (stream, number) = (PUSH_STREAM + 2 * self.calls, format!("{:010}", self.calls));
         for at in self.streams_at {
             self.call[at..][..4].copy_from_slice(&stream.to_be_bytes());
         }
@@ -402,68 +411,72 @@ impl Registering {
     }
 }
 
-impl Speaks for Registrations {
+impl RequestProtocol for Registrations {
     fn address(target: &Target) -> io::Result<Address> {
         Ok(target.address)
     }
 
-    fn greet(&mut self, _: usize, out: &mut Vec<u8>) {
+    fn write_handshake(&mut self, _: usize, out: &mut Vec<u8>) {
         open(out);
     }
 
-    fn ask(&mut self, connection: usize, out: &mut Vec<u8>) {
+    fn write_request(&mut self, connection: usize, out: &mut Vec<u8>) {
         let at = &mut self.connections[connection];
         if at.is_open {
-            at.ask(out);
+            at.write_request(out);
         } else {
-            at.waits = true;
+            at.has_pending_request = true;
         }
     }
 
-    fn hear(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> io::Result<Option<(usize, bool)>> {
-        let Some((came, len)) = first_frame(bytes)? else {
+        let Some((incoming, len)) = first_frame(bytes)? else {
             return Ok(None);
         };
         let at = &mut self.connections[connection];
-        let answers = came.kind == DATA && came.stream != PUSHES;
-        match came.kind {
-            HEADERS if came.stream == PUSHES => {
+        let is_response = incoming.kind == DATA && incoming.stream != PUSH_STREAM;
+        match incoming.kind {
+            HEADERS if incoming.stream == PUSH_STREAM => {
                 at.is_open = true;
-                if std::mem::take(&mut at.waits) {
-                    at.ask(out);
+                if std::mem::take(&mut at.has_pending_request) {
+                    at.write_request(out);
                 }
             }
-            DATA if answers && !has(came.payload, br#""resultCode":200"#) => {
-                let said = String::from_utf8_lossy(came.payload);
-                return Err(invalid(format!("a registration is refused: {said}")));
+            DATA if is_response && !contains(incoming.payload, br#""resultCode":200"#) => {
+                let body = String::from_utf8_lossy(incoming.payload);
+                return Err(invalid(format!("a registration is refused: {body}")));
             }
-            SETTINGS | PING if !came.has(ACK) => {
-                let back = if came.kind == PING { came.payload } else { &[] };
-                frame(came.kind, ACK, 0, back, out);
+            SETTINGS | PING if !incoming.has(ACK) => {
+                let back = if incoming.kind == PING {
+                    incoming.payload
+                } else {
+                    &[]
+                };
+                frame(incoming.kind, ACK, 0, back, out);
             }
             RESET | GO_AWAY => return Err(invalid("the server ended a call")),
             _ => {}
         }
-        Ok(Some((len, answers)))
+        Ok(Some((len, is_response)))
     }
 }
 
-fn has(bytes: &[u8], text: &[u8]) -> bool {
+fn contains(bytes: &[u8], text: &[u8]) -> bool {
     memchr::memmem::find(bytes, text).is_some()
 }
 
 /// Clients that send instance heartbeats over persistent HTTP connections.
 #[derive(Debug)]
-pub(crate) struct Beats {
-    beats: Vec<Vec<u8>>,
+pub(crate) struct Heartbeats {
+    requests: Vec<Vec<u8>>,
 }
 
-impl Beats {
+impl Heartbeats {
     /// Creates the connections, each for a different instance of one service.
     pub(crate) fn new(connections: usize) -> Self {
         let beat = |number: usize| {
@@ -478,21 +491,21 @@ impl Beats {
                 .into_bytes()
         };
         Self {
-            beats: (0..connections).map(beat).collect(),
+            requests: (0..connections).map(beat).collect(),
         }
     }
 }
 
-impl Speaks for Beats {
+impl RequestProtocol for Heartbeats {
     fn address(target: &Target) -> io::Result<Address> {
         target.address_of_nacos_http()
     }
 
-    fn ask(&mut self, connection: usize, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.beats[connection]);
+    fn write_request(&mut self, connection: usize, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.requests[connection]);
     }
 
-    fn hear(
+    fn parse_message(
         &mut self,
         _: usize,
         bytes: &[u8],
@@ -510,7 +523,7 @@ impl Speaks for Beats {
         let Some(body) = bytes.get(head + 4..head + 4 + len) else {
             return Ok(None);
         };
-        if has(body, b"clientBeatInterval") {
+        if contains(body, b"clientBeatInterval") {
             Ok(Some((head + 4 + len, true)))
         } else {
             Err(invalid(String::from_utf8_lossy(body)))
@@ -527,7 +540,7 @@ mod tests {
         let request = json!({"requestId": "9", "serviceInfo": service});
         let mut out = Vec::new();
         message(
-            PUSHES,
+            PUSH_STREAM,
             &payload("NotifySubscriberRequest", &request),
             false,
             &mut out,
@@ -545,42 +558,42 @@ mod tests {
         let mut acknowledged = Vec::new();
 
         let (first, at) = nacos
-            .next(1, &bytes, &mut acknowledged)
+            .parse_message(1, &bytes, &mut acknowledged)
             .expect("no fault")
             .expect("a whole frame");
-        assert_eq!((first, acknowledged.len()), (Heard::Nothing, 0));
-        let second = nacos.next(1, &bytes[at..], &mut acknowledged);
+        assert_eq!((first, acknowledged.len()), (Received::Nothing, 0));
+        let second = nacos.parse_message(1, &bytes[at..], &mut acknowledged);
 
         assert_eq!(
             second.expect("no fault"),
-            Some((Heard::Value(42), bytes.len() - at))
+            Some((Received::Value(42), bytes.len() - at))
         );
         let (frame, _) = first_frame(&acknowledged)
             .expect("no fault")
             .expect("an answer");
-        let (answer, _) = first_message(frame.payload).expect("a message");
+        let (response, _) = first_message(frame.payload).expect("a message");
         assert_eq!(
-            fields_of(answer).expect("no fault").0,
+            fields_of(response).expect("no fault").0,
             b"NotifySubscriberResponse"
         );
     }
 
     #[test]
-    fn nothing_is_asked_before_the_server_knows_the_connection() {
+    fn no_request_is_sent_before_the_connection_is_open() {
         let mut nacos = Nacos::new(1);
-        let mut said = Vec::new();
-        nacos.greet(&mut said);
-        let greeted = said.len();
-        nacos.ping(&mut said);
-        assert_eq!(said.len(), greeted);
+        let mut output = Vec::new();
+        nacos.write_handshake(&mut output);
+        let greeted = output.len();
+        nacos.ping(&mut output);
+        assert_eq!(output.len(), greeted);
 
         let mut headers = Vec::new();
-        frame(HEADERS, 0, PUSHES, &[], &mut headers);
-        let heard = nacos
-            .next(PUBLISHER, &headers, &mut said)
+        frame(HEADERS, 0, PUSH_STREAM, &[], &mut headers);
+        let received = nacos
+            .parse_message(PUBLISHER, &headers, &mut output)
             .expect("no fault");
 
-        assert_eq!(heard, Some((Heard::Nothing, headers.len())));
-        assert!(said.len() > greeted);
+        assert_eq!(received, Some((Received::Nothing, headers.len())));
+        assert!(output.len() > greeted);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Dialect, Heard, Newest, first_line, invalid, number};
+use super::{LatestValue, PubSubProtocol, Received, first_line, invalid, number};
 
 const SUBJECT: &str = "com.example.Fanout";
 /// Turns off per-command acknowledgements, as real clients do.
@@ -11,26 +11,26 @@ const CONNECT: &[u8] = b"CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
 /// Clients of one subject.
 #[derive(Debug, Default)]
 pub(super) struct Nats {
-    newest: Newest,
+    newest: LatestValue,
     /// Whether each subscription is confirmed. The response to the first ping after `SUB` confirms
     /// it.
     is_ready: Vec<bool>,
 }
 
 impl Nats {
-    fn on_pong(&mut self, connection: usize) -> Heard {
+    fn on_pong(&mut self, connection: usize) -> Received {
         match self.is_ready.get_mut(connection) {
             Some(ready) if !*ready => {
                 *ready = true;
-                Heard::Ready(0)
+                Received::Ready(0)
             }
-            _ => Heard::Pong,
+            _ => Received::Pong,
         }
     }
 }
 
-impl Dialect for Nats {
-    fn greet(&mut self, out: &mut Vec<u8>) {
+impl PubSubProtocol for Nats {
+    fn write_handshake(&mut self, out: &mut Vec<u8>) {
         out.extend_from_slice(CONNECT);
     }
 
@@ -51,12 +51,12 @@ impl Dialect for Nats {
         out.extend_from_slice(b"PING\r\n");
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         let Some((line, head)) = first_line(bytes) else {
             return Ok(None);
         };
@@ -65,14 +65,14 @@ impl Dialect for Nats {
             Some(b"MSG") => {
                 let end = head + number(words.next_back().unwrap_or_default())?;
                 let message = bytes.get(head..end).filter(|_| bytes.len() >= end + 2);
-                Ok(message.map(|text| (self.newest.heard(text), end + 2)))
+                Ok(message.map(|text| (self.newest.check(text), end + 2)))
             }
             Some(b"PING") => {
                 out.extend_from_slice(b"PONG\r\n");
-                Ok(Some((Heard::Nothing, head)))
+                Ok(Some((Received::Nothing, head)))
             }
             Some(b"PONG") => Ok(Some((self.on_pong(connection), head))),
-            Some(b"INFO") => Ok(Some((Heard::Nothing, head))),
+            Some(b"INFO") => Ok(Some((Received::Nothing, head))),
             _ => Err(invalid(String::from_utf8_lossy(line))),
         }
     }
@@ -83,30 +83,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_taken_when_it_is_complete() {
+    fn a_message_is_parsed_when_it_is_complete() {
         let mut nats = Nats::default();
         nats.publish(7, "seven", &mut Vec::new());
         let message = b"MSG com.example.Fanout 1 5\r\nseven\r\n";
 
         for len in 0..message.len() {
-            let heard = nats.next(1, &message[..len], &mut Vec::new());
-            assert_eq!(heard.expect("no fault"), None);
+            let received = nats.parse_message(1, &message[..len], &mut Vec::new());
+            assert_eq!(received.expect("no fault"), None);
         }
-        let heard = nats.next(1, message, &mut Vec::new()).expect("no fault");
-        assert_eq!(heard, Some((Heard::Value(7), message.len())));
+        let received = nats
+            .parse_message(1, message, &mut Vec::new())
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Value(7), message.len())));
     }
 
     #[test]
-    fn the_first_pong_of_a_subscriber_says_that_it_is_one() {
+    fn the_first_pong_confirms_the_subscription() {
         let mut nats = Nats::default();
         nats.subscribe(1, &mut Vec::new());
         let mut pong = |connection| {
-            let heard = nats.next(connection, b"PONG\r\n", &mut Vec::new());
-            heard.expect("no fault").expect("a whole line").0
+            let received = nats.parse_message(connection, b"PONG\r\n", &mut Vec::new());
+            received.expect("no fault").expect("a whole line").0
         };
 
-        assert_eq!(pong(0), Heard::Pong);
-        assert_eq!(pong(1), Heard::Ready(0));
-        assert_eq!(pong(1), Heard::Pong);
+        assert_eq!(pong(0), Received::Pong);
+        assert_eq!(pong(1), Received::Ready(0));
+        assert_eq!(pong(1), Received::Pong);
     }
 }

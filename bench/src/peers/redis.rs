@@ -3,19 +3,24 @@
 
 use std::io;
 
-use super::{Dialect, Heard, Newest, first_line, invalid, number};
+use super::{LatestValue, PubSubProtocol, Received, first_line, invalid, number};
 
 const CHANNEL: &str = "com.example.Fanout";
 
 /// Clients of one channel.
 #[derive(Debug, Default)]
 pub(super) struct Redis {
-    newest: Newest,
+    newest: LatestValue,
 }
 
 impl Redis {
     /// Parses an array reply: a subscription confirmation or a message.
-    fn parts(&self, bytes: &[u8], head: usize, count: usize) -> io::Result<Option<(Heard, usize)>> {
+    fn parts(
+        &self,
+        bytes: &[u8],
+        head: usize,
+        count: usize,
+    ) -> io::Result<Option<(Received, usize)>> {
         let mut parts = [&bytes[..0]; 3];
         if count != parts.len() {
             return Err(invalid(format!(
@@ -31,12 +36,12 @@ impl Redis {
             *part = found;
             at += len;
         }
-        let heard = match parts[0] {
-            b"subscribe" => Heard::Ready(0),
-            b"message" => self.newest.heard(parts[2]),
-            _ => Heard::Wrong,
+        let received = match parts[0] {
+            b"subscribe" => Received::Ready(0),
+            b"message" => self.newest.check(parts[2]),
+            _ => Received::Wrong,
         };
-        Ok(Some((heard, at)))
+        Ok(Some((received, at)))
     }
 }
 
@@ -55,7 +60,7 @@ fn part_of(bytes: &[u8]) -> io::Result<Option<(&[u8], usize)>> {
     }
 }
 
-impl Dialect for Redis {
+impl PubSubProtocol for Redis {
     fn subscribe(&mut self, _: usize, out: &mut Vec<u8>) {
         command(out, &["SUBSCRIBE", CHANNEL]);
     }
@@ -69,20 +74,20 @@ impl Dialect for Redis {
         command(out, &["PING"]);
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         _: usize,
         bytes: &[u8],
         _: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         let Some((line, len)) = first_line(bytes) else {
             return Ok(None);
         };
         match line.split_first() {
             Some((b'*', count)) => self.parts(bytes, len, number(count)?),
-            Some((b'+', b"PONG")) => Ok(Some((Heard::Pong, len))),
+            Some((b'+', b"PONG")) => Ok(Some((Received::Pong, len))),
             // The reply to `PUBLISH`: the number of receivers.
-            Some((b':', _)) => Ok(Some((Heard::Nothing, len))),
+            Some((b':', _)) => Ok(Some((Received::Nothing, len))),
             _ => Err(invalid(String::from_utf8_lossy(line))),
         }
     }
@@ -100,17 +105,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_taken_when_it_is_complete() {
+    fn a_message_is_parsed_when_it_is_complete() {
         let mut redis = Redis::default();
         redis.publish(7, "seven", &mut Vec::new());
         let message = b"*3\r\n$7\r\nmessage\r\n$2\r\nch\r\n$5\r\nseven\r\n";
 
         for len in 0..message.len() {
-            let heard = redis.next(1, &message[..len], &mut Vec::new());
-            assert_eq!(heard.expect("no fault"), None);
+            let received = redis.parse_message(1, &message[..len], &mut Vec::new());
+            assert_eq!(received.expect("no fault"), None);
         }
-        let heard = redis.next(1, message, &mut Vec::new()).expect("no fault");
-        assert_eq!(heard, Some((Heard::Value(7), message.len())));
+        let received = redis
+            .parse_message(1, message, &mut Vec::new())
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Value(7), message.len())));
     }
 
     #[test]
@@ -119,18 +126,20 @@ mod tests {
         redis.publish(7, "seven", &mut Vec::new());
 
         let old = b"*3\r\n$7\r\nmessage\r\n$2\r\nch\r\n$3\r\nsix\r\n";
-        let heard = redis.next(1, old, &mut Vec::new()).expect("no fault");
+        let received = redis
+            .parse_message(1, old, &mut Vec::new())
+            .expect("no fault");
 
-        assert_eq!(heard, Some((Heard::Wrong, old.len())));
+        assert_eq!(received, Some((Received::Wrong, old.len())));
     }
 
     #[test]
-    fn an_error_of_the_server_is_told() {
+    fn a_server_error_is_returned() {
         let mut redis = Redis::default();
 
-        let heard = redis.next(1, b"-ERR max number of clients\r\n", &mut Vec::new());
+        let received = redis.parse_message(1, b"-ERR max number of clients\r\n", &mut Vec::new());
 
-        let error = heard.expect_err("an error");
+        let error = received.expect_err("an error");
         assert_eq!(error.to_string(), "-ERR max number of clients");
     }
 }

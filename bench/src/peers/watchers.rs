@@ -7,30 +7,30 @@ use std::io;
 use memchr::memmem;
 
 use super::http1::head;
-use super::{Dialect, Heard, Newest, PUBLISHER};
+use super::{LatestValue, PUBLISHER, PubSubProtocol, Received};
 
 const SERVICE: &str = "/v1/services/com.example.Fanout";
 /// The keepalive comment that watchers receive when nothing changes.
-const SIGN_OF_LIFE: &[u8] = b":";
+const KEEPALIVE: &[u8] = b":";
 /// Providers that do not change.
 const OTHERS: usize = 9;
 
 /// Watchers of one service.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
-    newest: Newest,
+    newest: LatestValue,
     /// The meaning of each pending response to the publisher, in order.
-    awaited: VecDeque<Heard>,
-    watchers: Vec<Watcher>,
+    awaited: VecDeque<Received>,
+    watchers: Vec<WatcherState>,
 }
 
 /// The state of a watcher's connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Watcher {
+enum WatcherState {
     #[default]
-    Asked,
-    Answered,
-    Shown,
+    Requested,
+    HasHeaders,
+    HasList,
 }
 
 impl Watchers {
@@ -41,11 +41,11 @@ impl Watchers {
         );
         out.extend_from_slice(head.as_bytes());
         out.extend_from_slice(text.as_bytes());
-        self.awaited.push_back(Heard::Nothing);
+        self.awaited.push_back(Received::Nothing);
     }
 
     /// Parses a response to the publisher.
-    fn answer(&mut self, bytes: &[u8]) -> io::Result<Option<(Heard, usize)>> {
+    fn parse_response(&mut self, bytes: &[u8]) -> io::Result<Option<(Received, usize)>> {
         let Some(head) = head(bytes)? else {
             return Ok(None);
         };
@@ -53,37 +53,38 @@ impl Watchers {
         if bytes.len() < end {
             return Ok(None);
         }
-        let heard = self.awaited.pop_front();
-        Ok(Some((heard.unwrap_or(Heard::Wrong), end)))
+        let received = self.awaited.pop_front();
+        Ok(Some((received.unwrap_or(Received::Wrong), end)))
     }
 
     /// Parses an event, which ends with an empty line.
-    fn event(&mut self, connection: usize, bytes: &[u8]) -> Option<(Heard, usize)> {
+    fn parse_event(&mut self, connection: usize, bytes: &[u8]) -> Option<(Received, usize)> {
         let len = memmem::find(bytes, b"\n\n")? + 2;
         let event = &bytes[..len];
-        if event.starts_with(SIGN_OF_LIFE) {
-            return Some((Heard::Nothing, len));
+        if event.starts_with(KEEPALIVE) {
+            return Some((Received::Nothing, len));
         }
-        let former = std::mem::replace(&mut self.watchers[connection], Watcher::Shown);
+        let former = std::mem::replace(&mut self.watchers[connection], WatcherState::HasList);
         let is_newest = memmem::find(event, &self.newest.text).is_some();
-        let heard = match (former, is_newest) {
-            (Watcher::Answered, _) => Heard::Ready(0),
-            (_, true) => Heard::Value(self.newest.change),
-            (_, false) => Heard::Wrong,
+        let received = match (former, is_newest) {
+            (WatcherState::HasHeaders, _) => Received::Ready(0),
+            (_, true) => Received::Value(self.newest.change),
+            (_, false) => Received::Wrong,
         };
-        Some((heard, len))
+        Some((received, len))
     }
 }
 
-impl Dialect for Watchers {
-    fn greet(&mut self, out: &mut Vec<u8>) {
+impl PubSubProtocol for Watchers {
+    fn write_handshake(&mut self, out: &mut Vec<u8>) {
         for number in 1..=OTHERS {
             self.put(&format!("10.0.0.{number}:12200"), "", out);
         }
     }
 
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
-        self.watchers.resize(subscriber + 1, Watcher::Asked);
+        self.watchers
+            .resize(subscriber + 1, WatcherState::Requested);
         let request = format!(
             "GET {SERVICE} HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"
         );
@@ -98,24 +99,24 @@ impl Dialect for Watchers {
     fn ping(&mut self, out: &mut Vec<u8>) {
         let request = "GET /nacos/v1/console/health/liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
         out.extend_from_slice(request.as_bytes());
-        self.awaited.push_back(Heard::Pong);
+        self.awaited.push_back(Received::Pong);
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         _: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         if connection == PUBLISHER {
-            return self.answer(bytes);
+            return self.parse_response(bytes);
         }
-        if self.watchers[connection] != Watcher::Asked {
-            return Ok(self.event(connection, bytes));
+        if self.watchers[connection] != WatcherState::Requested {
+            return Ok(self.parse_event(connection, bytes));
         }
         Ok(head(bytes)?.map(|head| {
-            self.watchers[connection] = Watcher::Answered;
-            (Heard::Nothing, head.len)
+            self.watchers[connection] = WatcherState::HasHeaders;
+            (Received::Nothing, head.len)
         }))
     }
 }
@@ -130,21 +131,23 @@ mod tests {
         watchers.subscribe(1, &mut Vec::new());
         let next = |watchers: &mut Watchers, bytes: &[u8]| {
             for len in 0..bytes.len() {
-                let heard = watchers.next(1, &bytes[..len], &mut Vec::new());
-                assert_eq!(heard.expect("no fault"), None);
+                let received = watchers.parse_message(1, &bytes[..len], &mut Vec::new());
+                assert_eq!(received.expect("no fault"), None);
             }
-            let heard = watchers.next(1, bytes, &mut Vec::new()).expect("no fault");
-            assert_eq!(heard.expect("it is complete").1, bytes.len());
-            heard.map(|(heard, _)| heard)
+            let received = watchers
+                .parse_message(1, bytes, &mut Vec::new())
+                .expect("no fault");
+            assert_eq!(received.expect("it is complete").1, bytes.len());
+            received.map(|(received, _)| received)
         };
 
         let head = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n";
-        assert_eq!(next(&mut watchers, head), Some(Heard::Nothing));
+        assert_eq!(next(&mut watchers, head), Some(Received::Nothing));
         let list = b"data: {}\n\n";
-        assert_eq!(next(&mut watchers, list), Some(Heard::Ready(0)));
+        assert_eq!(next(&mut watchers, list), Some(Received::Ready(0)));
 
         watchers.publish(7, "seven", &mut Vec::new());
         let change = b"data: seven\n\n";
-        assert_eq!(next(&mut watchers, change), Some(Heard::Value(7)));
+        assert_eq!(next(&mut watchers, change), Some(Received::Value(7)));
     }
 }

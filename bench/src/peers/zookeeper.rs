@@ -4,7 +4,7 @@
 
 use std::io;
 
-use super::{Dialect, Heard, Newest, invalid};
+use super::{LatestValue, PubSubProtocol, Received, invalid};
 
 const NODE: &[u8] = b"/fanout";
 /// The longest session timeout that the server grants. It must outlast the rounds of other servers
@@ -15,34 +15,34 @@ const READ: i32 = 4;
 const WRITE: i32 = 5;
 const PING: i32 = 11;
 /// The xid of a watch notification.
-const NOTICE: i32 = -1;
+const NOTIFICATION_XID: i32 = -1;
 /// The xid of every ping.
-const PINGED: i32 = -2;
+const PING_XID: i32 = -2;
 /// This client uses one fixed xid per kind of request, which identifies the response.
-const CREATED: i32 = 1;
-const WRITTEN: i32 = 2;
-const FIRST_READ: i32 = 3;
-const READ_AGAIN: i32 = 4;
+const CREATE_XID: i32 = 1;
+const WRITE_XID: i32 = 2;
+const FIRST_READ_XID: i32 = 3;
+const REREAD_XID: i32 = 4;
 /// All ACL permissions.
-const ALL_RIGHTS: i32 = 31;
+const ALL_PERMISSIONS: i32 = 31;
 /// The offset of `mzxid`, the last modifying transaction, in the `Stat` that follows a znode's
 /// data.
-const WRITTEN_BY_AT: usize = 8;
+const MZXID_AT: usize = 8;
 
 /// Clients of one znode.
 #[derive(Debug, Default)]
 pub(super) struct Zookeeper {
-    newest: Newest,
+    newest: LatestValue,
     /// Whether each connection has established its session.
     has_session: Vec<bool>,
 }
 
 impl Zookeeper {
-    fn on_session(&mut self, connection: usize, message: &[u8]) -> io::Result<Heard> {
+    fn on_session(&mut self, connection: usize, message: &[u8]) -> io::Result<Received> {
         self.has_session[connection] = true;
         let granted_ms = int(message, 4)?;
         if granted_ms == SESSION_MS {
-            Ok(Heard::Nothing)
+            Ok(Received::Nothing)
         } else {
             Err(invalid(format!(
                 "a session of {granted_ms} ms, not {SESSION_MS}"
@@ -50,28 +50,28 @@ impl Zookeeper {
         }
     }
 
-    fn on_answer(&self, message: &[u8], out: &mut Vec<u8>) -> io::Result<Heard> {
-        let (number, error) = (int(message, 0)?, int(message, 12)?);
+    fn on_response(&self, message: &[u8], out: &mut Vec<u8>) -> io::Result<Received> {
+        let (xid, error) = (int(message, 0)?, int(message, 12)?);
         let body = &message[16..];
         if error != 0 {
-            return Err(invalid(format!("request {number}: error {error}")));
+            return Err(invalid(format!("request {xid}: error {error}")));
         }
-        match number {
-            NOTICE => {
-                read(READ_AGAIN, out);
-                Ok(Heard::Nothing)
+        match xid {
+            NOTIFICATION_XID => {
+                read(REREAD_XID, out);
+                Ok(Received::Nothing)
             }
-            PINGED => Ok(Heard::Pong),
-            CREATED | WRITTEN => Ok(Heard::Nothing),
-            FIRST_READ => Ok(Heard::Ready(value(body)?.1)),
-            READ_AGAIN => {
+            PING_XID => Ok(Received::Pong),
+            CREATE_XID | WRITE_XID => Ok(Received::Nothing),
+            FIRST_READ_XID => Ok(Received::Ready(value(body)?.1)),
+            REREAD_XID => {
                 let (text, version) = value(body)?;
-                Ok(match self.newest.heard(text) {
-                    Heard::Value(_) => Heard::Value(version),
+                Ok(match self.newest.check(text) {
+                    Received::Value(_) => Received::Value(version),
                     other => other,
                 })
             }
-            _ => Ok(Heard::Wrong),
+            _ => Ok(Received::Wrong),
         }
     }
 
@@ -89,14 +89,14 @@ impl Zookeeper {
     }
 }
 
-impl Dialect for Zookeeper {
-    fn greet(&mut self, out: &mut Vec<u8>) {
+impl PubSubProtocol for Zookeeper {
+    fn write_handshake(&mut self, out: &mut Vec<u8>) {
         self.session(super::PUBLISHER, out);
-        request(CREATED, CREATE, out, |out| {
+        request(CREATE_XID, CREATE, out, |out| {
             bytes(NODE, out);
             bytes(b"", out);
             out.extend_from_slice(&1_i32.to_be_bytes());
-            out.extend_from_slice(&ALL_RIGHTS.to_be_bytes());
+            out.extend_from_slice(&ALL_PERMISSIONS.to_be_bytes());
             bytes(b"world", out);
             bytes(b"anyone", out);
             // Flags: a persistent znode.
@@ -106,12 +106,12 @@ impl Dialect for Zookeeper {
 
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
         self.session(subscriber, out);
-        read(FIRST_READ, out);
+        read(FIRST_READ_XID, out);
     }
 
     fn publish(&mut self, change: u64, text: &str, out: &mut Vec<u8>) {
         self.newest.set(change, text);
-        request(WRITTEN, WRITE, out, |out| {
+        request(WRITE_XID, WRITE, out, |out| {
             bytes(NODE, out);
             bytes(text.as_bytes(), out);
             // Match any version.
@@ -120,15 +120,15 @@ impl Dialect for Zookeeper {
     }
 
     fn ping(&mut self, out: &mut Vec<u8>) {
-        request(PINGED, PING, out, |_| {});
+        request(PING_XID, PING, out, |_| {});
     }
 
-    fn next(
+    fn parse_message(
         &mut self,
         connection: usize,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> io::Result<Option<(Heard, usize)>> {
+    ) -> io::Result<Option<(Received, usize)>> {
         let Some(len) = bytes.first_chunk() else {
             return Ok(None);
         };
@@ -137,26 +137,26 @@ impl Dialect for Zookeeper {
         let Some(message) = bytes.get(4..end) else {
             return Ok(None);
         };
-        let heard = if self.has_session[connection] {
-            self.on_answer(message, out)?
+        let received = if self.has_session[connection] {
+            self.on_response(message, out)?
         } else {
             self.on_session(connection, message)?
         };
-        Ok(Some((heard, end)))
+        Ok(Some((received, end)))
     }
 }
 
 /// Appends a request that reads the value and sets a watch.
-fn read(number: i32, out: &mut Vec<u8>) {
-    request(number, READ, out, |out| {
+fn read(xid: i32, out: &mut Vec<u8>) {
+    request(xid, READ, out, |out| {
         bytes(NODE, out);
         out.push(1);
     });
 }
 
-fn request(number: i32, kind: i32, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
+fn request(xid: i32, kind: i32, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     framed(out, |out| {
-        out.extend_from_slice(&number.to_be_bytes());
+        out.extend_from_slice(&xid.to_be_bytes());
         out.extend_from_slice(&kind.to_be_bytes());
         body(out);
     });
@@ -178,8 +178,8 @@ fn bytes(bytes: &[u8], out: &mut Vec<u8>) {
 /// Returns the znode data at the start of `message`, and the zxid that wrote it.
 fn value(message: &[u8]) -> io::Result<(&[u8], i64)> {
     let len = usize::try_from(int(message, 0)?).unwrap_or(0);
-    let facts = message.get(4 + len + WRITTEN_BY_AT..);
-    let version = facts.and_then(<[u8]>::first_chunk);
+    let stat = message.get(4 + len + MZXID_AT..);
+    let version = stat.and_then(<[u8]>::first_chunk);
     let version = version.ok_or_else(|| invalid("data without facts"))?;
     Ok((&message[4..][..len], i64::from_be_bytes(*version)))
 }
@@ -194,10 +194,10 @@ fn int(message: &[u8], at: usize) -> io::Result<i32> {
 mod tests {
     use super::*;
 
-    fn answer(number: i32, body: &[u8]) -> Vec<u8> {
+    fn answer(xid: i32, body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         framed(&mut out, |out| {
-            out.extend_from_slice(&number.to_be_bytes());
+            out.extend_from_slice(&xid.to_be_bytes());
             out.extend_from_slice(&[0; 8 + 4]);
             out.extend_from_slice(body);
         });
@@ -205,26 +205,30 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_makes_the_subscriber_read_and_what_it_reads_counts() {
+    fn a_notification_triggers_a_read_that_counts_as_the_delivery() {
         let mut zookeeper = Zookeeper {
             has_session: vec![true; 2],
             ..Zookeeper::default()
         };
         zookeeper.publish(7, "seven", &mut Vec::new());
-        let mut asked = Vec::new();
+        let mut output = Vec::new();
 
-        let notice = answer(NOTICE, &[0; 12]);
-        let heard = zookeeper.next(1, &notice, &mut asked).expect("no fault");
-        assert_eq!(heard, Some((Heard::Nothing, notice.len())));
-        assert!(asked.ends_with(b"/fanout\x01"), "{asked:?}");
+        let notice = answer(NOTIFICATION_XID, &[0; 12]);
+        let received = zookeeper
+            .parse_message(1, &notice, &mut output)
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Nothing, notice.len())));
+        assert!(output.ends_with(b"/fanout\x01"), "{output:?}");
 
         let mut body = Vec::new();
         bytes(b"seven", &mut body);
         body.extend_from_slice(&[0; 8]);
         body.extend_from_slice(&42_i64.to_be_bytes());
         body.extend_from_slice(&[0; 52]);
-        let data = answer(READ_AGAIN, &body);
-        let heard = zookeeper.next(1, &data, &mut asked).expect("no fault");
-        assert_eq!(heard, Some((Heard::Value(42), data.len())));
+        let data = answer(REREAD_XID, &body);
+        let received = zookeeper
+            .parse_message(1, &data, &mut output)
+            .expect("no fault");
+        assert_eq!(received, Some((Received::Value(42), data.len())));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn bytes(bytes: usize) -> String {
 }
 
 /// Formats a number with about three significant digits and thousands separators.
-pub(crate) fn shown(value: f64) -> String {
+pub(crate) fn format_number(value: f64) -> String {
     let digits = match value.abs() {
         size if size >= 100.0 => 0,
         size if size >= 10.0 => 1,
@@ -49,8 +49,8 @@ pub(crate) fn shown(value: f64) -> String {
         .strip_prefix('-')
         .map_or(("", whole), |whole| ("-", whole));
     let mut grouped = String::new();
-    for (place, digit) in whole.char_indices() {
-        if place > 0 && (whole.len() - place).is_multiple_of(3) {
+    for (index, digit) in whole.char_indices() {
+        if index > 0 && (whole.len() - index).is_multiple_of(3) {
             grouped.push(',');
         }
         grouped.push(digit);
@@ -71,12 +71,15 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_the_digits_that_count() {
-        let shown: Vec<_> = [0.0, 0.1234, 1.5, 12.34, 531_207.4, -1_000.0]
-            .map(shown)
+    fn numbers_keep_their_significant_digits() {
+        let formatted: Vec<_> = [0.0, 0.1234, 1.5, 12.34, 531_207.4, -1_000.0]
+            .map(format_number)
             .into();
 
-        assert_eq!(shown, ["0", "0.123", "1.5", "12.3", "531,207", "-1,000"]);
+        assert_eq!(
+            formatted,
+            ["0", "0.123", "1.5", "12.3", "531,207", "-1,000"]
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value as Json, json};
 
 use super::Report;
-use super::figures::shown;
+use super::figures::format_number;
 
 const NOT_MEASURED: &str = "not measured: see the problems";
 
@@ -110,10 +110,10 @@ impl Bound {
         }
     }
 
-    fn shown(self, unit: &str) -> String {
+    fn format(self, unit: &str) -> String {
         match self {
-            Self::AtMost(bound) => format!("≤ {}{unit}", shown(bound)),
-            Self::AtLeast(bound) => format!("≥ {}{unit}", shown(bound)),
+            Self::AtMost(bound) => format!("≤ {}{unit}", format_number(bound)),
+            Self::AtLeast(bound) => format!("≥ {}{unit}", format_number(bound)),
         }
     }
 }
@@ -143,11 +143,11 @@ impl Goal {
     /// Converts the goal to a table row.
     pub(super) fn row(&self) -> Map<String, Json> {
         let measured = match &self.measured {
-            Measured::Figure(figure) => format!("{}{}", shown(*figure), self.unit),
-            Measured::Missing(why) | Measured::NotHere(why) => why.clone(),
+            Measured::Figure(figure) => format!("{}{}", format_number(*figure), self.unit),
+            Measured::Missing(reason) | Measured::NotHere(reason) => reason.clone(),
         };
         let bound = |bound: Option<Bound>| {
-            bound.map_or_else(|| "-".to_owned(), |bound| bound.shown(self.unit))
+            bound.map_or_else(|| "-".to_owned(), |bound| bound.format(self.unit))
         };
         let row = json!({
             "measure": self.measure,
@@ -190,8 +190,8 @@ mod tests {
 
         let row = goal.row();
 
-        let shown = ["must", "stretch", "met"].map(|column| &row[column]);
-        assert_eq!(shown, ["-", "-", "measured"]);
+        let cells = ["must", "stretch", "met"].map(|column| &row[column]);
+        assert_eq!(cells, ["-", "-", "measured"]);
     }
 
     #[test]

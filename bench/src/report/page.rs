@@ -4,7 +4,7 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value as Json;
 
-use super::figures::shown;
+use super::figures::format_number;
 use super::glossary::{GLOSSARY, meaning};
 use super::table::{self, Table};
 use super::{Chapter, Goal, Headline, Measured, Report};
@@ -50,7 +50,7 @@ pub(super) fn page(report: &Report) -> String {
 }
 
 fn fact(report: &Report, name: &str) -> String {
-    table::shown(&report.environment[name])
+    table::format_cell(&report.environment[name])
 }
 
 /// Renders whether the result is valid, with its problems and notes.
@@ -84,7 +84,7 @@ fn headlines(headlines: &[Headline]) -> Markup {
                     div.card {
                         p.figure { (headline.figure) }
                         p.what { (headline.what) }
-                        p.beside { (headline.beside) }
+                        p.beside { (headline.comparison) }
                     }
                 }
             }
@@ -104,9 +104,9 @@ fn goals(report: &Report) -> Markup {
                         @let row = goal.row();
                         tr {
                             th { (goal.measure) }
-                            td class=(measured(goal)) { (table::shown(&row["measured"])) }
-                            td { (table::shown(&row["must"])) }
-                            td { (table::shown(&row["stretch"])) }
+                            td class=(measured(goal)) { (table::format_cell(&row["measured"])) }
+                            td { (table::format_cell(&row["must"])) }
+                            td { (table::format_cell(&row["stretch"])) }
                             td { span class=(met(goal)) { (goal.met()) } }
                         }
                     } }
@@ -179,9 +179,11 @@ fn heading(name: &str) -> String {
 fn cell(value: &Json) -> String {
     match value {
         Json::Null => "–".to_owned(),
-        Json::Number(number) => number.as_f64().map_or_else(|| number.to_string(), shown),
+        Json::Number(number) => number
+            .as_f64()
+            .map_or_else(|| number.to_string(), format_number),
         Json::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join("  "),
-        other => table::shown(other),
+        other => table::format_cell(other),
     }
 }
 
@@ -193,7 +195,7 @@ fn environment(report: &Report) -> Markup {
             dl.facts {
                 @for (name, fact) in facts.into_iter().flatten() {
                     dt { (heading(name)) }
-                    dd { (table::shown(fact)) }
+                    dd { (table::format_cell(fact)) }
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use hdrhistogram::Histogram;
 use maud::{Markup, html};
 
-use super::figures::shown;
+use super::figures::format_number;
 use super::scale::Scale;
 
 /// The plot size in SVG units. The page scales it.
@@ -51,13 +51,13 @@ struct Axis {
 #[derive(Clone, Copy, Debug)]
 enum AxisKind {
     /// Linear or logarithmic, depending on the values.
-    Fitting,
+    Auto,
     /// Linear, from zero to the largest value.
     Extent,
     /// Logarithmic.
-    Powers,
+    Logarithmic,
     /// From 0 to 100 percent.
-    Share,
+    Percent,
 }
 
 /// The data of one server or one kind of event.
@@ -71,7 +71,7 @@ pub(crate) struct Series {
 
 /// A series with absolute timestamps, which the plot makes relative to the earliest point.
 #[derive(Clone, Debug)]
-pub(crate) struct Moments {
+pub(crate) struct TimeSeries {
     /// The series name, as in [`Series`].
     pub(crate) name: String,
     /// Polylines of timestamped values.
@@ -100,21 +100,24 @@ impl Plot {
             title,
             x: Axis {
                 label,
-                kind: AxisKind::Powers,
+                kind: AxisKind::Logarithmic,
             },
             y: Axis {
                 label: "% of all",
-                kind: AxisKind::Share,
+                kind: AxisKind::Percent,
             },
             quantiles: quantiles.collect(),
-            series: times.iter().map(|(name, all)| shares(name, all)).collect(),
+            series: times
+                .iter()
+                .map(|(name, all)| cumulative_series(name, all))
+                .collect(),
             begin: None,
             events: Vec::new(),
         }
     }
 
     /// Plots values over the seconds of the run.
-    pub(crate) fn over_time(title: String, label: &'static str, moments: Vec<Moments>) -> Self {
+    pub(crate) fn over_time(title: String, label: &'static str, moments: Vec<TimeSeries>) -> Self {
         let all = || moments.iter().flat_map(|series| &series.lines).flatten();
         let begin = all().map(|(at, _)| *at).min();
         let since = |at: Instant| {
@@ -165,7 +168,7 @@ impl Plot {
             },
             y: Axis {
                 label: y,
-                kind: AxisKind::Fitting,
+                kind: AxisKind::Auto,
             },
             series,
             quantiles: Vec::new(),
@@ -196,12 +199,12 @@ impl Plot {
         };
         let x = self.x.scale(points().map(|(x, _)| *x));
         let y = self.y.scale(points().map(|(_, y)| *y));
-        let place = |(vx, vy): (f64, f64)| {
+        let position = |(vx, vy): (f64, f64)| {
             let width = WIDTH - LEFT - RIGHT;
             let height = HEIGHT - TOP - BOTTOM;
             (
-                LEFT + x.place(vx) * width,
-                TOP + (1.0 - y.place(vy)) * height,
+                LEFT + x.position(vx) * width,
+                TOP + (1.0 - y.position(vy)) * height,
             )
         };
         let (left, bottom) = (LEFT, HEIGHT - BOTTOM);
@@ -211,19 +214,19 @@ impl Plot {
                 @if self.quantiles.is_empty() { (self.legend(colour)) }
                 svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(self.title) {
                     @for (value, name) in y.ticks() {
-                        @let (_, at) = place((0.0, value));
+                        @let (_, at) = position((0.0, value));
                         line.grid x1=(left) x2=(WIDTH - RIGHT) y1=(at) y2=(at) {}
                         text.y x=(left - 6.0) y=(at + 4.0) { (name) }
                     }
                     @for (value, name) in x.ticks() {
-                        @let (at, _) = place((value, 0.0));
+                        @let (at, _) = position((value, 0.0));
                         line.grid x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
                         text.x x=(at) y=(bottom + 16.0) { (name) }
                     }
                     text.x x=((left + WIDTH - RIGHT) / 2.0) y=(HEIGHT - 6.0) { (self.x.label) }
                     text.label transform=(format!("translate(12 {}) rotate(-90)", (TOP + bottom) / 2.0)) { (self.y.label) }
                     @for (number, (value, what)) in self.events.iter().enumerate() {
-                        @let (at, _) = place((*value, 0.0));
+                        @let (at, _) = position((*value, 0.0));
                         line.event x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
                         // In the right half, put the label before the marker so that it fits.
                         @let (class, x) = if at < WIDTH / 2.0 { ("event", at + 4.0) } else { ("event before", at - 4.0) };
@@ -232,7 +235,7 @@ impl Plot {
                     @for series in &self.series {
                         g class=(colour(&series.name)) {
                             title { (series.name) }
-                            @for line in &series.lines { (draw_line(line.iter().map(|point| place(*point)))) }
+                            @for line in &series.lines { (draw_line(line.iter().map(|point| position(*point)))) }
                         }
                     }
                 }
@@ -264,7 +267,7 @@ impl Plot {
                     @for (series, row) in self.series.iter().zip(&self.quantiles) {
                         tr {
                             th { (swatch(&colour(&series.name))) (series.name) }
-                            @for cell in row { td { (shown(*cell)) } }
+                            @for cell in row { td { (format_number(*cell)) } }
                         }
                     }
                 }
@@ -276,10 +279,10 @@ impl Plot {
 impl Axis {
     fn scale(self, values: impl Iterator<Item = f64>) -> Scale {
         match self.kind {
-            AxisKind::Fitting => Scale::fitting(values),
+            AxisKind::Auto => Scale::auto(values),
             AxisKind::Extent => Scale::between(0.0, values.fold(0.0, f64::max)),
-            AxisKind::Powers => Scale::powers(values),
-            AxisKind::Share => Scale::between(0.0, 100.0),
+            AxisKind::Logarithmic => Scale::logarithmic(values),
+            AxisKind::Percent => Scale::between(0.0, 100.0),
         }
     }
 }
@@ -294,7 +297,7 @@ fn swatch(class: &str) -> Markup {
 }
 
 /// Converts a histogram to a cumulative distribution over milliseconds.
-fn shares(name: &str, times: &Histogram<u64>) -> Series {
+fn cumulative_series(name: &str, times: &Histogram<u64>) -> Series {
     let all = times.len() as f64;
     let mut below = 0;
     let mut line = vec![(times.min() as f64 / 1e6, 0.0)];
@@ -345,7 +348,7 @@ mod tests {
             times.record(nanos).expect("in range");
         }
 
-        let series = shares("server", &times);
+        let series = cumulative_series("server", &times);
 
         let last = series.lines[0].last().expect("points");
         assert!((last.0 - 9.0).abs() < 0.01, "{last:?}");
@@ -353,10 +356,10 @@ mod tests {
     }
 
     #[test]
-    fn an_event_stands_where_its_time_is() {
+    fn an_event_is_drawn_at_its_time() {
         let begin = Instant::now();
         let at = |seconds| begin + std::time::Duration::from_secs(seconds);
-        let moments = Moments {
+        let moments = TimeSeries {
             name: "server".to_owned(),
             lines: vec![vec![(begin, 1.0), (at(10), 2.0)]],
         };

@@ -1,10 +1,10 @@
 //! Axis scales: maps values to positions and chooses tick labels.
 
-use super::figures::shown;
+use super::figures::format_number;
 
 /// The ratio of largest to smallest value from which a logarithmic scale is used, to keep small
 /// values distinguishable.
-const SPREAD_FOR_POWERS: f64 = 25.0;
+const LOG_SCALE_FROM_RATIO: f64 = 25.0;
 /// The approximate number of ticks per axis.
 const TICKS: f64 = 5.0;
 
@@ -19,10 +19,10 @@ pub(super) struct Scale {
 impl Scale {
     /// Returns a linear scale that covers zero and all values, or a logarithmic one if the values
     /// spread widely.
-    pub(super) fn fitting(values: impl Iterator<Item = f64>) -> Self {
+    pub(super) fn auto(values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ends(values);
-        if low > 0.0 && high / low >= SPREAD_FOR_POWERS {
-            return Self::powers_between(low, high);
+        if low > 0.0 && high / low >= LOG_SCALE_FROM_RATIO {
+            return Self::logarithmic_between(low, high);
         }
         let high = if high > low.min(0.0) { high } else { low + 1.0 };
         let step = step(high - low.min(0.0));
@@ -34,9 +34,9 @@ impl Scale {
     }
 
     /// Returns a logarithmic scale.
-    pub(super) fn powers(values: impl Iterator<Item = f64>) -> Self {
+    pub(super) fn logarithmic(values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ends(values.filter(|value| *value > 0.0));
-        Self::powers_between(low.max(1e-6), high.max(1e-5))
+        Self::logarithmic_between(low.max(1e-6), high.max(1e-5))
     }
 
     /// Returns a linear scale with the given ends.
@@ -48,11 +48,11 @@ impl Scale {
         }
     }
 
-    fn powers_between(low: f64, high: f64) -> Self {
+    fn logarithmic_between(low: f64, high: f64) -> Self {
         // End at 1, 2 or 5 times a power of ten. Whole decades could leave half the plot empty.
-        let low = named_powers(low / 10.0, low).last().unwrap_or(low);
+        let low = log_ticks(low / 10.0, low).last().unwrap_or(low);
         let above = |end: &f64| *end > low * 1.001;
-        let high = named_powers(high, high * 10.0).find(above).unwrap_or(high);
+        let high = log_ticks(high, high * 10.0).find(above).unwrap_or(high);
         Self {
             low,
             high,
@@ -61,13 +61,13 @@ impl Scale {
     }
 
     /// Returns the position of a value on the axis, from 0 to 1.
-    pub(super) fn place(&self, value: f64) -> f64 {
-        let place = if self.is_log {
+    pub(super) fn position(&self, value: f64) -> f64 {
+        let position = if self.is_log {
             (value.max(self.low) / self.low).ln() / (self.high / self.low).ln()
         } else {
             (value - self.low) / (self.high - self.low)
         };
-        place.clamp(0.0, 1.0)
+        position.clamp(0.0, 1.0)
     }
 
     /// Returns the tick values and their labels.
@@ -81,7 +81,7 @@ impl Scale {
                 .filter(|(value, _)| *value <= self.high + step * 1e-6)
                 .collect();
         }
-        let all: Vec<_> = named_powers(self.low, self.high).collect();
+        let all: Vec<_> = log_ticks(self.low, self.high).collect();
         let decades = (self.high / self.low).log10();
         let is_named = |value: &f64| decades < 3.0 || is_power_of_ten(*value);
         all.into_iter().filter(is_named).map(named).collect()
@@ -109,7 +109,7 @@ fn step(length: f64) -> f64 {
 }
 
 /// Yields 1, 2 and 5 times each power of ten between `low` and `high`.
-fn named_powers(low: f64, high: f64) -> impl Iterator<Item = f64> {
+fn log_ticks(low: f64, high: f64) -> impl Iterator<Item = f64> {
     let first = low.log10().floor() as i32;
     let last = high.log10().ceil() as i32;
     (first..=last)
@@ -125,9 +125,9 @@ fn is_power_of_ten(value: f64) -> bool {
 /// Formats a number compactly for a tick label.
 fn short(value: f64) -> String {
     match value.abs() {
-        size if size >= 1e6 => format!("{} M", shown(value / 1e6)),
-        size if size >= 1e4 => format!("{} k", shown(value / 1e3)),
-        _ => shown(value),
+        size if size >= 1e6 => format!("{} M", format_number(value / 1e6)),
+        size if size >= 1e4 => format!("{} k", format_number(value / 1e3)),
+        _ => format_number(value),
     }
 }
 
@@ -136,31 +136,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_one_size_stand_on_a_line_from_zero() {
-        let scale = Scale::fitting([4.0, 9.0].into_iter());
+    fn similar_values_get_a_linear_scale_from_zero() {
+        let scale = Scale::auto([4.0, 9.0].into_iter());
 
-        assert_eq!(scale.place(0.0), 0.0);
-        assert_eq!(scale.place(10.0), 1.0);
+        assert_eq!(scale.position(0.0), 0.0);
+        assert_eq!(scale.position(10.0), 1.0);
         let names: Vec<_> = scale.ticks().into_iter().map(|(_, name)| name).collect();
         assert_eq!(names, ["0", "2", "4", "6", "8", "10"]);
     }
 
     #[test]
-    fn values_that_spread_far_stand_by_powers() {
-        let scale = Scale::fitting([0.7, 600.0].into_iter());
+    fn widely_spread_values_get_a_log_scale() {
+        let scale = Scale::auto([0.7, 600.0].into_iter());
 
         let names: Vec<_> = scale.ticks().into_iter().map(|(_, name)| name).collect();
 
         assert_eq!(names, ["1", "10", "100", "1,000"]);
-        assert!((scale.place(500.0) - 0.909).abs() < 1e-3);
+        assert!((scale.position(500.0) - 0.909).abs() < 1e-3);
     }
 
     #[test]
     fn an_axis_of_one_value_has_a_length() {
         for scale in [
-            Scale::fitting([0.0].into_iter()),
-            Scale::fitting([7.0].into_iter()),
-            Scale::powers([2.0].into_iter()),
+            Scale::auto([0.0].into_iter()),
+            Scale::auto([7.0].into_iter()),
+            Scale::logarithmic([2.0].into_iter()),
         ] {
             assert!(scale.high > scale.low, "{scale:?}");
         }

@@ -15,7 +15,7 @@ impl Table {
         for row in &self.rows {
             lines.push(
                 self.columns()
-                    .map(|name| row.get(name).map_or_else(String::new, shown))
+                    .map(|name| row.get(name).map_or_else(String::new, format_cell))
                     .collect(),
             );
         }
@@ -47,7 +47,7 @@ impl Table {
 }
 
 /// Formats a JSON value as a table cell.
-pub(super) fn shown(value: &Json) -> String {
+pub(super) fn format_cell(value: &Json) -> String {
     match value {
         Json::String(text) => text.clone(),
         Json::Null => "-".to_owned(),

@@ -11,63 +11,63 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::args::{Apart, Publish, TEXT_BYTES};
-use crate::harness::host::{self, Seats};
+use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{self, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
-use crate::scenarios::publish::{Generator, Round};
+use crate::scenarios::publish::{Generator, PublishRound};
 
 /// The title of this scenario's table.
 pub(crate) const TITLE: &str = "apart: two data cores beside one, each on a CPU of its own";
 /// The name of the single-core server, which is the reference.
-pub(crate) const ONE: &str = "1 core";
+pub(crate) const ONE_CORE: &str = "1 core";
 
 /// Measures both servers in alternating rounds.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Apart,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let apart = seats.apart.ok_or_else(|| {
+    let apart = layout.dedicated.ok_or_else(|| {
         io::Error::other(format!(
             "two cores on a CPU each need 4 CPUs, here are {}",
-            seats.cpus
+            layout.cpus
         ))
     })?;
-    let seats = seats.with(apart);
-    let mut sides = Vec::new();
-    for (cores, name) in [(2, "2 cores"), (1, ONE)] {
-        let mut target = Target::start(common.spawn, seats, cores)?;
+    let layout = layout.with_dedicated(apart);
+    let mut servers = Vec::new();
+    for (cores, name) in [(2, "2 cores"), (1, ONE_CORE)] {
+        let mut target = Target::start(common.spawn, layout, cores)?;
         name.clone_into(&mut target.name);
-        sides.push(Side::set_up(target, cores, options)?);
+        servers.push(LoadedServer::set_up(target, cores, options)?);
     }
-    let progress = Progress::new("apart", common.rounds * sides.len());
+    let progress = Progress::new("apart", common.rounds * servers.len());
     let length = Duration::from_millis(options.round_ms);
     for round in 0..common.rounds {
-        for side in &mut sides {
-            progress.begin(format_args!("round {}, {}", round + 1, side.target.name));
-            side.round(apart.clients, length)?;
+        for server in &mut servers {
+            progress.begin(format_args!("round {}, {}", round + 1, server.target.name));
+            server.round(apart.clients, length)?;
             progress.step();
         }
     }
     drop(progress);
-    tell(&sides, report);
+    write_rows(&servers, report);
     Ok(())
 }
 
 /// One server with the threads that load it.
-struct Side {
+struct LoadedServer {
     target: Target,
     cores: usize,
     generators: Vec<Generator>,
     /// The result of each thread, per round.
-    rounds: Vec<Vec<Round>>,
+    rounds: Vec<Vec<PublishRound>>,
 }
 
-impl Side {
+impl LoadedServer {
     fn set_up(target: Target, cores: usize, options: &Apart) -> io::Result<Self> {
         let connections = (options.connections / 2).max(1);
         let publish = Publish {
@@ -113,7 +113,7 @@ impl Side {
     /// Registrations per second of all threads, per round.
     fn rates(&self) -> impl Iterator<Item = f64> {
         let rounds = self.rounds.iter();
-        rounds.map(|threads| threads.iter().map(Round::per_second).sum())
+        rounds.map(|threads| threads.iter().map(PublishRound::per_second).sum())
     }
 
     /// The CPU usage measured by each thread in each round.
@@ -124,35 +124,35 @@ impl Side {
     }
 }
 
-fn tell(sides: &[Side], report: &mut Report) {
-    for (place, side) in sides.iter().enumerate() {
-        let pairs = sides[0].rates().zip(side.rates());
+fn write_rows(servers: &[LoadedServer], report: &mut Report) {
+    for (index, server) in servers.iter().enumerate() {
+        let pairs = servers[0].rates().zip(server.rates());
         let ratios: Vec<_> = pairs.map(|(two, one)| rounded(two / one)).collect();
-        let ratios = (place > 0).then_some(ratios);
-        let windows = side.windows();
+        let ratios = (index > 0).then_some(ratios);
+        let windows = server.windows();
         let busy: Option<Vec<_>> = windows.iter().map(Window::server_busy).collect();
         report.row(
             TITLE,
             json!({
-                "server": side.target.name,
-                "per_second": median(side.rates()).round(),
-                "best": side.rates().map(f64::round).max_by(f64::total_cmp),
+                "server": server.target.name,
+                "per_second": median(server.rates()).round(),
+                "best": server.rates().map(f64::round).max_by(f64::total_cmp),
                 "server_busy": busy.map(|busy| rounded(median(busy))),
                 "client_busy": rounded(median(windows.iter().map(Window::client_busy))),
                 "rate_ratio": ratios.clone().map(|all| rounded(median(all))),
                 "rate_ratio_rounds": ratios,
             }),
         );
-        let problems = side.generators.iter();
+        let problems = server.generators.iter();
         problems
-            .filter_map(|generator| generator.problem(&side.target))
+            .filter_map(|generator| generator.problem(&server.target))
             .for_each(|problem| report.problem(problem));
-        meter::judge("apart", &side.target.name, &windows, report);
+        meter::check_bottleneck("apart", &server.target.name, &windows, report);
     }
-    let faster = sides[0].rates().zip(sides[1].rates());
+    let faster = servers[0].rates().zip(servers[1].rates());
     report.headline(
         format!("{:.2}x", median(faster.map(|(two, one)| two / one))),
         "registrations per second with a second core on a CPU of its own".to_owned(),
-        ONE.to_owned(),
+        ONE_CORE.to_owned(),
     );
 }

@@ -10,69 +10,69 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Burst;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::is_taken;
-use crate::harness::host::Seats;
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
+use crate::harness::host::CpuLayout;
 use crate::harness::meter::{Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
-use crate::harness::timeline::{nanos, times};
+use crate::harness::timeline::{latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, ms, quantile_ms, rounded};
 
 /// The time after which a missing response counts as lost.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout after which a real client resends its registration.
-const CLIENTS_GIVE_UP: Duration = Duration::from_millis(1_000);
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 const TITLE: &str = "burst: registrations at once";
 
 /// Sends all bursts at once and waits for the responses.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Burst,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let targets = Target::all(common, seats)?;
+    let targets = Target::all(common, layout)?;
     let progress = Progress::new("burst", targets.len() * common.rounds);
-    let mut after = vec![times(); targets.len()];
+    let mut latency = vec![latency_histogram(); targets.len()];
     for round in 0..common.rounds {
-        for (target, after) in targets.iter().zip(&mut after) {
+        for (target, latency) in targets.iter().zip(&mut latency) {
             progress.begin(format_args!("round {}, {}", round + 1, target.name));
             let meter = Meter::start(target);
-            let answers = burst(target, options, round)?;
+            let responses = burst(target, options, round)?;
             let window = meter.stop();
-            tell(target, options, &answers, &window, report);
-            after.add(&answers.after).expect("of the same range");
+            write_rows(target, options, &responses, &window, report);
+            latency.add(&responses.latency).expect("of the same range");
             progress.step();
         }
     }
     drop(progress);
     let title = "From the burst to the answer".to_owned();
     let names = targets.iter().map(|target| target.name.as_str());
-    report.plot(TITLE, Plot::distribution(title, "ms", names.zip(&after)));
+    report.plot(TITLE, Plot::distribution(title, "ms", names.zip(&latency)));
     Ok(())
 }
 
-fn burst(target: &Target, options: &Burst, round: usize) -> io::Result<Answers> {
+fn burst(target: &Target, options: &Burst, round: usize) -> io::Result<BurstResponses> {
     let mut clients = Clients::new()?;
     let connections = clients.connect(target.address, options.connections)?;
     let bursts: Vec<_> = connections
         .map(|connection| frames(options, connection, round))
         .collect();
-    let mut answers = Answers::new();
+    let mut responses = BurstResponses::new();
     let expected = options.connections * options.registrations;
-    answers.start = Instant::now();
+    responses.start = Instant::now();
     for (connection, frames) in bursts.iter().enumerate() {
         clients.send(connection, frames)?;
     }
-    clients.poll_until(PATIENCE, &mut answers, |answers| {
-        answers.taken + answers.refused >= expected
+    clients.poll_until(TIMEOUT, &mut responses, |responses| {
+        responses.accepted + responses.refused >= expected
     })?;
-    answers.missing = expected.saturating_sub(answers.taken + answers.refused);
-    Ok(answers)
+    responses.missing = expected.saturating_sub(responses.accepted + responses.refused);
+    Ok(responses)
 }
 
 fn frames(options: &Burst, connection: usize, round: usize) -> Vec<u8> {
@@ -96,50 +96,56 @@ fn frames(options: &Burst, connection: usize, round: usize) -> Vec<u8> {
     frames
 }
 
-struct Answers {
+struct BurstResponses {
     start: Instant,
-    taken: usize,
+    accepted: usize,
     refused: usize,
     missing: usize,
     closed: usize,
     last: Duration,
-    after: Histogram<u64>,
+    latency: Histogram<u64>,
 }
 
-impl Answers {
+impl BurstResponses {
     fn new() -> Self {
         Self {
             start: Instant::now(),
-            taken: 0,
+            accepted: 0,
             refused: 0,
             missing: 0,
             closed: 0,
             last: Duration::ZERO,
-            after: times(),
+            latency: latency_histogram(),
         }
     }
 }
 
-impl Hears for Answers {
-    fn frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
+impl FrameHandler for BurstResponses {
+    fn on_frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
         if !matches!(frame.kind, Kind::Response { .. }) {
             return;
         }
-        if is_taken(frame) {
-            self.taken += 1;
+        if is_accepted(frame) {
+            self.accepted += 1;
         } else {
             self.refused += 1;
         }
         self.last = self.start.elapsed();
-        self.after.saturating_record(nanos(self.last));
+        self.latency.saturating_record(nanos(self.last));
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }
 
-fn tell(target: &Target, options: &Burst, answers: &Answers, window: &Window, report: &mut Report) {
+fn write_rows(
+    target: &Target,
+    options: &Burst,
+    responses: &BurstResponses,
+    window: &Window,
+    report: &mut Report,
+) {
     let name = &target.name;
     report.row(
         TITLE,
@@ -147,18 +153,18 @@ fn tell(target: &Target, options: &Burst, answers: &Answers, window: &Window, re
             "connections": options.connections,
             "registrations_each": options.registrations,
             "server": name,
-            "p50_ms": quantile_ms(&answers.after, 0.5),
-            "last_ms": ms(answers.last),
-            "refused": answers.refused,
-            "unanswered": answers.missing,
-            "within_client_time_out": answers.last <= CLIENTS_GIVE_UP,
+            "p50_ms": quantile_ms(&responses.latency, 0.5),
+            "last_ms": ms(responses.last),
+            "refused": responses.refused,
+            "unanswered": responses.missing,
+            "within_client_time_out": responses.last <= CLIENT_TIMEOUT,
             "server_us": window.server_us_each(options.connections * options.registrations).map(rounded),
         }),
     );
-    if answers.refused + answers.missing + answers.closed > 0 {
+    if responses.refused + responses.missing + responses.closed > 0 {
         report.problem(format!(
             "{name}: {} refused, {} unanswered, {} connections ended",
-            answers.refused, answers.missing, answers.closed
+            responses.refused, responses.missing, responses.closed
         ));
     }
 }

@@ -12,72 +12,72 @@ use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 use serde_json::json;
 
 use crate::args::Churn;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::is_taken;
-use crate::harness::host::Seats;
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
-use crate::harness::resends::Resends;
+use crate::harness::resends::Retries;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
-use crate::report::{Plot, Report, median, quantile_ms, rounded, shown};
+use crate::report::{Plot, Report, format_number, median, quantile_ms, rounded};
 
 /// The time limit for the last changes to arrive.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const DATA_ID: &str = "com.example.Churn:1.0@DEFAULT";
 
 const TITLE: &str = "churn: changes at a fixed rate, each counted from when it was due";
 
 /// Measures every rate.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Churn,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     for &rate in &options.rate {
-        let targets = Target::all(common, seats)?;
+        let targets = Target::all(common, layout)?;
         let progress = Progress::new(format!("churn at {rate}/s"), targets.len() * common.rounds);
-        let mut stages = Vec::new();
+        let mut benches = Vec::new();
         for target in targets {
-            stages.push(Stage::set_up(target, options)?);
+            benches.push(ChurnBench::set_up(target, options)?);
         }
         let length = Duration::from_secs(options.seconds)
             / u32::try_from(common.rounds.max(1)).unwrap_or(u32::MAX);
         for round in 0..common.rounds {
-            for stage in &mut stages {
-                progress.begin(format_args!("round {}, {}", round + 1, stage.target.name));
-                stage.round(rate, length)?;
+            for bench in &mut benches {
+                progress.begin(format_args!("round {}, {}", round + 1, bench.target.name));
+                bench.round(rate, length)?;
                 progress.step();
             }
         }
         drop(progress);
-        tell(&stages, options, rate, report);
-        draw(&stages, rate, report);
+        write_rows(&benches, options, rate, report);
+        draw(&benches, rate, report);
     }
     Ok(())
 }
 
 /// One server with its publishers and subscribers.
-struct Stage {
+struct ChurnBench {
     target: Target,
     clients: Clients,
     service: Service,
-    rounds: Vec<Round>,
+    rounds: Vec<ChurnRound>,
 }
 
 /// The result of one round.
-struct Round {
+struct ChurnRound {
     changes: usize,
     pushes: usize,
     latency: Histogram<u64>,
     window: Window,
 }
 
-impl Round {
+impl ChurnRound {
     fn p99_ms(&self) -> f64 {
         self.latency.value_at_quantile(0.99) as f64 / 1e6
     }
@@ -87,7 +87,7 @@ impl Round {
     }
 }
 
-impl Stage {
+impl ChurnBench {
     fn set_up(target: Target, options: &Churn) -> io::Result<Self> {
         let mut clients = Clients::new()?;
         let mut service = Service::new(options, target.kind);
@@ -96,8 +96,8 @@ impl Stage {
             let frame = service.publication(publisher);
             clients.send(publisher, &frame)?;
         }
-        let answered = clients.poll_until(PATIENCE, &mut service, |service| {
-            service.answers == options.publishers
+        let answered = clients.poll_until(TIMEOUT, &mut service, |service| {
+            service.responses == options.publishers
         })?;
         for subscriber in 0..options.subscribers {
             let registration = Registration {
@@ -108,14 +108,14 @@ impl Stage {
             let mut frame = Vec::new();
             registration.subscribe(1, &mut frame);
             let connection = options.publishers + subscriber;
-            service.resends.sent(connection, &frame);
+            service.retries.on_sent(connection, &frame);
             clients.send(connection, &frame)?;
         }
-        let shown = clients.poll_until(PATIENCE, &mut service, |service| {
+        let is_complete = clients.poll_until(TIMEOUT, &mut service, |service| {
             let mut subscribers = service.subscribers.iter();
-            subscribers.all(|subscriber| subscriber.has_all)
+            subscribers.all(|subscriber| subscriber.has_complete_list)
         })?;
-        if answered && shown {
+        if answered && is_complete {
             Ok(Self {
                 target,
                 clients,
@@ -136,10 +136,10 @@ impl Stage {
         let meter = Meter::start(&self.target);
         let changes = self.change(rate, length)?;
         let service = &mut self.service;
-        self.rounds.push(Round {
+        self.rounds.push(ChurnRound {
             changes,
             pushes: service.pushes,
-            latency: std::mem::replace(&mut service.latency, times()),
+            latency: std::mem::replace(&mut service.latency, latency_histogram()),
             window: meter.stop(),
         });
         Ok(())
@@ -167,7 +167,7 @@ impl Stage {
             self.clients.send(publisher, &frame)?;
         }
         self.clients
-            .poll_until(PATIENCE, &mut self.service, Service::is_up_to_date)?;
+            .poll_until(TIMEOUT, &mut self.service, Service::is_up_to_date)?;
         Ok(changes as usize)
     }
 }
@@ -180,14 +180,14 @@ struct Service {
     subscribers: Vec<Subscriber>,
     /// The number of changes since setup.
     changes: usize,
-    answers: usize,
+    responses: usize,
     pushes: usize,
     refused: usize,
     wrong: usize,
     /// Lists received before the first complete one that lacked already acknowledged publishers.
     early: usize,
     closed: usize,
-    resends: Resends,
+    retries: Retries,
     latency: Histogram<u64>,
     timeline: Timeline,
 }
@@ -203,7 +203,7 @@ struct Publisher {
 struct Subscriber {
     version: i64,
     /// Whether it has received a complete list.
-    has_all: bool,
+    has_complete_list: bool,
     /// The latest change received from each publisher.
     seen: Vec<usize>,
 }
@@ -217,20 +217,20 @@ impl Service {
             subscribers: vec![
                 Subscriber {
                     version: 0,
-                    has_all: false,
+                    has_complete_list: false,
                     seen: vec![0; options.publishers],
                 };
                 options.subscribers
             ],
             changes: 0,
-            answers: 0,
+            responses: 0,
             pushes: 0,
             refused: 0,
             wrong: 0,
             early: 0,
             closed: 0,
-            resends: Resends::new(kind),
-            latency: times(),
+            retries: Retries::new(kind),
+            latency: latency_histogram(),
             timeline: Timeline::default(),
         }
     }
@@ -261,7 +261,7 @@ impl Service {
             &boxes,
             &mut frame,
         );
-        self.resends.sent(publisher, &frame);
+        self.retries.on_sent(publisher, &frame);
         frame
     }
 
@@ -286,7 +286,7 @@ impl Service {
                 _ => self.wrong += 1,
             }
         }
-        let has_all = &mut self.subscribers[subscriber].has_all;
+        let has_all = &mut self.subscribers[subscriber].has_complete_list;
         if listed == self.publishers.len() {
             *has_all = true;
         } else if *has_all {
@@ -325,44 +325,44 @@ fn parsed(text: &str) -> Option<(usize, usize)> {
     Some((publisher.parse().ok()?, change.parse().ok()?))
 }
 
-impl Hears for Service {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for Service {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
                 self.on_push(connection - self.publishers.len(), frame);
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
-            FrameKind::Response { .. } if is_taken(frame) => {
-                self.resends.taken(connection, frame.request_id);
-                self.answers += 1;
+            FrameKind::Response { .. } if is_accepted(frame) => {
+                self.retries.on_accepted(connection, frame.request_id);
+                self.responses += 1;
             }
-            FrameKind::Response { .. }
-                if self.resends.refused(connection, frame.request_id, out) => {}
+            FrameKind::Response { .. } if self.retries.retry(connection, frame.request_id, out) => {
+            }
             _ => self.refused += 1,
         }
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }
 
-fn tell(stages: &[Stage], options: &Churn, rate: u64, report: &mut Report) {
-    let first = &stages[0];
-    for stage in stages {
-        let (name, rounds) = (stage.target.name.as_str(), &stage.rounds);
+fn write_rows(benches: &[ChurnBench], options: &Churn, rate: u64, report: &mut Report) {
+    let first = &benches[0];
+    for bench in benches {
+        let (name, rounds) = (bench.target.name.as_str(), &bench.rounds);
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
-        let ratios = |of: fn(&Round) -> f64| -> Option<Vec<f64>> {
+        let ratios = |of: fn(&ChurnRound) -> f64| -> Option<Vec<f64>> {
             let pairs = first.rounds.iter().zip(rounds);
             let ratios = pairs.map(|(ours, theirs)| rounded(of(ours) / of(theirs)));
-            (!std::ptr::eq(stage, first)).then(|| ratios.collect())
+            (!std::ptr::eq(bench, first)).then(|| ratios.collect())
         };
-        let p99 = ratios(Round::p99_ms);
+        let p99 = ratios(ChurnRound::p99_ms);
         let cpu = ratios(|round| round.server_us().unwrap_or(f64::NAN));
         let middle = |values: Vec<f64>| rounded(median(values));
-        let each: Option<Vec<_>> = rounds.iter().map(Round::server_us).collect();
+        let each: Option<Vec<_>> = rounds.iter().map(ChurnRound::server_us).collect();
         let busy: Option<Vec<_>> = windows.iter().map(Window::server_busy).collect();
-        let latency = stage.latency();
+        let latency = bench.latency();
         report.row(
             TITLE,
             json!({
@@ -370,10 +370,10 @@ fn tell(stages: &[Stage], options: &Churn, rate: u64, report: &mut Report) {
                 "subscribers": options.subscribers,
                 "changes_per_second": rate,
                 "server": name,
-                "changes": stage.service.changes,
+                "changes": bench.service.changes,
                 "pushes": rounds.iter().map(|round| round.pushes).sum::<usize>(),
-                "early_lists": stage.service.early,
-                "sent_again": stage.service.resends.count,
+                "early_lists": bench.service.early,
+                "sent_again": bench.service.retries.count,
                 "p50_ms": quantile_ms(&latency, 0.5),
                 "p99_ms": quantile_ms(&latency, 0.99),
                 "max_ms": rounded(latency.max() as f64 / 1e6),
@@ -385,18 +385,18 @@ fn tell(stages: &[Stage], options: &Churn, rate: u64, report: &mut Report) {
                 "p99_ratio_rounds": p99,
             }),
         );
-        stage
+        bench
             .problem(rate)
             .into_iter()
             .for_each(|problem| report.problem(problem));
-        meter::judge(&format!("churn at {rate}/s"), name, &windows, report);
+        meter::check_bottleneck(&format!("churn at {rate}/s"), name, &windows, report);
     }
 }
 
-impl Stage {
+impl ChurnBench {
     /// The latency from each change's due time to its delivery, over all rounds.
     fn latency(&self) -> Histogram<u64> {
-        let mut all = times();
+        let mut all = latency_histogram();
         for round in &self.rounds {
             all.add(&round.latency).expect("of the same range");
         }
@@ -406,7 +406,7 @@ impl Stage {
     /// Describes the server's misbehavior, if any.
     fn problem(&self, rate: u64) -> Option<String> {
         let service = &self.service;
-        let early = if self.target.kind.promises_less() {
+        let early = if self.target.kind.has_weaker_guarantees() {
             0
         } else {
             service.early
@@ -426,19 +426,19 @@ impl Stage {
     }
 }
 
-fn draw(stages: &[Stage], rate: u64, report: &mut Report) {
-    let latencies: Vec<_> = stages.iter().map(Stage::latency).collect();
-    let p99 = |place: usize| {
-        let latency = latencies.get(place)?;
-        Some(format!("{} ms", shown(quantile_ms(latency, 0.99))))
+fn draw(benches: &[ChurnBench], rate: u64, report: &mut Report) {
+    let latencies: Vec<_> = benches.iter().map(ChurnBench::latency).collect();
+    let p99 = |index: usize| {
+        let latency = latencies.get(index)?;
+        Some(format!("{} ms", format_number(quantile_ms(latency, 0.99))))
     };
-    let beside = p99(1).map(|p99| format!("{} {p99}", stages[1].target.name));
+    let beside = p99(1).map(|p99| format!("{} {p99}", benches[1].target.name));
     report.headline(
         p99(0).unwrap_or_default(),
         format!("p99 from a change to its subscribers, {rate} changes/s"),
         beside.unwrap_or_default(),
     );
-    let names = stages.iter().map(|stage| stage.target.name.as_str());
+    let names = benches.iter().map(|bench| bench.target.name.as_str());
     report.plot(
         TITLE,
         Plot::distribution(
@@ -447,9 +447,9 @@ fn draw(stages: &[Stage], rate: u64, report: &mut Report) {
             names.zip(&latencies),
         ),
     );
-    let slowest = stages
+    let slowest = benches
         .iter()
-        .map(|stage| stage.service.timeline.slowest_ms(&stage.target.name));
+        .map(|bench| bench.service.timeline.slowest_ms(&bench.target.name));
     report.plot(
         TITLE,
         Plot::over_time(

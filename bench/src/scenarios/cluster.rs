@@ -24,9 +24,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::args::Cluster;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::report::goal::{at_most, figure};
 use crate::report::{Bound, Goal, Report, median};
 use nodes::{ALL_ROLES, Nodes};
@@ -49,7 +49,7 @@ struct Sizes {
     /// The time limit for clients to rebalance evenly.
     even_within: Duration,
     /// The observation time after a failure, longer than any grace period.
-    after: Duration,
+    observe_for: Duration,
     /// The list lengths for the single-change step, in ascending order.
     lengths: [usize; 3],
     leaderless: Duration,
@@ -59,13 +59,13 @@ struct Sizes {
 }
 
 /// The inputs of a step.
-struct Stage<'a> {
-    common: &'a Common,
+struct StepContext<'a> {
+    common: &'a CommonOptions,
     sizes: &'a Sizes,
-    seats: Seats,
+    layout: CpuLayout,
 }
 
-type Step = fn(&Stage<'_>, &mut Nodes, &mut Report) -> io::Result<()>;
+type Step = fn(&StepContext<'_>, &mut Nodes, &mut Report) -> io::Result<()>;
 
 /// The names of the last steps, which start their own nodes.
 const LEADERLESS: &str = "no meta node lives";
@@ -76,28 +76,33 @@ const UPGRADE: &str = "nodes are upgraded";
 
 /// The steps that run on three nodes with all roles, in order.
 const STEPS: [(&str, Step); 10] = [
-    ("idle nodes", |stage, nodes, report| {
-        rest::idle(nodes, stage.sizes.rest, report)
+    ("idle nodes", |context, nodes, report| {
+        rest::idle(nodes, context.sizes.rest, report)
     }),
-    ("memory of copies", |stage, nodes, report| {
-        rest::memory(nodes, stage.sizes.publishers, stage.sizes.rest / 5, report)
+    ("memory of copies", |context, nodes, report| {
+        rest::memory(
+            nodes,
+            context.sizes.publishers,
+            context.sizes.rest / 5,
+            report,
+        )
     }),
-    ("one change at a time", |stage, nodes, report| {
-        paths::run(nodes, stage.sizes.changes, report)
+    ("one change at a time", |context, nodes, report| {
+        paths::run(nodes, context.sizes.changes, report)
     }),
-    ("one change in a long list", |stage, nodes, report| {
-        length::run(nodes, &stage.sizes.lengths, stage.sizes.changes, report)
+    ("one change in a long list", |context, nodes, report| {
+        length::run(nodes, &context.sizes.lengths, context.sizes.changes, report)
     }),
-    ("registrations", |stage, nodes, report| {
-        let options = load::options(stage.sizes.connections, stage.sizes.round_ms);
-        load::registrations(nodes, stage.common, &options, stage.seats, report)
+    ("registrations", |context, nodes, report| {
+        let options = load::options(context.sizes.connections, context.sizes.round_ms);
+        load::registrations(nodes, context.common, &options, context.layout, report)
     }),
-    ("full load", |stage, nodes, report| {
-        let options = load::options(stage.sizes.connections, stage.sizes.round_ms);
-        load::long(nodes, &options, stage.sizes.load, report)
+    ("full load", |context, nodes, report| {
+        let options = load::options(context.sizes.connections, context.sizes.round_ms);
+        load::sustained(nodes, &options, context.sizes.load, report)
     }),
-    ("an owner is killed", |stage, nodes, report| {
-        for round in 0..stage.sizes.kills {
+    ("an owner is killed", |context, nodes, report| {
+        for round in 0..context.sizes.kills {
             takeover::run(nodes, round, false, report)?;
             takeover::run(nodes, round, true, report)?;
         }
@@ -105,104 +110,104 @@ const STEPS: [(&str, Step); 10] = [
     }),
     (
         "a node is killed with its clients",
-        |stage, nodes, report| {
+        |context, nodes, report| {
             let Sizes {
                 storm,
                 clients,
-                after,
+                observe_for,
                 ..
-            } = *stage.sizes;
-            deaths::one(nodes, storm, after, report)?;
-            nodes.empty()?;
-            deaths::one(nodes, clients, after, report)
+            } = *context.sizes;
+            deaths::kill_one(nodes, storm, observe_for, report)?;
+            nodes.wait_until_empty()?;
+            deaths::kill_one(nodes, clients, observe_for, report)
         },
     ),
     (
         "nodes are restarted one after the other",
-        |stage, nodes, report| {
+        |context, nodes, report| {
             let Sizes {
                 roaming_clients,
                 even_within,
                 ..
-            } = *stage.sizes;
+            } = *context.sizes;
             rolling::run(nodes, roaming_clients, even_within, report)
         },
     ),
-    ("all nodes are killed", |stage, nodes, report| {
+    ("all nodes are killed", |context, nodes, report| {
         let Sizes {
             restarted_clients,
             restarts,
-            after,
+            observe_for,
             ..
-        } = *stage.sizes;
-        deaths::all(nodes, restarted_clients, restarts, after, report)
+        } = *context.sizes;
+        deaths::kill_all(nodes, restarted_clients, restarts, observe_for, report)
     }),
 ];
 
 /// Runs every step, then evaluates the goals. A failed step invalidates the result but does not
 /// stop the other steps.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Cluster,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let sizes = &Sizes::of(common, options, report);
-    let stage = Stage {
+    let context = StepContext {
         common,
         sizes,
-        seats,
+        layout,
     };
     let mut left = None;
     let only = &options.only;
-    let is_wanted = |what: &str| only.is_empty() || only.iter().any(|it| what.contains(&**it));
-    for (what, step) in STEPS.into_iter().filter(|(what, _)| is_wanted(what)) {
+    let is_selected = |what: &str| only.is_empty() || only.iter().any(|it| what.contains(&**it));
+    for (what, step) in STEPS.into_iter().filter(|(what, _)| is_selected(what)) {
         interrupt::check()?;
         eprintln!("== {what}");
         let nodes = left
             .take()
-            .map_or_else(|| Nodes::start(&[ALL_ROLES; 3], seats), Ok);
-        let taken = nodes.and_then(|mut nodes| {
-            step(&stage, &mut nodes, report)?;
-            nodes.empty()?;
+            .map_or_else(|| Nodes::start(&[ALL_ROLES; 3], layout), Ok);
+        let result = nodes.and_then(|mut nodes| {
+            step(&context, &mut nodes, report)?;
+            nodes.wait_until_empty()?;
             Ok(nodes)
         });
-        match taken {
+        match result {
             Ok(nodes) => left = Some(nodes),
             Err(error) => report.problem(format!("{what}: {error}")),
         }
     }
     drop(left);
-    if is_wanted(GROWTH) {
+    if is_selected(GROWTH) {
         eprintln!("== {GROWTH}");
-        let taken = growth::run(seats, sizes.joined_publishers, sizes.quiet, report);
-        taken.unwrap_or_else(|error| report.problem(format!("{GROWTH}: {error}")));
+        let result = growth::run(layout, sizes.joined_publishers, sizes.quiet, report);
+        result.unwrap_or_else(|error| report.problem(format!("{GROWTH}: {error}")));
     }
-    if is_wanted(LEADERLESS) {
+    if is_selected(LEADERLESS) {
         eprintln!("== {LEADERLESS}");
-        let taken = leaderless::run(seats, sizes.leaderless, report);
-        taken.unwrap_or_else(|error| report.problem(format!("{LEADERLESS}: {error}")));
+        let result = leaderless::run(layout, sizes.leaderless, report);
+        result.unwrap_or_else(|error| report.problem(format!("{LEADERLESS}: {error}")));
     }
-    if is_wanted(CENTERS) {
+    if is_selected(CENTERS) {
         eprintln!("== {CENTERS}");
-        let taken = centers::run(seats, sizes.changes, report);
-        taken.unwrap_or_else(|error| report.problem(format!("{CENTERS}: {error}")));
+        let result = centers::run(layout, sizes.changes, report);
+        result.unwrap_or_else(|error| report.problem(format!("{CENTERS}: {error}")));
     }
-    if is_wanted(UPGRADE) && std::env::var_os("ROLLCALL_OTHER").is_some() {
+    if is_selected(UPGRADE) && std::env::var_os("ROLLCALL_OTHER").is_some() {
         eprintln!("== {UPGRADE}");
-        let taken = rolling::upgrade(seats, sizes.clients, report);
-        taken.unwrap_or_else(|error| report.problem(format!("{UPGRADE}: {error}")));
+        let result = rolling::upgrade(layout, sizes.clients, report);
+        result.unwrap_or_else(|error| report.problem(format!("{UPGRADE}: {error}")));
     }
-    judge_paths(report);
-    judge_load(report);
-    judge_growth(report);
-    judge_deaths(report);
-    judge_rest(report);
+    evaluate_latency(report);
+    evaluate_load(report);
+    evaluate_growth(report);
+    evaluate_failures(report);
+    evaluate_footprint(report);
     Ok(())
 }
 
 impl Sizes {
-    fn of(common: &Common, options: &Cluster, report: &mut Report) -> Self {
+    fn of(common: &CommonOptions, options: &Cluster, report: &mut Report) -> Self {
         let seconds = Duration::from_secs;
         let full = Self {
             rest: seconds(10),
@@ -218,7 +223,7 @@ impl Sizes {
             restarts: options.restarts,
             roaming_clients: 6_000,
             even_within: seconds(120),
-            after: seconds(45),
+            observe_for: seconds(45),
             lengths: [10, 1_000, 10_000],
             leaderless: seconds(options.leaderless_s),
             joined_publishers: 300_000,
@@ -244,7 +249,7 @@ impl Sizes {
             restarts: 1,
             roaming_clients: 200,
             even_within: seconds(1),
-            after: seconds(1),
+            observe_for: seconds(1),
             lengths: [10, 50, 200],
             leaderless: seconds(1),
             joined_publishers: 2_000,
@@ -253,23 +258,23 @@ impl Sizes {
     }
 }
 
-fn judge_paths(report: &mut Report) {
+fn evaluate_latency(report: &mut Report) {
     let p50 = |report: &Report, owner: &str, event: &str| {
         let row = [("owned_by", json!(owner)), ("event", json!(event))];
         report.figure(paths::TITLE, &row, "p50_ms")
     };
     // Use the slower case, to avoid cherry-picking.
     let later = |one: Option<f64>, other: Option<f64>| Some(one?.max(other?));
-    let shown = later(
-        p50(report, paths::ELSEWHERE, paths::SHOWN_HERE),
-        p50(report, paths::ELSEWHERE, paths::SHOWN_ELSEWHERE),
+    let delivered = later(
+        p50(report, paths::REMOTE_OWNER, paths::PUSHED_LOCALLY),
+        p50(report, paths::REMOTE_OWNER, paths::PUSHED_AT_THIRD_NODE),
     );
     let answered = later(
-        p50(report, paths::HERE, paths::ANSWERED),
-        p50(report, paths::ELSEWHERE, paths::ANSWERED),
+        p50(report, paths::LOCAL_OWNER, paths::ANSWERED),
+        p50(report, paths::REMOTE_OWNER, paths::ANSWERED),
     );
     let measure = "publish at one node, owned by another, until a subscriber elsewhere has it, p50";
-    at_most(report, measure, " ms", shown, 2.0, 0.8);
+    at_most(report, measure, " ms", delivered, 2.0, 0.8);
     let measure = "registration answered, one at a time, p50";
     at_most(report, measure, " ms", answered, 2.0, 0.6);
     let row = [("shown_in", json!(centers::OTHER))];
@@ -278,9 +283,9 @@ fn judge_paths(report: &mut Report) {
     at_most(report, measure, " ms", later, 3.0, 1.0);
 }
 
-fn judge_load(report: &mut Report) {
+fn evaluate_load(report: &mut Report) {
     let of = |report: &Report, name: &str| {
-        report.figure(load::TITLE, &[("server", json!(load::TOGETHER))], name)
+        report.figure(load::TITLE, &[("server", json!(load::CLUSTER))], name)
     };
     let (cpu, bytes) = (of(report, "cpu_by_alone"), of(report, "link_bytes_each"));
     let measure = "CPU per registration of all nodes, 32 outstanding, against a node alone";
@@ -288,18 +293,18 @@ fn judge_load(report: &mut Report) {
     let measure = "bytes between nodes per registration of 200 B";
     at_most(report, measure, " B", bytes, 1_000.0, 700.0);
     let elections = report.figure(load::LONG_TITLE, &[], "elections");
-    none(report, "elections under full load", elections);
+    must_be_zero(report, "elections under full load", elections);
 }
 
-fn judge_growth(report: &mut Report) {
+fn evaluate_growth(report: &mut Report) {
     let of = |report: &Report, name: &str| report.figure(growth::TITLE, &[], name);
     let (took, p99) = (of(report, "seconds"), of(report, "p99_by_before"));
     let measure = "a fourth node joins 300,000 publishers, 2,000 changes/s: has its share after";
     at_most(report, measure, " s", took, 60.0, 20.0);
     let measure = "the same: a change until all have it, against before, p99";
     at_most(report, measure, "x", p99, 3.0, 1.5);
-    let wrong = wrong(report, growth::TITLE);
-    none(report, "the same: lists shorter, versions back", wrong);
+    let wrong = fault_count(report, growth::TITLE);
+    must_be_zero(report, "the same: lists shorter, versions back", wrong);
     let longest = |report: &Report, name: &str| {
         let all = report.figures(length::TITLE, &[], name);
         all.last().copied()
@@ -315,7 +320,7 @@ fn judge_growth(report: &mut Report) {
 }
 
 /// Sums all client-visible faults in a table, or returns `None` if the step did not run.
-fn wrong(report: &Report, title: &str) -> Option<f64> {
+fn fault_count(report: &Report, title: &str) -> Option<f64> {
     let names = ["shorter", "versions_back", "wrong"];
     let all = names
         .iter()
@@ -323,7 +328,7 @@ fn wrong(report: &Report, title: &str) -> Option<f64> {
     all.reduce(|sum, more| sum + more)
 }
 
-fn judge_deaths(report: &mut Report) {
+fn evaluate_failures(report: &mut Report) {
     let of = |report: &Report, leads: bool, name: &str| {
         let all = report.figures(takeover::TITLE, &[("led", json!(leads))], name);
         (!all.is_empty()).then(|| median(all) / 1e3)
@@ -346,19 +351,19 @@ fn judge_deaths(report: &mut Report) {
         stretch: None,
     });
     let (one, all) = (
-        wrong(report, deaths::ONE_TITLE),
-        wrong(report, deaths::ALL_TITLE),
+        fault_count(report, deaths::ONE_TITLE),
+        fault_count(report, deaths::ALL_TITLE),
     );
-    none(report, "the same: lists shorter, versions back", one);
-    none(
+    must_be_zero(report, "the same: lists shorter, versions back", one);
+    must_be_zero(
         report,
         "all nodes killed at once: lists shorter, versions back",
         all,
     );
-    judge_restarts(report, wrong(report, rolling::TITLE));
-    if let Some(wrong) = wrong(report, rolling::UPGRADE_TITLE) {
+    evaluate_restarts(report, fault_count(report, rolling::TITLE));
+    if let Some(wrong) = fault_count(report, rolling::UPGRADE_TITLE) {
         let measure = "each replaced by another build, and back: lists shorter, versions back";
-        none(report, measure, Some(wrong));
+        must_be_zero(report, measure, Some(wrong));
     }
     let row = [("alive", json!(leaderless::WITHOUT))];
     let slower = report.figure(leaderless::TITLE, &row, "p50_by_before");
@@ -371,7 +376,7 @@ fn judge_deaths(report: &mut Report) {
     });
 }
 
-fn judge_restarts(report: &mut Report, wrong: Option<f64>) {
+fn evaluate_restarts(report: &mut Report, wrong: Option<f64>) {
     let of = |report: &Report, name: &str| report.figure(rolling::TITLE, &[], name);
     let (even, moves) = (
         of(report, "even_after_ms"),
@@ -392,10 +397,10 @@ fn judge_restarts(report: &mut Report, wrong: Option<f64>) {
         must: Some(Bound::AtMost(3.0)),
         stretch: None,
     });
-    none(report, "the same: lists shorter, versions back", wrong);
+    must_be_zero(report, "the same: lists shorter, versions back", wrong);
 }
 
-fn judge_rest(report: &mut Report) {
+fn evaluate_footprint(report: &mut Report) {
     let busiest = report.figures(rest::IDLE_TITLE, &[], "cpu_percent");
     let busiest = busiest.into_iter().max_by(f64::total_cmp);
     at_most(
@@ -406,14 +411,14 @@ fn judge_rest(report: &mut Report) {
         0.5,
         0.2,
     );
-    let row = [("node", json!(rest::COPY))];
-    let copy = report.figure(rest::MEMORY_TITLE, &row, "overhead_bytes_each");
+    let row = [("node", json!(rest::REPLICA_ONLY))];
+    let replica = report.figure(rest::MEMORY_TITLE, &row, "overhead_bytes_each");
     let measure = "memory of a copied publisher, all but its own text";
-    at_most(report, measure, " B", copy, 350.0, 200.0);
+    at_most(report, measure, " B", replica, 350.0, 200.0);
 }
 
 /// Adds a goal whose value must be zero.
-fn none(report: &mut Report, measure: &'static str, measured: Option<f64>) {
+fn must_be_zero(report: &mut Report, measure: &'static str, measured: Option<f64>) {
     report.goal(Goal {
         measure,
         measured: figure(measured),

@@ -11,20 +11,20 @@ use std::io;
 use serde_json::json;
 
 use crate::args::{Cores, Publish, TEXT_BYTES};
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::meter::{self, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
-use crate::report::{Moments, Plot, Report, median, rounded};
-use crate::scenarios::fanout::{self, Length, Load, Stage as Fanout};
-use crate::scenarios::publish::{self, Stage as Registering};
+use crate::report::{Plot, Report, TimeSeries, median, rounded};
+use crate::scenarios::fanout::{self, FanoutBench as Fanout, FanoutLoad, RoundLength};
+use crate::scenarios::publish::{self, PublishBench as Registering};
 
 /// The title of this scenario's table.
 pub(crate) const TITLE: &str = "cores: two data cores beside one, all on one CPU";
 /// The label of the fan-out load.
 pub(crate) const DELIVERIES: &str = "deliveries";
 /// The name of the single-core server, which is the reference.
-pub(crate) const ONE: &str = "1 core";
+pub(crate) const ONE_CORE: &str = "1 core";
 /// Short registration rounds per requested round. The ratio varies by 10 % between rounds, and the
 /// median of a few ranges from 1.1x to 1.3x.
 pub(crate) const ROUNDS: usize = 5;
@@ -33,9 +33,9 @@ const CROSSINGS: &str = "rollcall_mesh_messages_total";
 
 /// Measures registrations, then deliveries.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Cores,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     for &outstanding in &options.outstanding {
@@ -47,30 +47,30 @@ pub(crate) fn run(
             subscriber: false,
             spread: true,
         };
-        let stages = publish::turns(
-            targets(common, seats)?,
+        let benches = publish::run_servers(
+            targets(common, layout)?,
             &publish,
             outstanding,
             ROUNDS * common.rounds,
         )?;
-        let counted = stages
+        let measurements = benches
             .iter()
-            .map(Counted::registrations)
+            .map(CoreMeasurements::registrations)
             .collect::<io::Result<Vec<_>>>()?;
-        tell(&registrations(outstanding), &counted, report);
+        write_rows(&registrations(outstanding), &measurements, report);
     }
-    let load = Load {
+    let load = FanoutLoad {
         subscribers: options.subscribers,
         payload: options.payload,
-        length: Length::usual(options.subscribers),
+        length: RoundLength::default_for(options.subscribers),
     };
-    let stages = fanout::turns(targets(common, seats)?, load, common.rounds)?;
-    let counted = stages
+    let benches = fanout::run_servers(targets(common, layout)?, load, common.rounds)?;
+    let measurements = benches
         .iter()
-        .map(Counted::deliveries)
+        .map(CoreMeasurements::deliveries)
         .collect::<io::Result<Vec<_>>>()?;
-    tell(DELIVERIES, &counted, report);
-    draw(&stages, report);
+    write_rows(DELIVERIES, &measurements, report);
+    draw(&benches, report);
     Ok(())
 }
 
@@ -79,17 +79,20 @@ pub(crate) fn registrations(outstanding: usize) -> String {
     format!("registrations, {outstanding} outstanding")
 }
 
-fn targets(common: &Common, seats: Seats) -> io::Result<Vec<Target>> {
+fn targets(common: &CommonOptions, layout: CpuLayout) -> io::Result<Vec<Target>> {
     let start = |(cores, name): (usize, &str)| {
-        let mut target = Target::start(common.spawn, seats, cores)?;
+        let mut target = Target::start(common.spawn, layout, cores)?;
         name.clone_into(&mut target.name);
         Ok(target)
     };
-    [(2, "2 cores"), (1, ONE)].into_iter().map(start).collect()
+    [(2, "2 cores"), (1, ONE_CORE)]
+        .into_iter()
+        .map(start)
+        .collect()
 }
 
 /// The measurements of one server.
-struct Counted {
+struct CoreMeasurements {
     name: String,
     /// The operation count and CPU usage of each round.
     rounds: Vec<(usize, Window)>,
@@ -102,33 +105,33 @@ struct Counted {
     problem: Option<String>,
 }
 
-impl Counted {
-    fn registrations(stage: &Registering) -> io::Result<Self> {
-        let rounds = stage.rounds.iter();
+impl CoreMeasurements {
+    fn registrations(bench: &Registering) -> io::Result<Self> {
+        let rounds = bench.rounds.iter();
         Ok(Self {
-            name: stage.target.name.clone(),
+            name: bench.target.name.clone(),
             rounds: rounds.map(|round| (round.answered, round.window)).collect(),
-            crossings: stage.target.metric(CROSSINGS)?,
-            connections: connections(&stage.target)?,
-            all: stage.answered(),
-            problem: stage.problem(),
+            crossings: bench.target.metric(CROSSINGS)?,
+            connections: connections(&bench.target)?,
+            all: bench.answered(),
+            problem: bench.problem(),
         })
     }
 
-    fn deliveries(stage: &Fanout) -> io::Result<Self> {
-        let rounds = stage.rounds.iter();
+    fn deliveries(bench: &Fanout) -> io::Result<Self> {
+        let rounds = bench.rounds.iter();
         Ok(Self {
-            name: stage.target.name.clone(),
+            name: bench.target.name.clone(),
             rounds: rounds.map(|round| (round.count(), round.window)).collect(),
-            crossings: stage.target.metric(CROSSINGS)?,
-            connections: connections(&stage.target)?,
-            all: stage.all_deliveries(),
-            problem: stage.problem(),
+            crossings: bench.target.metric(CROSSINGS)?,
+            connections: connections(&bench.target)?,
+            all: bench.all_deliveries(),
+            problem: bench.problem(),
         })
     }
 
     /// Server CPU time per operation in microseconds, for each round.
-    fn each(&self) -> impl Iterator<Item = f64> {
+    fn cpu_us_each(&self) -> impl Iterator<Item = f64> {
         let rounds = self.rounds.iter();
         rounds.map(|(count, window)| window.server_us_each(*count).unwrap_or(f64::NAN))
     }
@@ -142,19 +145,19 @@ fn connections(target: &Target) -> io::Result<String> {
     Ok(each.join(" + "))
 }
 
-fn tell(load: &str, counted: &[Counted], report: &mut Report) {
-    for (place, server) in counted.iter().enumerate() {
-        let ratios = counted[0].each().zip(server.each());
+fn write_rows(load: &str, measurements: &[CoreMeasurements], report: &mut Report) {
+    for (index, server) in measurements.iter().enumerate() {
+        let ratios = measurements[0].cpu_us_each().zip(server.cpu_us_each());
         let ratios = ratios.map(|(two, one)| rounded(two / one));
-        let ratios: Option<Vec<_>> = (place > 0).then(|| ratios.collect());
+        let ratios: Option<Vec<_>> = (index > 0).then(|| ratios.collect());
         let windows: Vec<_> = server.rounds.iter().map(|(_, window)| *window).collect();
         report.row(
             TITLE,
             json!({
                 "load": load,
                 "server": server.name,
-                "server_us": rounded(median(server.each())),
-                "server_us_best": server.each().min_by(f64::total_cmp).map(rounded),
+                "server_us": rounded(median(server.cpu_us_each())),
+                "server_us_best": server.cpu_us_each().min_by(f64::total_cmp).map(rounded),
                 "connections_by_core": server.connections,
                 "crossings": server.crossings,
                 "crossings_each": rounded(server.crossings as f64 / server.all.max(1) as f64),
@@ -167,9 +170,11 @@ fn tell(load: &str, counted: &[Counted], report: &mut Report) {
             .problem
             .iter()
             .for_each(|problem| report.problem(problem.clone()));
-        meter::judge(load, &server.name, &windows, report);
+        meter::check_bottleneck(load, &server.name, &windows, report);
     }
-    let ratios = counted[0].each().zip(counted[1].each());
+    let ratios = measurements[0]
+        .cpu_us_each()
+        .zip(measurements[1].cpu_us_each());
     report.headline(
         format!("{:.2}x", median(ratios.map(|(two, one)| two / one))),
         format!("server CPU with two cores on one CPU: {load}"),
@@ -177,14 +182,18 @@ fn tell(load: &str, counted: &[Counted], report: &mut Report) {
     );
 }
 
-fn draw(stages: &[Fanout], report: &mut Report) {
-    let moments: Vec<Moments> = stages.iter().map(Fanout::moments).collect();
+fn draw(benches: &[Fanout], report: &mut Report) {
+    let time_series: Vec<TimeSeries> = benches.iter().map(Fanout::time_series).collect();
     report.plot(
         TITLE,
-        Plot::over_time("Each change until all have it".to_owned(), "ms", moments),
+        Plot::over_time(
+            "Each change until all have it".to_owned(),
+            "ms",
+            time_series,
+        ),
     );
-    let deliveries: Vec<_> = stages.iter().map(Fanout::deliveries).collect();
-    let names = stages.iter().map(|stage| stage.target.name.as_str());
+    let deliveries: Vec<_> = benches.iter().map(Fanout::deliveries).collect();
+    let names = benches.iter().map(|bench| bench.target.name.as_str());
     report.plot(
         TITLE,
         Plot::distribution(

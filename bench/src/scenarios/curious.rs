@@ -15,16 +15,16 @@ use rollcall_core::protocol::sofa::{Boxes, ReceivedData};
 use serde_json::{Value as Json, json};
 
 use crate::args::Curious;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::{Crowd, is_taken};
-use crate::harness::host::{self, Seats};
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::{PassiveClients, is_accepted};
+use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
-use crate::report::{Plot, Report, median, ms, quantile_ms, rounded, shown};
+use crate::report::{Plot, Report, format_number, median, ms, quantile_ms, rounded};
 
 /// The number of changing services, each with its publisher and subscriber on one connection. There
 /// are enough that a change is pushed before the service's next one.
@@ -35,40 +35,40 @@ const PUBLISHERS_EACH: usize = 1_000;
 const ADDRESSES_MAX: usize = 1_000;
 /// The request for the console's front page, and its refresh interval.
 const CONSOLE: &[u8] = b"GET /console HTTP/1.0\r\n\r\n";
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CONSOLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit for the last pushes.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between metrics scrapes, which take the same path as the watchdog's query.
-const SCRAPE_EVERY: Duration = Duration::from_millis(200);
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(200);
 /// The baseline lasts the load duration divided by this.
-const QUIET_PART: u32 = 4;
+const BASELINE_DIVISOR: u32 = 4;
 /// The title of this scenario's table.
 pub(crate) const TITLE: &str = "curious: pushes, while others list everything";
 
 /// Measures push latency without queries, then with them.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Curious,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let loaded = Duration::from_millis(options.load_ms);
-    for target in Target::all(common, seats)? {
+    for target in Target::all(common, layout)? {
         let progress = Progress::new(format!("curious, {}", target.name), 3);
         progress.begin(format_args!("{} publishers come", options.publishers));
-        let registered = Registered::come(&target, options)?;
+        let registered = Registered::set_up(&target, options)?;
         progress.step();
         progress.begin("nobody asks");
-        let quiet = watch(&target, &registered, options, loaded / QUIET_PART, 0)?;
+        let quiet = measure_phase(&target, &registered, options, loaded / BASELINE_DIVISOR, 0)?;
         progress.step();
         progress.begin(format_args!("{} list everything", options.askers));
-        let busy = watch(&target, &registered, options, loaded, options.askers)?;
+        let busy = measure_phase(&target, &registered, options, loaded, options.askers)?;
         drop(progress);
-        tell(&target, options, &quiet, report);
-        tell(&target, options, &busy, report);
+        write_rows(&target, options, &quiet, report);
+        write_rows(&target, options, &busy, report);
         draw(&target, options, &quiet.pushes, &busy.pushes, report);
         registered
-            .crowd
+            .passive
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
@@ -78,21 +78,21 @@ pub(crate) fn run(
 
 /// The registrations that the queries list.
 struct Registered {
-    began: Instant,
-    crowd: Crowd,
+    started_at: Instant,
+    passive: PassiveClients,
     /// Keeps the connections open.
     _clients: Clients,
     /// The HTTP requests that each querying thread cycles through.
-    questions: Vec<Vec<u8>>,
+    queries: Vec<Vec<u8>>,
 }
 
 impl Registered {
-    fn come(target: &Target, options: &Curious) -> io::Result<Self> {
-        let (mut clients, mut crowd) = (Clients::new()?, Crowd::default());
+    fn set_up(target: &Target, options: &Curious) -> io::Result<Self> {
+        let (mut clients, mut passive) = (Clients::new()?, PassiveClients::default());
         let connections = options.publishers.div_ceil(PUBLISHERS_EACH);
         let connections = clients.connect(target.address, connections)?;
         let boxes: Boxes = [wire::text(0, 64).as_str()].into_iter().collect();
-        crowd.register(&mut clients, connections, 0, |connection, frames| {
+        passive.register(&mut clients, connections, 0, |connection, frames| {
             let first = connection * PUBLISHERS_EACH;
             let last = options.publishers.min(first + PUBLISHERS_EACH);
             for number in first..last {
@@ -113,10 +113,10 @@ impl Registered {
         let addresses = Json::Object(pairs.collect()).to_string();
         if options.console {
             return Ok(Self {
-                began: Instant::now(),
-                crowd,
+                started_at: Instant::now(),
+                passive,
                 _clients: clients,
-                questions: vec![CONSOLE.to_vec()],
+                queries: vec![CONSOLE.to_vec()],
             });
         }
         let post = format!(
@@ -125,19 +125,19 @@ impl Registered {
         );
         let get = "GET /digest/datum/getDataInfoIdList HTTP/1.0\r\n\r\n".to_owned();
         Ok(Self {
-            began: Instant::now(),
-            crowd,
+            started_at: Instant::now(),
+            passive,
             _clients: clients,
-            questions: [post, get].map(String::into_bytes).into(),
+            queries: [post, get].map(String::into_bytes).into(),
         })
     }
 }
 
 /// The measurements of one phase.
-struct Watched {
-    askers: usize,
+struct QueryPhase {
+    query_clients: usize,
     pushes: Pushes,
-    asked: Asked,
+    queries: QueryResults,
     scrapes: Histogram<u64>,
     resident_kib: u64,
     window: Window,
@@ -145,59 +145,59 @@ struct Watched {
 
 /// The results of the querying threads.
 #[derive(Default)]
-struct Asked {
-    answers: usize,
+struct QueryResults {
+    responses: usize,
     bytes: usize,
     failed: usize,
     /// The first error.
-    refusal: Option<String>,
+    first_error: Option<String>,
     /// The time to the first byte of each response.
-    began: Vec<Duration>,
+    first_byte: Vec<Duration>,
 }
 
-fn watch(
+fn measure_phase(
     target: &Target,
     registered: &Registered,
     options: &Curious,
-    long: Duration,
-    askers: usize,
-) -> io::Result<Watched> {
+    duration: Duration,
+    query_clients: usize,
+) -> io::Result<QueryPhase> {
     let pause = if options.console {
-        LOOK_EVERY
+        CONSOLE_INTERVAL
     } else {
         Duration::ZERO
     };
     let meter = Meter::start(target);
     let is_over = AtomicBool::new(false);
-    let (pushes, asked, (scrapes, resident_kib)) = thread::scope(|scope| {
+    let (pushes, results, (scrapes, resident_kib)) = thread::scope(|scope| {
         let is_over = &is_over;
         let pushes = scope.spawn(move || {
-            let pushes = Pushes::of(target, options.rate, registered.began, long);
+            let pushes = Pushes::measure(target, options.rate, registered.started_at, duration);
             is_over.store(true, Ordering::Relaxed);
             pushes
         });
-        let askers: Vec<_> = (0..askers)
-            .map(|_| scope.spawn(|| ask(target, &registered.questions, pause, is_over)))
+        let query_clients: Vec<_> = (0..query_clients)
+            .map(|_| scope.spawn(|| query_in_loop(target, &registered.queries, pause, is_over)))
             .collect();
         let scrapes = scope.spawn(|| scrape(target, is_over));
         let panicked = || io::Error::other("a thread of the load generator panicked");
-        let mut asked = Asked::default();
-        for asker in askers {
+        let mut results = QueryResults::default();
+        for asker in query_clients {
             let one = asker.join().map_err(|_| panicked())?;
-            asked.answers += one.answers;
-            asked.bytes += one.bytes;
-            asked.failed += one.failed;
-            asked.refusal = asked.refusal.or(one.refusal);
-            asked.began.extend(one.began);
+            results.responses += one.responses;
+            results.bytes += one.bytes;
+            results.failed += one.failed;
+            results.first_error = results.first_error.or(one.first_error);
+            results.first_byte.extend(one.first_byte);
         }
         let pushes = pushes.join().map_err(|_| panicked())??;
         let scrapes = scrapes.join().map_err(|_| panicked())??;
-        Ok::<_, io::Error>((pushes, asked, scrapes))
+        Ok::<_, io::Error>((pushes, results, scrapes))
     })?;
-    Ok(Watched {
-        askers,
+    Ok(QueryPhase {
+        query_clients,
         pushes,
-        asked,
+        queries: results,
         scrapes,
         resident_kib,
         window: meter.stop(),
@@ -205,40 +205,45 @@ fn watch(
 }
 
 /// Sends the queries in a loop until `is_over` is set.
-fn ask(target: &Target, questions: &[Vec<u8>], pause: Duration, is_over: &AtomicBool) -> Asked {
-    let mut asked = Asked::default();
-    for question in questions.iter().cycle() {
+fn query_in_loop(
+    target: &Target,
+    queries: &[Vec<u8>],
+    pause: Duration,
+    is_over: &AtomicBool,
+) -> QueryResults {
+    let mut results = QueryResults::default();
+    for query in queries.iter().cycle() {
         if is_over.load(Ordering::Relaxed) {
             break;
         }
         let next = Instant::now() + pause;
-        match target.ask(question, is_over) {
-            Ok((bytes, began)) => {
-                asked.answers += 1;
-                asked.bytes += bytes;
-                asked.began.push(began);
+        match target.query(query, is_over) {
+            Ok((bytes, first_byte)) => {
+                results.responses += 1;
+                results.bytes += bytes;
+                results.first_byte.push(first_byte);
             }
             // The phase ended during the query.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
-                asked.failed += 1;
-                asked.refusal.get_or_insert(error.to_string());
+                results.failed += 1;
+                results.first_error.get_or_insert(error.to_string());
             }
         }
         thread::sleep(next.saturating_duration_since(Instant::now()));
     }
-    asked
+    results
 }
 
 /// Scrapes metrics periodically. Returns the scrape latencies and the peak resident memory in KiB.
 fn scrape(target: &Target, is_over: &AtomicBool) -> io::Result<(Histogram<u64>, u64)> {
-    let (mut times, mut resident_kib) = (times(), 0);
+    let (mut times, mut resident_kib) = (latency_histogram(), 0);
     while !is_over.load(Ordering::Relaxed) {
         let start = Instant::now();
         target.metric("rollcall_publishers")?;
         times.saturating_record(nanos(start.elapsed()));
         resident_kib = resident_kib.max(target.resident_kib().unwrap_or(0));
-        thread::sleep(SCRAPE_EVERY);
+        thread::sleep(SCRAPE_INTERVAL);
     }
     Ok((times, resident_kib))
 }
@@ -253,19 +258,24 @@ struct Pushes {
     times: Histogram<u64>,
     timeline: Timeline,
     wrong: usize,
-    runs_first: bool,
+    is_realtime: bool,
 }
 
 impl Pushes {
-    fn of(target: &Target, rate: u32, began: Instant, long: Duration) -> io::Result<Self> {
+    fn measure(
+        target: &Target,
+        rate: u32,
+        started_at: Instant,
+        duration: Duration,
+    ) -> io::Result<Self> {
         let mut pushes = Self {
             due: Vec::new(),
             unseen: vec![Vec::new(); CHANGING],
             acknowledgement: wire::acknowledgement(),
-            times: times(),
+            times: latency_histogram(),
             timeline: Timeline::default(),
             wrong: 0,
-            runs_first: host::run_first(),
+            is_realtime: host::set_realtime_priority(),
         };
         let mut clients = Clients::new()?;
         for connection in clients.connect(target.address, CHANGING)? {
@@ -278,7 +288,7 @@ impl Pushes {
         pushes.timeline.begin();
         for number in 0.. {
             let due = start + period * number;
-            if due > start + long {
+            if due > start + duration {
                 break;
             }
             while Instant::now() < due {
@@ -291,14 +301,14 @@ impl Pushes {
             let text = wire::text(number as u64, 64);
             let mut frame = Vec::new();
             // All phases share one clock, so a later phase has higher versions.
-            let version = due.duration_since(began).as_micros() as i64 + 1;
+            let version = due.duration_since(started_at).as_micros() as i64 + 1;
             let change = changing(3, connection, version);
             // Include the version, or a value from an earlier phase could repeat and cause no push.
             let texts = [text.as_str(), &version.to_string()];
             change.publish(0, &texts.into_iter().collect(), &mut frame);
             clients.send(connection, &frame)?;
         }
-        clients.poll_until(PATIENCE, &mut pushes, |pushes| pushes.missing() == 0)?;
+        clients.poll_until(TIMEOUT, &mut pushes, |pushes| pushes.missing() == 0)?;
         Ok(pushes)
     }
 
@@ -307,7 +317,7 @@ impl Pushes {
     }
 
     /// Records the delivery of a change and of all earlier changes of the service.
-    fn seen(&mut self, connection: usize, change: usize) {
+    fn on_delivery(&mut self, connection: usize, change: usize) {
         let now = Instant::now();
         let unseen = std::mem::take(&mut self.unseen[connection]);
         let (seen, unseen) = unseen.into_iter().partition(|&number| number <= change);
@@ -332,7 +342,7 @@ fn changing(kind: u16, number: usize, version: i64) -> Registration {
 
 /// Returns the change number in a push: `Some(None)` for an empty list, `None` for a malformed
 /// push.
-fn shown_change(content: &[u8]) -> Option<Option<usize>> {
+fn pushed_change(content: &[u8]) -> Option<Option<usize>> {
     let push = ReceivedData::decode(content).ok()?;
     let Some((_, boxes)) = push.data.first() else {
         return Some(None);
@@ -342,32 +352,32 @@ fn shown_change(content: &[u8]) -> Option<Option<usize>> {
     usize::from_str_radix(text.get(..16)?, 16).ok().map(Some)
 }
 
-impl Hears for Pushes {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for Pushes {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             Kind::Request { .. } => {
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
-                match shown_change(frame.content) {
-                    Some(Some(change)) => self.seen(connection, change),
+                match pushed_change(frame.content) {
+                    Some(Some(change)) => self.on_delivery(connection, change),
                     Some(None) => {}
                     None => self.wrong += 1,
                 }
             }
-            Kind::Response { .. } if is_taken(frame) => {}
+            Kind::Response { .. } if is_accepted(frame) => {}
             _ => self.wrong += 1,
         }
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.wrong += 1;
     }
 }
 
-fn tell(target: &Target, options: &Curious, seen: &Watched, report: &mut Report) {
-    let Watched {
-        askers,
+fn write_rows(target: &Target, options: &Curious, seen: &QueryPhase, report: &mut Report) {
+    let QueryPhase {
+        query_clients,
         pushes,
-        asked,
+        queries: results,
         scrapes,
         resident_kib,
         window,
@@ -378,10 +388,10 @@ fn tell(target: &Target, options: &Curious, seen: &Watched, report: &mut Report)
             "publishers": options.publishers,
             "services": options.services,
             "server": target.name,
-            "askers": askers,
-            "answers": asked.answers,
-            "answered_mib": asked.bytes >> 20,
-            "first_byte_ms": (!asked.began.is_empty()).then(|| rounded(median(asked.began.iter().map(|it| ms(*it))))),
+            "askers": query_clients,
+            "answers": results.responses,
+            "answered_mib": results.bytes >> 20,
+            "first_byte_ms": (!results.first_byte.is_empty()).then(|| rounded(median(results.first_byte.iter().map(|it| ms(*it))))),
             "pushes": pushes.times.len(),
             "push_p50_ms": quantile_ms(&pushes.times, 0.5),
             "push_p99_ms": quantile_ms(&pushes.times, 0.99),
@@ -392,15 +402,15 @@ fn tell(target: &Target, options: &Curious, seen: &Watched, report: &mut Report)
             "client_busy": rounded(window.client_busy()),
         }),
     );
-    let (missing, wrong, failed) = (pushes.missing(), pushes.wrong, asked.failed);
+    let (missing, wrong, failed) = (pushes.missing(), pushes.wrong, results.failed);
     if missing + wrong + failed > 0 {
         report.problem(format!(
             "{}: {missing} changes were never seen, {wrong} answers or pushes were wrong, {failed} questions were not answered{}",
             target.name,
-            asked.refusal.as_ref().map_or(String::new(), |refusal| format!(": {refusal}")),
+            results.first_error.as_ref().map_or(String::new(), |refusal| format!(": {refusal}")),
         ));
     }
-    if !pushes.runs_first {
+    if !pushes.is_realtime {
         report.doubt(format!(
             "{}: no real-time priority for the thread that publishes: its latencies include the time in which others read answers",
             target.name
@@ -410,13 +420,16 @@ fn tell(target: &Target, options: &Curious, seen: &Watched, report: &mut Report)
 
 fn draw(target: &Target, options: &Curious, quiet: &Pushes, busy: &Pushes, report: &mut Report) {
     report.headline(
-        format!("{} ms", shown(quantile_ms(&busy.times, 0.99))),
+        format!("{} ms", format_number(quantile_ms(&busy.times, 0.99))),
         format!(
             "p99 of a push while {} list {} publishers",
             options.askers,
-            shown(options.publishers as f64)
+            format_number(options.publishers as f64)
         ),
-        format!("alone {} ms", shown(quantile_ms(&quiet.times, 0.99))),
+        format!(
+            "alone {} ms",
+            format_number(quantile_ms(&quiet.times, 0.99))
+        ),
     );
     report.plot(
         TITLE,

@@ -6,12 +6,12 @@ use std::io;
 use serde_json::json;
 
 use crate::args::Deaf;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::meter;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
-use crate::report::{Plot, Report, median, rounded, shown};
-use crate::scenarios::fanout::{self, Length, Load, Round, Stage};
+use crate::report::{Plot, Report, format_number, median, rounded};
+use crate::scenarios::fanout::{self, FanoutBench, FanoutLoad, FanoutRound, RoundLength};
 
 /// The title of this scenario's table.
 pub(crate) const TITLE: &str = "deaf: subscribers beside some that never read";
@@ -20,76 +20,81 @@ pub(crate) const ALL_READ: &str = "all read";
 
 /// Measures both servers in alternating rounds.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Deaf,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let load = Load {
+    let load = FanoutLoad {
         subscribers: options.subscribers,
         payload: options.payload,
-        length: Length::exactly(options.changes),
+        length: RoundLength::exactly(options.changes),
     };
     let deaf = (options.subscribers * options.deaf_percent).div_ceil(100);
-    let mut stages = Vec::new();
+    let mut benches = Vec::new();
     for (name, deaf) in [
         (format!("{deaf} never read"), deaf),
         (ALL_READ.to_owned(), 0),
     ] {
-        let mut target = Target::start(common.spawn, seats, common.cores)?;
+        let mut target = Target::start(common.spawn, layout, common.cores)?;
         target.name = name;
-        let mut stage = Stage::set_up(target, options.subscribers)?;
-        stage.deafen(deaf)?;
-        stages.push(stage);
+        let mut bench = FanoutBench::set_up(target, options.subscribers)?;
+        bench.stop_reading(deaf)?;
+        benches.push(bench);
     }
-    fanout::alternate(&mut stages, load, common.rounds)?;
-    tell(&stages, options, report);
+    fanout::alternate(&mut benches, load, common.rounds)?;
+    write_rows(&benches, options, report);
     Ok(())
 }
 
-fn tell(stages: &[Stage], options: &Deaf, report: &mut Report) {
-    let first = &stages[0];
-    for stage in stages {
-        let rounds = &stage.rounds;
+fn write_rows(benches: &[FanoutBench], options: &Deaf, report: &mut Report) {
+    let first = &benches[0];
+    for bench in benches {
+        let rounds = &bench.rounds;
         let pairs = first.rounds.iter().zip(rounds);
         let ratios = pairs.map(|(ours, theirs)| rounded(ours.p99_ms() / theirs.p99_ms()));
-        let ratios: Option<Vec<_>> = (!std::ptr::eq(stage, first)).then(|| ratios.collect());
+        let ratios: Option<Vec<_>> = (!std::ptr::eq(bench, first)).then(|| ratios.collect());
         report.row(
             TITLE,
             json!({
                 "subscribers": options.subscribers,
                 "bytes": options.payload,
-                "server": stage.target.name,
-                "p50_ms": rounded(median(rounds.iter().map(Round::p50_ms))),
-                "delivery_p99_ms": rounded(median(rounds.iter().map(Round::p99_ms))),
-                "server_us": stage.server_us().map(rounded),
-                "server_busy": stage.server_busy().map(rounded),
+                "server": bench.target.name,
+                "p50_ms": rounded(median(rounds.iter().map(FanoutRound::p50_ms))),
+                "delivery_p99_ms": rounded(median(rounds.iter().map(FanoutRound::p99_ms))),
+                "server_us": bench.server_us().map(rounded),
+                "server_busy": bench.server_busy().map(rounded),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
                 "p99_ratio": ratios.clone().map(|all| rounded(median(all))),
                 "p99_ratio_rounds": ratios,
             }),
         );
-        stage
+        bench
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
-        meter::judge("deaf", &stage.target.name, &windows, report);
+        meter::check_bottleneck("deaf", &bench.target.name, &windows, report);
     }
-    let p99 = |stage: &Stage| format!("{:.1} ms", median(stage.rounds.iter().map(Round::p99_ms)));
+    let p99 = |bench: &FanoutBench| {
+        format!(
+            "{:.1} ms",
+            median(bench.rounds.iter().map(FanoutRound::p99_ms))
+        )
+    };
     report.headline(
         p99(first),
         format!(
             "p99 of a delivery to {} subscribers of which {}",
-            shown(options.subscribers as f64),
+            format_number(options.subscribers as f64),
             first.target.name
         ),
-        stages
+        benches
             .get(1)
             .map_or_else(String::new, |all| format!("{ALL_READ}: {}", p99(all))),
     );
-    let deliveries: Vec<_> = stages.iter().map(Stage::deliveries).collect();
-    let names = stages.iter().map(|stage| stage.target.name.as_str());
+    let deliveries: Vec<_> = benches.iter().map(FanoutBench::deliveries).collect();
+    let names = benches.iter().map(|bench| bench.target.name.as_str());
     report.plot(
         TITLE,
         Plot::distribution(
@@ -103,7 +108,7 @@ fn tell(stages: &[Stage], options: &Deaf, report: &mut Report) {
         Plot::over_time(
             "Each change until all that read have it".to_owned(),
             "ms",
-            stages.iter().map(Stage::moments).collect(),
+            benches.iter().map(FanoutBench::time_series).collect(),
         ),
     );
 }

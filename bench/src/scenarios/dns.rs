@@ -5,16 +5,16 @@ use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rollcall_io::desk::Desk;
-use rollcall_io::executor::Ringer;
+use rollcall_io::desk::UdpServer;
+use rollcall_io::executor::WakeHandle;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 
 use crate::args::Dns;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::report::{Plot, Report, median, rounded};
@@ -26,21 +26,21 @@ const QUESTION: &[u8] =
     b"\x01\0\0\x01\0\0\0\0\0\0\x03com\x07example\x04Echo\x08rollcall\0\0\x01\0\x01";
 const SERVICE: &str = "com.example.Echo";
 /// The time after which a datagram counts as lost.
-const PATIENCE: Timespec = Timespec {
+const TIMEOUT: Timespec = Timespec {
     tv_sec: 2,
     tv_nsec: 0,
 };
 
 /// One server with its client.
-struct Stage {
+struct DnsBench {
     target: Target,
     socket: UdpSocket,
-    desk: Desk,
-    asked_at: Vec<Instant>,
-    rounds: Vec<Round>,
+    batcher: UdpServer,
+    sent_at: Vec<Instant>,
+    rounds: Vec<DnsRound>,
 }
 
-struct Round {
+struct DnsRound {
     answered: usize,
     window: Window,
     micros: Histogram<u64>,
@@ -48,40 +48,40 @@ struct Round {
 
 /// Measures both servers in alternating rounds.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Dns,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     for &outstanding in &options.outstanding {
         let kinds = [Kind::ForDns, Kind::Echo].into_iter();
-        let stages = kinds.map(|kind| {
-            let target = Target::start(kind, seats, common.cores)?;
+        let benches = kinds.map(|kind| {
+            let target = Target::start(kind, layout, common.cores)?;
             if kind == Kind::ForDns {
                 publish(&target, options.providers)?;
             }
-            Stage::new(target, outstanding)
+            DnsBench::new(target, outstanding)
         });
-        let mut stages: Vec<_> = stages.collect::<io::Result<_>>()?;
-        let progress = Progress::new("questions", common.rounds * stages.len());
+        let mut benches: Vec<_> = benches.collect::<io::Result<_>>()?;
+        let progress = Progress::new("questions", common.rounds * benches.len());
         for round in 0..common.rounds {
-            for stage in &mut stages {
-                progress.begin(format_args!("round {}, {}", round + 1, stage.target.name));
-                stage.round(Duration::from_millis(options.round_ms))?;
+            for bench in &mut benches {
+                progress.begin(format_args!("round {}, {}", round + 1, bench.target.name));
+                bench.round(Duration::from_millis(options.round_ms))?;
                 progress.step();
             }
         }
-        for stage in &stages {
-            stage.tell(&stages[0], outstanding, report);
+        for bench in &benches {
+            bench.write_row(&benches[0], outstanding, report);
         }
-        draw(&stages, outstanding, report);
+        draw(&benches, outstanding, report);
     }
     Ok(())
 }
 
-fn draw(stages: &[Stage], outstanding: usize, report: &mut Report) {
-    let times: Vec<_> = stages.iter().map(Stage::times).collect();
-    let names = stages.iter().map(|stage| stage.target.name.as_str());
+fn draw(benches: &[DnsBench], outstanding: usize, report: &mut Report) {
+    let times: Vec<_> = benches.iter().map(DnsBench::times).collect();
+    let names = benches.iter().map(|bench| bench.target.name.as_str());
     let title = format!("Time to the answer, {outstanding} under way");
     report.plot(TITLE, Plot::distribution(title, "ms", names.zip(&times)));
 }
@@ -104,61 +104,61 @@ fn publish(target: &Target, providers: u8) -> io::Result<()> {
     Ok(())
 }
 
-impl Stage {
+impl DnsBench {
     /// Connects and runs one warm-up query per id.
     fn new(target: Target, outstanding: usize) -> io::Result<Self> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
         socket.connect(target.address.socket)?;
-        let mut stage = Self {
+        let mut bench = Self {
             target,
-            desk: Desk::new(vec![socket.try_clone()?], &Ringer::new()?)?,
+            batcher: UdpServer::new(vec![socket.try_clone()?], &WakeHandle::new()?)?,
             socket,
-            asked_at: vec![Instant::now(); outstanding],
+            sent_at: vec![Instant::now(); outstanding],
             rounds: Vec::new(),
         };
-        stage.round(Duration::ZERO)?;
-        stage.rounds.clear();
-        Ok(stage)
+        bench.round(Duration::ZERO)?;
+        bench.rounds.clear();
+        Ok(bench)
     }
 
     /// Sends queries for `length`, then waits for the remaining responses.
     fn round(&mut self, length: Duration) -> io::Result<()> {
         let (meter, start) = (Meter::start(&self.target), Instant::now());
         let mut micros = Histogram::new(3).expect("a valid precision");
-        let (mut answered, mut under_way) = (0, self.asked_at.len());
-        for (number, asked_at) in self.asked_at.iter_mut().enumerate() {
-            *asked_at = Instant::now();
+        let (mut answered, mut in_flight) = (0, self.sent_at.len());
+        for (number, sent_at) in self.sent_at.iter_mut().enumerate() {
+            *sent_at = Instant::now();
             self.socket.send(&question(number))?;
         }
-        while under_way > 0 {
+        while in_flight > 0 {
             let now = Instant::now();
-            let goes_on = now.duration_since(start) < length;
-            let asked_at = &mut self.asked_at;
-            let count = self.desk.serve(|_, answer, out| {
+            let is_running = now.duration_since(start) < length;
+            let sent_at = &mut self.sent_at;
+            let count = self.batcher.serve(|_, answer, out| {
                 let number = answer
                     .first_chunk()
                     .map(|number| u16::from_be_bytes(*number));
                 let number = usize::from(number.unwrap_or_default());
-                let Some(asked_at) = asked_at.get_mut(number) else {
+                let Some(sent_at) = sent_at.get_mut(number) else {
                     return;
                 };
-                micros.saturating_record(asked_at.elapsed().as_micros() as u64);
+                micros.saturating_record(sent_at.elapsed().as_micros() as u64);
                 answered += 1;
-                if goes_on {
-                    *asked_at = now;
+                if is_running {
+                    *sent_at = now;
                     out.extend(question(number));
                 } else {
-                    under_way -= 1;
+                    in_flight -= 1;
                 }
             });
             let mut waiting = [PollFd::new(&self.socket, PollFlags::IN)];
-            if count == 0 && poll(&mut waiting, Some(&PATIENCE))? == 0 {
+            if count == 0 && poll(&mut waiting, Some(&TIMEOUT))? == 0 {
                 let name = &self.target.name;
-                let lost = format!("{name}: {under_way} questions were never answered");
+                let lost = format!("{name}: {in_flight} questions were never answered");
                 return Err(io::Error::other(lost));
             }
         }
-        self.rounds.push(Round {
+        self.rounds.push(DnsRound {
             answered,
             window: meter.stop(),
             micros,
@@ -178,7 +178,7 @@ impl Stage {
         all
     }
 
-    fn tell(&self, first: &Self, outstanding: usize, report: &mut Report) {
+    fn write_row(&self, first: &Self, outstanding: usize, report: &mut Report) {
         let rounds = &self.rounds;
         let quantile = |at: f64| {
             let each = rounds.iter();
@@ -187,14 +187,14 @@ impl Stage {
         let pairs = first.rounds.iter().zip(rounds);
         let ratios = pairs.map(|(ours, theirs)| ours.per_second() / theirs.per_second());
         let is_first = std::ptr::eq(self, first);
-        let each = |round: &Round| round.window.server_us_each(round.answered);
+        let each = |round: &DnsRound| round.window.server_us_each(round.answered);
         let server_us = median(rounds.iter().map(|it| each(it).unwrap_or(f64::NAN)));
         report.row(
             TITLE,
             json!({
                 "outstanding": outstanding,
                 "server": self.target.name,
-                "per_second": median(rounds.iter().map(Round::per_second)).round(),
+                "per_second": median(rounds.iter().map(DnsRound::per_second)).round(),
                 "p50_us": quantile(0.5),
                 "p99_us": quantile(0.99),
                 "server_us": rounded(server_us),
@@ -202,11 +202,11 @@ impl Stage {
             }),
         );
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
-        meter::judge("questions", &self.target.name, &windows, report);
+        meter::check_bottleneck("questions", &self.target.name, &windows, report);
     }
 }
 
-impl Round {
+impl DnsRound {
     fn per_second(&self) -> f64 {
         self.answered as f64 / self.window.wall.as_secs_f64()
     }

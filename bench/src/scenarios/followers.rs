@@ -6,40 +6,40 @@ mod programs;
 use std::io;
 
 use crate::args::{Fanout, Followers};
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
 use crate::report::goal::at_most;
 use crate::report::{Report, rounded};
-use crate::scenarios::fanout::{self, Length, Load};
+use crate::scenarios::fanout::{self, FanoutLoad, RoundLength};
 use crate::scenarios::idle;
 
-use programs::Programs;
+use programs::RustClients;
 
 /// The table titles.
-const PROGRAMS: &str = "followers: a change for programs with the Rust client";
+const RUST_CLIENTS: &str = "followers: a change for programs with the Rust client";
 const MEMORY: &str = "followers: what a watcher costs that does nothing";
 
 /// Measures, then evaluates the goals.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Followers,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let measured = measure(common, options, seats, report);
-    judge(options, report);
+    let measured = measure(common, options, layout, report);
+    evaluate_goals(options, report);
     measured
 }
 
 fn measure(
-    common: &Common,
+    common: &CommonOptions,
     options: &Followers,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let beside = Common {
+    let compared = CommonOptions {
         vs: vec![Kind::ForWatchers],
         ..common.clone()
     };
@@ -48,10 +48,10 @@ fn measure(
         payload: vec![options.payload],
         changes: None,
     };
-    fanout::run(&beside, &load, seats, report)?;
-    programs(common, options, seats, report)?;
-    idle::of_subscribers(
-        Target::start(Kind::ForWatchers, seats, common.cores)?,
+    fanout::run(&compared, &load, layout, report)?;
+    measure_rust_clients(common, options, layout, report)?;
+    idle::measure_subscribers(
+        Target::start(Kind::ForWatchers, layout, common.cores)?,
         options.idle,
         options.rest_ms,
         MEMORY,
@@ -61,31 +61,31 @@ fn measure(
 
 /// Compares `rollcall-client` subscribers with the load generator's minimal clients in alternating
 /// rounds.
-fn programs(
-    common: &Common,
+fn measure_rust_clients(
+    common: &CommonOptions,
     options: &Followers,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let load = Load {
+    let load = FanoutLoad {
         subscribers: options.subscribers,
         payload: options.payload,
-        length: Length::usual(options.subscribers),
+        length: RoundLength::default_for(options.subscribers),
     };
-    let start = || Target::start(Kind::Rollcall, seats, common.cores);
-    let mut raw = fanout::turns(vec![start()?], load, 0)?;
-    let mut programs = Programs::come(start()?, options.subscribers)?;
+    let start = || Target::start(Kind::Rollcall, layout, common.cores);
+    let mut raw = fanout::run_servers(vec![start()?], load, 0)?;
+    let mut clients = RustClients::connect(start()?, options.subscribers)?;
     for _ in 0..common.rounds {
         fanout::alternate(&mut raw, load, 1)?;
-        programs.round(&load)?;
+        clients.round(&load)?;
     }
-    let rounds = raw.iter().flat_map(|stage| &stage.rounds);
-    programs.tell(&rounds.collect::<Vec<_>>(), PROGRAMS, report);
+    let rounds = raw.iter().flat_map(|bench| &bench.rounds);
+    clients.write_row(&rounds.collect::<Vec<_>>(), RUST_CLIENTS, report);
     Ok(())
 }
 
 /// Evaluates the goals.
-fn judge(options: &Followers, report: &mut Report) {
+fn evaluate_goals(options: &Followers, report: &mut Report) {
     let subscribers = ("subscribers", options.subscribers.into());
     let p50 = |report: &Report, kind: Kind| {
         let row = [subscribers.clone(), ("server", kind.name().into())];
@@ -95,7 +95,7 @@ fn judge(options: &Followers, report: &mut Report) {
     let ratio = watchers.map(|(watchers, bolt)| rounded(watchers / bolt));
     let measure = "change until 1,000 watchers over plain HTTP have it, p50 against Bolt";
     at_most(report, measure, "x", ratio, 2.0, 1.3);
-    let ratio = report.figure(PROGRAMS, &[], "by_raw");
+    let ratio = report.figure(RUST_CLIENTS, &[], "by_raw");
     let measure = "change until 1,000 Rust clients have it, p50 against raw ones";
     at_most(report, measure, "x", ratio, 1.1, 1.0);
     let memory = report.figure(MEMORY, &[], "bytes_each");

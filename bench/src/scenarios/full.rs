@@ -15,13 +15,13 @@ use rollcall_core::stats::Stats;
 use serde_json::json;
 
 use crate::args::{Full, Publish, TEXT_BYTES};
-use crate::harness::host::Seats;
-use crate::harness::options::Common;
+use crate::harness::host::CpuLayout;
+use crate::harness::options::CommonOptions;
 use crate::harness::process;
 use crate::harness::target::Target;
 use crate::report::goal::{at_least, at_most};
-use crate::report::{Moments, Plot, Report, median, ms, rounded};
-use crate::scenarios::fanout::{self, Length, Load};
+use crate::report::{Plot, Report, TimeSeries, median, ms, rounded};
+use crate::scenarios::fanout::{self, FanoutLoad, RoundLength};
 use crate::scenarios::publish;
 use population::{CONNECTIONS, Population, Step};
 
@@ -30,7 +30,7 @@ const SUBSCRIBERS: usize = 1_000;
 /// The host memory needed for the full size, including the kernel and the load generator.
 const HOST_BYTES: u64 = 16 << 30;
 /// The default divisor, if the host has enough memory.
-const EVERYDAY_PART: u64 = 8;
+const DEFAULT_PART: u64 = 8;
 /// Short rounds per requested round, as in [`crate::scenarios::cores`].
 const ROUNDS: usize = 3;
 /// The table titles.
@@ -41,39 +41,42 @@ const KILLED: &str = "box: killed, and started again";
 
 /// Fills a server step by step, compares it with an empty one, and kills it.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Full,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let fits = rollcall_io::host::memory_bytes().map_or(1, |has| HOST_BYTES.div_ceil(has));
     let part = options
         .part
-        .map_or(fits.max(EVERYDAY_PART) as usize, usize::from);
-    let cores = seats.cpus.min(2);
-    let seats = seats
-        .apart
-        .map_or(seats.shared(), |apart| seats.with(apart));
-    let target = Target::start(common.spawn, seats, cores)?;
-    let mut all = Population::new(part)?;
-    let taken = fill(
-        &mut all,
+        .map_or(fits.max(DEFAULT_PART) as usize, usize::from);
+    let cores = layout.cpus.min(2);
+    let layout = layout
+        .dedicated
+        .map_or(layout.shared(), |apart| layout.with_dedicated(apart));
+    let target = Target::start(common.spawn, layout, cores)?;
+    let mut population = Population::new(part)?;
+    let usage = fill(
+        &mut population,
         &target,
         Duration::from_millis(options.rest_ms),
         report,
     )?;
-    judge_memory(&all, &taken, report);
-    tell_kinds(&target, report)?;
-    let both = vec![target, Target::start(common.spawn, seats, cores)?];
-    let mut target = serve(both, &mut all, ROUNDS * common.rounds, report)?;
-    all.problem().into_iter().for_each(|it| report.problem(it));
+    evaluate_memory(&population, &usage, report);
+    report_memory_kinds(&target, report)?;
+    let both = vec![target, Target::start(common.spawn, layout, cores)?];
+    let mut target = compare_with_empty(both, &mut population, ROUNDS * common.rounds, report)?;
+    population
+        .problem()
+        .into_iter()
+        .for_each(|it| report.problem(it));
     // The connections are still open; otherwise the server would have removed the publishers.
-    let start = target.crash(seats, cores)?;
+    let start = target.crash(layout, cores)?;
     let replayed: u64 = start.replayed.iter().map(|core| core.publishers).sum();
-    if replayed < all.publishers() as u64 {
+    if replayed < population.publishers() as u64 {
         report.problem(format!(
             "{replayed} of {} publishers are there after a kill",
-            all.publishers()
+            population.publishers()
         ));
     }
     report.row(
@@ -93,7 +96,7 @@ pub(crate) fn run(
 }
 
 /// A server's memory usage in bytes.
-struct Taken {
+struct MemoryUsage {
     empty: f64,
     filled: f64,
     /// The bytes per item of each step, excluding the published value.
@@ -102,14 +105,14 @@ struct Taken {
 
 /// Registers the whole population and measures memory after each step.
 fn fill(
-    all: &mut Population,
+    population: &mut Population,
     target: &Target,
-    rest: Duration,
+    idle_time: Duration,
     report: &mut Report,
-) -> io::Result<Taken> {
+) -> io::Result<MemoryUsage> {
     let resident = || (target.resident_kib().unwrap_or_default() << 10) as f64;
     let empty = resident();
-    let mut taken = Taken {
+    let mut usage = MemoryUsage {
         empty,
         filled: empty,
         each: Default::default(),
@@ -117,27 +120,27 @@ fn fill(
     let mut line = Vec::new();
     for step in Step::ALL {
         let begin = Instant::now();
-        let count = all.take(step, target, || {
+        let count = population.run_step(step, target, || {
             line.push((Instant::now(), mib(resident())))
         })?;
         let took = begin.elapsed();
-        all.rest(rest)?;
-        let before = std::mem::replace(&mut taken.filled, resident());
-        let each = ((taken.filled - before) / count as f64).round();
-        taken.each[step as usize] = each - step.text_bytes() as f64;
+        population.idle(idle_time)?;
+        let before = std::mem::replace(&mut usage.filled, resident());
+        let each = ((usage.filled - before) / count as f64).round();
+        usage.each[step as usize] = each - step.text_bytes() as f64;
         report.row(
             EACH,
             json!({
                 "what": step.name(),
                 "count": count,
                 "seconds": rounded(took.as_secs_f64()),
-                "resident_mib": mib(taken.filled),
+                "resident_mib": mib(usage.filled),
                 "bytes_each": each,
-                "overhead_bytes_each": taken.each[step as usize],
+                "overhead_bytes_each": usage.each[step as usize],
             }),
         );
     }
-    let moments = Moments {
+    let time_series = TimeSeries {
         name: target.name.clone(),
         lines: vec![line],
     };
@@ -146,23 +149,26 @@ fn fill(
         Plot::over_time(
             "Resident memory while they come".to_owned(),
             "MiB",
-            vec![moments],
+            vec![time_series],
         ),
     );
-    Ok(taken)
+    Ok(usage)
 }
 
-fn judge_memory(all: &Population, taken: &Taken, report: &mut Report) {
-    let each = |step: Step| taken.each[step as usize];
-    let on_sockets = taken.empty + (taken.filled - taken.empty) * all.part as f64;
-    let missing = CONNECTIONS.saturating_sub(all.sockets * all.part);
+fn evaluate_memory(population: &Population, usage: &MemoryUsage, report: &mut Report) {
+    let each = |step: Step| usage.each[step as usize];
+    let on_sockets = usage.empty + (usage.filled - usage.empty) * population.part as f64;
+    let missing = CONNECTIONS.saturating_sub(population.sockets * population.part);
     let whole = on_sockets + missing as f64 * each(Step::Connection);
     let [on_sockets, whole] = [on_sockets, whole].map(|bytes| rounded(mib(bytes) / 1024.0));
     report.headline(
         format!("{whole} GiB"),
         "for ten million publishers and forty million subscriptions on two million connections"
             .to_owned(),
-        format!("by 1/{} of them on {} sockets", all.part, all.sockets),
+        format!(
+            "by 1/{} of them on {} sockets",
+            population.part, population.sockets
+        ),
     );
     let service = each(Step::Service) - each(Step::Publisher);
     for (measure, unit, measured, must, stretch) in [
@@ -208,25 +214,25 @@ fn judge_memory(all: &Population, taken: &Taken, report: &mut Report) {
 }
 
 /// Compares the server's own memory accounting and its peak memory with its resident memory.
-fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
+fn report_memory_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
     let resident = (target.resident_kib().unwrap_or_default() << 10) as f64;
-    let mut told = 0.0;
+    let mut accounted = 0.0;
     for (kind, _) in Stats::default().memory() {
         let bytes = target.metric(&format!("rollcall_memory_bytes{{kind=\"{kind}\"}}"))? as f64;
         report.row(KINDS, json!({"kind": kind, "mib": mib(bytes)}));
-        told += bytes;
+        accounted += bytes;
     }
-    let apart = rounded((told / resident - 1.0).abs() * 100.0);
+    let deviation = rounded((accounted / resident - 1.0).abs() * 100.0);
     at_most(
         report,
         "all kinds together, apart from resident memory by",
         " %",
-        Some(apart),
+        Some(deviation),
         10.0,
         5.0,
     );
     let peak = target
-        .id()
+        .pid()
         .map(|id| rounded((process::peak_kib(id) << 10) as f64 / resident));
     at_most(
         report,
@@ -241,31 +247,31 @@ fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
 
 /// Compares fan-out and registrations on the loaded and the empty server. Returns the loaded
 /// server.
-fn serve(
+fn compare_with_empty(
     both: Vec<Target>,
-    all: &mut Population,
+    population: &mut Population,
     rounds: usize,
     report: &mut Report,
 ) -> io::Result<Target> {
-    all.ping()?;
-    let load = Load {
+    population.ping()?;
+    let load = FanoutLoad {
         subscribers: SUBSCRIBERS,
         payload: 1 << 10,
-        length: Length::usual(SUBSCRIBERS),
+        length: RoundLength::default_for(SUBSCRIBERS),
     };
-    let stages = fanout::turns(both, load, rounds)?;
-    stages
+    let benches = fanout::run_servers(both, load, rounds)?;
+    benches
         .iter()
-        .filter_map(fanout::Stage::problem)
+        .filter_map(fanout::FanoutBench::problem)
         .for_each(|it| report.problem(it));
-    let times = [0, 1].map(|stage| {
-        stages[stage]
+    let times = [0, 1].map(|bench| {
+        benches[bench]
             .rounds
             .iter()
-            .map(fanout::Round::p50_ms)
+            .map(fanout::FanoutRound::p50_ms)
             .collect()
     });
-    let time = tell("change until 1,000 have it, ms", times, report);
+    let time = write_row("change until 1,000 have it, ms", times, report);
     at_most(
         report,
         "change until 1,000 have it, against an empty server",
@@ -275,8 +281,8 @@ fn serve(
         1.05,
     );
 
-    all.ping()?;
-    let both = stages.into_iter().map(|stage| stage.target).collect();
+    population.ping()?;
+    let both = benches.into_iter().map(|bench| bench.target).collect();
     let options = Publish {
         connections: 64,
         outstanding: Vec::new(),
@@ -285,19 +291,19 @@ fn serve(
         subscriber: false,
         spread: false,
     };
-    let mut stages = publish::turns(both, &options, 32, rounds)?;
-    stages
+    let mut benches = publish::run_servers(both, &options, 32, rounds)?;
+    benches
         .iter()
-        .filter_map(publish::Stage::problem)
+        .filter_map(publish::PublishBench::problem)
         .for_each(|it| report.problem(it));
-    let rates = [0, 1].map(|stage| {
-        stages[stage]
+    let rates = [0, 1].map(|bench| {
+        benches[bench]
             .rounds
             .iter()
-            .map(publish::Round::per_second)
+            .map(publish::PublishRound::per_second)
             .collect()
     });
-    let rate = tell("registrations/s", rates, report);
+    let rate = write_row("registrations/s", rates, report);
     at_least(
         report,
         "registrations/s, against an empty server",
@@ -306,12 +312,12 @@ fn serve(
         0.8,
         0.95,
     );
-    Ok(stages.swap_remove(0).target)
+    Ok(benches.swap_remove(0).target)
 }
 
 /// Adds a row for the rounds of the loaded and the empty server, and returns the median of their
 /// ratios.
-fn tell(what: &str, rounds: [Vec<f64>; 2], report: &mut Report) -> f64 {
+fn write_row(what: &str, rounds: [Vec<f64>; 2], report: &mut Report) -> f64 {
     let [loaded, empty] = rounds;
     let ratios = loaded.iter().zip(&empty).map(|(one, other)| one / other);
     let by_empty = rounded(median(ratios));

@@ -11,12 +11,12 @@ use crate::args::{
     Apart, Cores, Curious, Deaf, Fanout, Goals, Idle, Journal, Nacos, Neighbours, Publish, Storm,
     TEXT_BYTES,
 };
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
-use crate::harness::options::of_peer;
-use crate::harness::steal::Steal;
+use crate::harness::options::CommonOptions;
+use crate::harness::options::peer_result;
+use crate::harness::steal::StealTime;
 use crate::report::goal::{at_least, at_most, figure, measurement};
 use crate::report::{Bound, Goal, Measured, Report, median, rounded};
 use crate::scenarios::{
@@ -76,24 +76,24 @@ const SHORT: Sizes = Sizes {
 };
 
 /// A scenario with its options.
-type Step = fn(&Common, &Sizes, Seats, &mut Report) -> io::Result<()>;
+type Step = fn(&CommonOptions, &Sizes, CpuLayout, &mut Report) -> io::Result<()>;
 
 /// The number of HTTP clients that list everything in a loop.
-const ASKERS: usize = 8;
+const QUERY_CLIENTS: usize = 8;
 
 /// The steps, in order.
 const STEPS: [(&str, Step); 13] = [
     ("fan-out to many", fan_out_to_many),
     ("fan-out to most", fan_out_to_most),
-    ("fan-out beside SOFARegistry", fan_out_beside_sofaregistry),
+    ("fan-out beside SOFARegistry", fan_out_against_sofaregistry),
     ("registrations", registrations),
     ("storm", clients_at_once),
     ("memory", memory),
     ("two cores beside one", two_cores),
     ("two cores on two CPUs", cores_apart),
-    ("neighbours of a fan-out", beside_a_fan_out),
-    ("subscribers that never read", beside_the_deaf),
-    ("others who list everything", beside_the_curious),
+    ("neighbours of a fan-out", during_fan_out),
+    ("subscribers that never read", with_non_readers),
+    ("others who list everything", with_queries),
     ("the journal", with_journal),
     ("Nacos clients", with_nacos),
 ];
@@ -101,9 +101,9 @@ const STEPS: [(&str, Step); 13] = [
 /// Runs every step, then evaluates the goals. A failed step invalidates the result but does not
 /// stop the other steps.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Goals,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let sizes = if options.short { &SHORT } else { &FULL };
@@ -112,30 +112,30 @@ pub(crate) fn run(
             "a short run: everything is far smaller than the numbers to reach say".to_owned(),
         );
     }
-    for (place, (what, step)) in STEPS.iter().enumerate() {
+    for (index, (what, step)) in STEPS.iter().enumerate() {
         interrupt::check()?;
-        eprintln!("== {what} ({} of {})", place + 1, STEPS.len());
-        let steal = Steal::now();
-        if let Err(error) = step(common, sizes, seats, report) {
+        eprintln!("== {what} ({} of {})", index + 1, STEPS.len());
+        let steal = StealTime::now();
+        if let Err(error) = step(common, sizes, layout, report) {
             report.problem(format!("{what}: {error}"));
         }
-        steal.tell(what, report);
+        steal.note_if_high(what, report);
     }
-    judge_fan_outs(common, sizes, report);
-    judge_against_sofaregistry(common, sizes, report);
-    judge_registrations(sizes, report);
-    judge_memory(sizes, report);
-    judge_cores(seats, report);
-    judge_others(report);
-    journal::judge(report);
-    nacos::judge(common, &nacos_clients(sizes), report);
+    evaluate_fan_outs(common, sizes, report);
+    evaluate_against_sofaregistry(common, sizes, report);
+    evaluate_registrations(sizes, report);
+    evaluate_memory(sizes, report);
+    evaluate_cores(layout, report);
+    evaluate_isolation(report);
+    journal::evaluate_goals(report);
+    nacos::evaluate_goals(common, &nacos_clients(sizes), report);
     Ok(())
 }
 
 /// Returns options that compare the first server with `others`, skipping those not installed.
-fn beside(common: &Common, others: &[Kind]) -> Common {
+fn compared_with(common: &CommonOptions, others: &[Kind]) -> CommonOptions {
     let is_there = |kind: &&Kind| !kind.is_peer() || common.vs.contains(kind);
-    Common {
+    CommonOptions {
         vs: others.iter().filter(is_there).copied().collect(),
         ..common.clone()
     }
@@ -150,48 +150,48 @@ fn fan_out(subscribers: usize) -> Fanout {
 }
 
 fn fan_out_to_many(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let others = [Kind::Floor, Kind::FloorAcks, Kind::Redis];
     fanout::run(
-        &beside(common, &others),
+        &compared_with(common, &others),
         &fan_out(sizes.many),
-        seats,
+        layout,
         report,
     )
 }
 
 fn fan_out_to_most(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let common = beside(common, &[Kind::FloorAcks]);
-    fanout::run(&common, &fan_out(sizes.most), seats, report)
+    let common = compared_with(common, &[Kind::FloorAcks]);
+    fanout::run(&common, &fan_out(sizes.most), layout, report)
 }
 
-fn fan_out_beside_sofaregistry(
-    common: &Common,
+fn fan_out_against_sofaregistry(
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let common = beside(common, &[Kind::Sofaregistry]);
-    fanout::run(&common, &fan_out(1), seats, report)?;
+    let common = compared_with(common, &[Kind::Sofaregistry]);
+    fanout::run(&common, &fan_out(1), layout, report)?;
     if common.vs.is_empty() {
         return Ok(());
     }
-    fanout::run(&common, &fan_out(sizes.many), seats, report)
+    fanout::run(&common, &fan_out(sizes.many), layout, report)
 }
 
 fn registrations(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let options = Publish {
@@ -202,49 +202,59 @@ fn registrations(
         subscriber: false,
         spread: false,
     };
-    let common = beside(common, &[Kind::Toy]);
-    publish::run(&common, &options, seats, report)?;
+    let common = compared_with(common, &[Kind::Toy]);
+    publish::run(&common, &options, layout, report)?;
     let alone = Publish {
         connections: 1,
         outstanding: vec![1],
         ..options
     };
-    publish::run(&common, &alone, seats, report)
+    publish::run(&common, &alone, layout, report)
 }
 
 fn clients_at_once(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let common = Common {
+    let common = CommonOptions {
         rounds: STORMS.min(common.rounds),
-        ..beside(common, &[])
+        ..compared_with(common, &[])
     };
     let options = Storm {
         clients: sizes.storm_clients,
         publishers: 20,
     };
-    storm::run(&common, &options, seats, report)
+    storm::run(&common, &options, layout, report)
 }
 
 /// Measures connections and publishers on separate fresh servers, so that one cannot reuse memory
 /// freed by the other.
-fn memory(common: &Common, sizes: &Sizes, seats: Seats, report: &mut Report) -> io::Result<()> {
+fn memory(
+    common: &CommonOptions,
+    sizes: &Sizes,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
     let mut options = Idle {
         connections: sizes.idle.to_vec(),
         publishers: 0,
         after_s: sizes.after_s,
         rest_ms: sizes.rest_ms,
     };
-    idle::run(common, &options, seats, report)?;
+    idle::run(common, &options, layout, report)?;
     options.connections.truncate(1);
     options.publishers = sizes.records;
-    idle::run(common, &options, seats, report)
+    idle::run(common, &options, layout, report)
 }
 
-fn two_cores(common: &Common, sizes: &Sizes, seats: Seats, report: &mut Report) -> io::Result<()> {
+fn two_cores(
+    common: &CommonOptions,
+    sizes: &Sizes,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
     let options = Cores {
         connections: sizes.connections,
         outstanding: OUTSTANDING.to_vec(),
@@ -252,16 +262,16 @@ fn two_cores(common: &Common, sizes: &Sizes, seats: Seats, report: &mut Report) 
         payload: PAYLOAD,
         round_ms: sizes.round_ms / cores::ROUNDS as u64,
     };
-    cores::run(common, &options, seats, report)
+    cores::run(common, &options, layout, report)
 }
 
 fn cores_apart(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    if seats.apart.is_none() {
+    if layout.dedicated.is_none() {
         return Ok(());
     }
     let options = Apart {
@@ -269,13 +279,13 @@ fn cores_apart(
         outstanding: OUTSTANDING[1],
         round_ms: sizes.round_ms,
     };
-    apart::run(common, &options, seats, report)
+    apart::run(common, &options, layout, report)
 }
 
-fn beside_a_fan_out(
-    common: &Common,
+fn during_fan_out(
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let options = Neighbours {
@@ -285,13 +295,13 @@ fn beside_a_fan_out(
         rate: 250,
         load_ms: sizes.load_ms,
     };
-    neighbours::run(&beside(common, &[]), &options, seats, report)
+    neighbours::run(&compared_with(common, &[]), &options, layout, report)
 }
 
-fn beside_the_deaf(
-    common: &Common,
+fn with_non_readers(
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let options = Deaf {
@@ -300,13 +310,13 @@ fn beside_the_deaf(
         payload: PAYLOAD,
         changes: 160,
     };
-    deaf::run(common, &options, seats, report)
+    deaf::run(common, &options, layout, report)
 }
 
 fn with_journal(
-    common: &Common,
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let options = Journal {
@@ -316,11 +326,16 @@ fn with_journal(
         payload: PAYLOAD,
         publishers: sizes.records,
     };
-    journal::measure(common, &options, seats, report)
+    journal::measure(common, &options, layout, report)
 }
 
-fn with_nacos(common: &Common, sizes: &Sizes, seats: Seats, report: &mut Report) -> io::Result<()> {
-    nacos::measure(common, &nacos_clients(sizes), seats, report)
+fn with_nacos(
+    common: &CommonOptions,
+    sizes: &Sizes,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
+    nacos::measure(common, &nacos_clients(sizes), layout, report)
 }
 
 fn nacos_clients(sizes: &Sizes) -> Nacos {
@@ -335,7 +350,7 @@ fn nacos_clients(sizes: &Sizes) -> Nacos {
     }
 }
 
-fn judge_fan_outs(common: &Common, sizes: &Sizes, report: &mut Report) {
+fn evaluate_fan_outs(common: &CommonOptions, sizes: &Sizes, report: &mut Report) {
     let of = |report: &Report, subscribers: usize, server: &str, name: &str| {
         let row = [
             ("subscribers", json!(subscribers)),
@@ -371,7 +386,7 @@ fn judge_fan_outs(common: &Common, sizes: &Sizes, report: &mut Report) {
     let against_redis = cpu.zip(redis).map(|(ours, theirs)| ours / theirs);
     report.goal(Goal {
         measure: "the same, against that of Redis against a send-only floor",
-        measured: of_peer(common, Kind::Redis, against_redis),
+        measured: peer_result(common, Kind::Redis, against_redis),
         unit: "x",
         must: None,
         stretch: Some(Bound::AtMost(1.0)),
@@ -386,7 +401,7 @@ fn judge_fan_outs(common: &Common, sizes: &Sizes, report: &mut Report) {
     );
 }
 
-fn judge_against_sofaregistry(common: &Common, sizes: &Sizes, report: &mut Report) {
+fn evaluate_against_sofaregistry(common: &CommonOptions, sizes: &Sizes, report: &mut Report) {
     let goals = [
         (
             "change until 1 subscriber has it, times faster than SOFARegistry",
@@ -415,7 +430,7 @@ fn judge_against_sofaregistry(common: &Common, sizes: &Sizes, report: &mut Repor
         let faster = faster.map(|(theirs, ours)| theirs / ours);
         report.goal(Goal {
             measure,
-            measured: of_peer(common, Kind::Sofaregistry, faster),
+            measured: peer_result(common, Kind::Sofaregistry, faster),
             unit: "x",
             must: Some(Bound::AtLeast(must)),
             stretch: Some(Bound::AtLeast(stretch)),
@@ -423,7 +438,7 @@ fn judge_against_sofaregistry(common: &Common, sizes: &Sizes, report: &mut Repor
     }
 }
 
-fn judge_registrations(sizes: &Sizes, report: &mut Report) {
+fn evaluate_registrations(sizes: &Sizes, report: &mut Report) {
     let goals = [
         (
             "registrations/s, 64 connections, one at a time, against a toy server",
@@ -460,7 +475,7 @@ fn judge_registrations(sizes: &Sizes, report: &mut Report) {
     at_most(report, measure, " s", storm, 4.0, 2.0);
 }
 
-fn judge_memory(sizes: &Sizes, report: &mut Report) {
+fn evaluate_memory(sizes: &Sizes, report: &mut Report) {
     let of = |report: &Report, what: &str, count: usize, name: &str| {
         let row: [(&str, Json); 2] = [("what", json!(what)), ("count", json!(count))];
         report.figure(idle::TITLE, &row, name)
@@ -478,9 +493,9 @@ fn judge_memory(sizes: &Sizes, report: &mut Report) {
     at_most(report, measure, " B", record, 500.0, 300.0);
 }
 
-fn judge_cores(seats: Seats, report: &mut Report) {
+fn evaluate_cores(layout: CpuLayout, report: &mut Report) {
     let of = |report: &Report, load: &str| {
-        let row = [("load", json!(load)), ("server", json!(cores::ONE))];
+        let row = [("load", json!(load)), ("server", json!(cores::ONE_CORE))];
         report.figure(cores::TITLE, &row, "cpu_ratio")
     };
     let registrations =
@@ -493,12 +508,12 @@ fn judge_cores(seats: Seats, report: &mut Report) {
     measurement(report, measure, "x", registration);
     let measure = "the same: server CPU per delivery";
     measurement(report, measure, "x", delivery);
-    let row = [("server", json!(apart::ONE))];
+    let row = [("server", json!(apart::ONE_CORE))];
     let faster = report.figure(apart::TITLE, &row, "rate_ratio");
-    let measured = if seats.apart.is_some() {
+    let measured = if layout.dedicated.is_some() {
         figure(faster)
     } else {
-        Measured::NotHere(format!("needs 4 CPUs, here are {}", seats.cpus))
+        Measured::NotHere(format!("needs 4 CPUs, here are {}", layout.cpus))
     };
     report.goal(Goal {
         measure: "2 cores against 1, each on a CPU of its own: times faster",
@@ -509,39 +524,39 @@ fn judge_cores(seats: Seats, report: &mut Report) {
     });
 }
 
-fn beside_the_curious(
-    common: &Common,
+fn with_queries(
+    common: &CommonOptions,
     sizes: &Sizes,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let options = Curious {
         console: false,
         publishers: 3 * sizes.records,
         services: sizes.records,
-        askers: ASKERS,
+        askers: QUERY_CLIENTS,
         rate: 250,
         load_ms: sizes.load_ms,
     };
-    curious::run(&beside(common, &[]), &options, seats, report)
+    curious::run(&compared_with(common, &[]), &options, layout, report)
 }
 
-fn judge_others(report: &mut Report) {
+fn evaluate_isolation(report: &mut Report) {
     let of = |report: &Report, load: &str, name: &str| {
         let row = [("pushes_to_many", json!(load))];
         report.figure(neighbours::TITLE, &row, name)
     };
     let registration = of(report, neighbours::LOADED, "registration_p99_ms");
     let heartbeat = of(report, neighbours::LOADED, "heartbeat_p99_ms");
-    let beside_long = of(report, neighbours::LONG, "registration_p99_ms");
-    let beside_long = beside_long.zip(registration);
-    let beside_long = beside_long.map(|(long, short)| rounded(long / short));
+    let with_long_list = of(report, neighbours::LONG, "registration_p99_ms");
+    let with_long_list = with_long_list.zip(registration);
+    let with_long_list = with_long_list.map(|(long, short)| rounded(long / short));
     let measure = "p99 of a registration while 1 KiB goes to 9,000 others back to back";
     at_most(report, measure, " ms", registration, 10.0, 3.0);
     let measure = "p99 of a heartbeat, the same";
     at_most(report, measure, " ms", heartbeat, 20.0, 3.0);
     let measure = "p99 of a registration while 17 MB go to 100 others, against that";
-    at_most(report, measure, "x", beside_long, 2.0, 1.0);
+    at_most(report, measure, "x", with_long_list, 2.0, 1.0);
     let row = [("server", json!(deaf::ALL_READ))];
     let others = report.figure(deaf::TITLE, &row, "p99_ratio");
     let measure = "p99 of the others while 1 % of 1,000 never read, against all reading";
@@ -550,8 +565,8 @@ fn judge_others(report: &mut Report) {
         let row = [("askers", json!(askers))];
         report.figure(curious::TITLE, &row, "push_p99_ms")
     };
-    let slower = pushes(ASKERS).zip(pushes(0));
-    let slower = slower.map(|(asked, quiet)| rounded(asked / quiet));
+    let slower = pushes(QUERY_CLIENTS).zip(pushes(0));
+    let slower = slower.map(|(loaded, quiet)| rounded(loaded / quiet));
     let measure = "p99 of a push while 8 others list 300,000 publishers, against nobody";
     at_most(report, measure, "x", slower, 2.0, 1.5);
 }

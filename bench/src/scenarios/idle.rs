@@ -10,14 +10,14 @@ use serde_json::json;
 
 use crate::args::Idle;
 use crate::harness::clients::Clients;
-use crate::harness::crowd::Crowd;
-use crate::harness::host::Seats;
-use crate::harness::options::Common;
+use crate::harness::crowd::PassiveClients;
+use crate::harness::host::CpuLayout;
+use crate::harness::options::CommonOptions;
 use crate::harness::process;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::wire::{self, Registration};
-use crate::report::{Moments, Plot, Report, Series, rounded, shown};
+use crate::report::{Plot, Report, Series, TimeSeries, format_number, rounded};
 use crate::scenarios::fanout;
 
 /// Row labels.
@@ -30,9 +30,9 @@ const PUBLISHERS_PER_CONNECTION: usize = 1_000;
 /// The published value.
 const TEXT: &str = "10.0.0.1:12200";
 /// Connections added between two memory samples.
-const LOOK_EVERY: usize = 500;
+const CONNECTIONS_PER_SAMPLE: usize = 500;
 /// The interval between memory samples after the clients disconnect.
-const LOOK_AFTER: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Progress steps other than the connection counts: start, publishers and end.
 const OTHER_STEPS: usize = 3;
 /// The title of this scenario's table.
@@ -40,29 +40,29 @@ pub(crate) const TITLE: &str = "idle: what clients cost that do nothing";
 
 /// Adds clients in steps and reads the server's memory after each step and after all disconnect.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Idle,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let progress = Progress::new("idle", options.connections.len() + OTHER_STEPS);
-    let mut stage = Stage {
-        target: Target::start(common.spawn, seats, common.cores)?,
+    let mut bench = IdleBench {
+        target: Target::start(common.spawn, layout, common.cores)?,
         clients: Clients::new()?,
-        crowd: Crowd::default(),
+        passive: PassiveClients::default(),
         start: Memory::default(),
-        rest: Duration::from_millis(options.rest_ms),
-        grown: Vec::new(),
+        idle: Duration::from_millis(options.rest_ms),
+        samples: Vec::new(),
     };
     progress.begin("nobody is there");
-    stage.rest()?;
-    stage.start = stage.memory();
-    stage.tell("start", 0, 0, report)?;
+    bench.idle()?;
+    bench.start = bench.memory();
+    bench.write_row("start", 0, 0, report)?;
     progress.step();
     for &count in &options.connections {
         progress.begin(format_args!("{count} connections"));
-        stage.subscribe(count)?;
-        let each = stage.tell(CONNECTION, count, 0, report)?;
+        bench.subscribe(count)?;
+        let each = bench.write_row(CONNECTION, count, 0, report)?;
         let is_last = Some(&count) == options.connections.last();
         if is_last && options.publishers == 0 {
             let what = "of the server per idle connection with a subscription";
@@ -72,20 +72,20 @@ pub(crate) fn run(
     }
     if options.publishers > 0 {
         progress.begin(format_args!("{} publishers", options.publishers));
-        stage.start = stage.memory();
-        stage.publish(options.publishers)?;
-        let each = stage.tell(PUBLISHER, options.publishers, TEXT.len(), report)?;
+        bench.start = bench.memory();
+        bench.publish(options.publishers)?;
+        let each = bench.write_row(PUBLISHER, options.publishers, TEXT.len(), report)?;
         let what = "of the server per publisher record, its text included";
         headline(each, what, options.publishers, report);
     }
     progress.step();
     progress.begin("all leave");
-    stage.clients = Clients::new()?;
-    let left = stage.leave(Duration::from_secs(options.after_s), report)?;
+    bench.clients = Clients::new()?;
+    let left = bench.sample_after_disconnect(Duration::from_secs(options.after_s), report)?;
     drop(progress);
-    draw(&stage, left, report);
-    stage
-        .crowd
+    draw(&bench, left, report);
+    bench
+        .passive
         .problem()
         .into_iter()
         .for_each(|problem| report.problem(problem));
@@ -94,7 +94,7 @@ pub(crate) fn run(
 
 /// Connects `count` idle subscribers of any protocol and reports the server's memory per
 /// subscriber.
-pub(crate) fn of_subscribers(
+pub(crate) fn measure_subscribers(
     target: Target,
     count: usize,
     rest_ms: u64,
@@ -104,9 +104,9 @@ pub(crate) fn of_subscribers(
     let rest = || thread::sleep(Duration::from_millis(rest_ms));
     rest();
     let before = target.resident_kib();
-    let stage = fanout::Stage::set_up(target, count)?;
+    let bench = fanout::FanoutBench::set_up(target, count)?;
     rest();
-    let after = stage.target.resident_kib();
+    let after = bench.target.resident_kib();
     let more = after
         .zip(before)
         .map(|(after, before)| after.saturating_sub(before));
@@ -115,7 +115,7 @@ pub(crate) fn of_subscribers(
         title,
         json!({
             "connections": count,
-            "server": stage.target.name,
+            "server": bench.target.name,
             "bytes_each": each.map(f64::round),
         }),
     );
@@ -125,22 +125,22 @@ pub(crate) fn of_subscribers(
 fn headline(each: Option<u64>, what: &str, count: usize, report: &mut Report) {
     let figure = each.map_or_else(
         || "–".to_owned(),
-        |each| format!("{} B", shown(each as f64)),
+        |each| format!("{} B", format_number(each as f64)),
     );
-    let what = format!("{what}, of {}", shown(count as f64));
+    let what = format!("{what}, of {}", format_number(count as f64));
     report.headline(figure, what, String::new());
 }
 
-struct Stage {
+struct IdleBench {
     target: Target,
     clients: Clients,
-    crowd: Crowd,
+    passive: PassiveClients,
     /// The baseline before the counted items were added.
     start: Memory,
     /// The idle time before the server's memory or CPU time is read.
-    rest: Duration,
+    idle: Duration,
     /// Memory samples by connection count.
-    grown: Vec<(usize, Memory)>,
+    samples: Vec<(usize, Memory)>,
 }
 
 /// Memory in KiB.
@@ -152,24 +152,28 @@ struct Memory {
     slab: u64,
 }
 
-impl Stage {
+impl IdleBench {
     /// Adds connections until there are `count`.
     fn subscribe(&mut self, count: usize) -> io::Result<()> {
-        let first = self.grown.last().map_or(0, |(connections, _)| *connections);
+        let first = self
+            .samples
+            .last()
+            .map_or(0, |(connections, _)| *connections);
         if first == 0 {
-            self.grown.push((0, self.memory()));
+            self.samples.push((0, self.memory()));
         }
-        for from in (first..count).step_by(LOOK_EVERY) {
-            let added = self
-                .clients
-                .connect(self.target.address, LOOK_EVERY.min(count - from))?;
+        for from in (first..count).step_by(CONNECTIONS_PER_SAMPLE) {
+            let added = self.clients.connect(
+                self.target.address,
+                CONNECTIONS_PER_SAMPLE.min(count - from),
+            )?;
             let connections = added.end;
-            self.crowd
+            self.passive
                 .register(&mut self.clients, added, 1, |connection, out| {
                     subscription(connection).subscribe(1, out);
                     1
                 })?;
-            self.grown.push((connections, self.memory()));
+            self.samples.push((connections, self.memory()));
         }
         Ok(())
     }
@@ -181,7 +185,7 @@ impl Stage {
         let first = connections.start;
         for connection in connections {
             // One connection at a time, to measure the records and not the buffers of a burst.
-            self.crowd.register(
+            self.passive.register(
                 &mut self.clients,
                 connection..connection + 1,
                 0,
@@ -207,16 +211,16 @@ impl Stage {
     }
 
     /// Reports the memory used by `count` items and returns the server's bytes per item.
-    fn tell(
+    fn write_row(
         &mut self,
         what: &str,
         count: usize,
         text_bytes: usize,
         report: &mut Report,
     ) -> io::Result<Option<u64>> {
-        self.rest()?;
+        self.idle()?;
         let before = self.target.cpu_time();
-        self.rest()?;
+        self.idle()?;
         let cpu = self
             .target
             .cpu_time()
@@ -236,38 +240,42 @@ impl Stage {
                 "bytes_each": server,
                 "overhead_bytes_each": server.map(|bytes| bytes.saturating_sub(text_bytes as u64)),
                 "kernel_slab_bytes_each": each(memory.slab, self.start.slab),
-                "cpu_percent": cpu.map(|cpu| rounded(cpu.as_secs_f64() / self.rest.as_secs_f64() * 100.0)),
+                "cpu_percent": cpu.map(|cpu| rounded(cpu.as_secs_f64() / self.idle.as_secs_f64() * 100.0)),
             }),
         );
         Ok(server)
     }
 
     /// Samples memory for the given time after all clients have disconnected.
-    fn leave(&mut self, long: Duration, report: &mut Report) -> io::Result<Moments> {
-        let end = Instant::now() + long;
+    fn sample_after_disconnect(
+        &mut self,
+        duration: Duration,
+        report: &mut Report,
+    ) -> io::Result<TimeSeries> {
+        let end = Instant::now() + duration;
         let mut line = vec![(Instant::now(), mib(self.memory().server))];
         while Instant::now() < end {
-            self.pause(LOOK_AFTER.min(end - Instant::now()))?;
+            self.pause(SAMPLE_INTERVAL.min(end - Instant::now()))?;
             line.push((Instant::now(), mib(self.memory().server)));
         }
-        let what = format!("{} s after all left", long.as_secs());
+        let what = format!("{} s after all left", duration.as_secs());
         let left = mib(self.memory().server);
         report.row(TITLE, json!({"what": what, "count": 0, "rss_mib": left}));
-        Ok(Moments {
+        Ok(TimeSeries {
             name: self.target.name.clone(),
             lines: vec![line],
         })
     }
 
-    fn rest(&mut self) -> io::Result<()> {
-        self.pause(self.rest)
+    fn idle(&mut self) -> io::Result<()> {
+        self.pause(self.idle)
     }
 
     /// Waits while still acknowledging pushes.
     fn pause(&mut self, time: Duration) -> io::Result<()> {
         let until = Instant::now() + time;
         self.clients
-            .poll_until(time, &mut self.crowd, |_| Instant::now() >= until)?;
+            .poll_until(time, &mut self.passive, |_| Instant::now() >= until)?;
         Ok(())
     }
 }
@@ -288,17 +296,17 @@ fn publication(number: usize) -> Registration {
     }
 }
 
-fn draw(stage: &Stage, left: Moments, report: &mut Report) {
+fn draw(bench: &IdleBench, left: TimeSeries, report: &mut Report) {
     let curve = |of: fn(&Memory) -> u64| {
-        let start = stage.grown.first().map_or(0, |(_, memory)| of(memory));
-        let points = stage.grown.iter().map(|(connections, memory)| {
+        let start = bench.samples.first().map_or(0, |(_, memory)| of(memory));
+        let points = bench.samples.iter().map(|(connections, memory)| {
             (*connections as f64, mib(of(memory).saturating_sub(start)))
         });
         vec![points.collect()]
     };
     let series = vec![
         Series {
-            name: stage.target.name.clone(),
+            name: bench.target.name.clone(),
             lines: curve(|memory| memory.server),
         },
         Series {

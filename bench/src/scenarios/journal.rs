@@ -15,28 +15,30 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::args::{Journal, Publish, TEXT_BYTES};
-use crate::harness::host::{self, Seats};
+use crate::harness::host::{self, CpuLayout};
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::meter;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
 use crate::report::goal::{at_most, measurement};
-use crate::report::{Moments, Plot, Report, median, rounded};
-use crate::scenarios::fanout::{self, Length, Load, Round as Changes, Stage as Fanout};
-use crate::scenarios::publish::{self, Round as Registrations, Stage as Registering};
+use crate::report::{Plot, Report, TimeSeries, median, rounded};
+use crate::scenarios::fanout::{
+    self, FanoutBench as Fanout, FanoutLoad, FanoutRound as Changes, RoundLength,
+};
+use crate::scenarios::publish::{self, PublishBench as Registering, PublishRound as Registrations};
 
 /// Registrations in flight per connection.
 const OUTSTANDING: [usize; 2] = [1, 32];
 /// How many times registrations are measured with fresh processes. A process's memory placement
 /// shifts its results by 2 % for its lifetime, and a few rounds cannot distinguish 0.93 from 0.91.
-const LIVES: usize = 5;
+const PROCESS_RUNS: usize = 5;
 /// Changes per round with many subscribers, and with one.
 const CHANGES: [usize; 2] = [50, 500];
 /// The time limit for the journal to write acknowledged registrations.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between checks for pending writes.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Row labels for the requested number of subscribers and for a single one.
 const TO_MANY: &str = "many";
@@ -47,40 +49,40 @@ const DELIVERIES: &str = "journal: one change until all have it, with it and wit
 
 /// Measures, then evaluates the goals.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Journal,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let measured = measure(common, options, seats, report);
-    judge(report);
+    let measured = measure(common, options, layout, report);
+    evaluate_goals(report);
     measured
 }
 
 /// Measures registrations, changes and crashes.
 pub(crate) fn measure(
-    common: &Common,
+    common: &CommonOptions,
     options: &Journal,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     for outstanding in OUTSTANDING {
-        registrations(common, options, outstanding, seats, report)?;
+        registrations(common, options, outstanding, layout, report)?;
     }
     let [to_many, to_one] = CHANGES;
     for (subscribers, changes) in [(options.subscribers, to_many), (1, to_one)] {
-        let load = Load {
+        let load = FanoutLoad {
             subscribers,
             payload: options.payload,
-            length: Length::exactly(changes),
+            length: RoundLength::exactly(changes),
         };
-        deliveries(common, load, seats, report)?;
+        deliveries(common, load, layout, report)?;
     }
-    crash::run(common, options, seats, report)
+    crash::run(common, options, layout, report)
 }
 
 /// Evaluates the goals.
-pub(crate) fn judge(report: &mut Report) {
+pub(crate) fn evaluate_goals(report: &mut Report) {
     let unjournaled = ("server", json!(Kind::Unjournaled.name()));
     let goals = [
         (
@@ -112,24 +114,28 @@ pub(crate) fn judge(report: &mut Report) {
     let beyond = beyond.into_iter().max_by(f64::total_cmp);
     let measure = "bytes written per registration beyond its own data";
     at_most(report, measure, " B", beyond, 96.0, 64.0);
-    crash::judge(report);
+    crash::evaluate_goals(report);
 }
 
 /// Starts Rollcall with its journal, then without.
-fn targets(common: &Common, seats: Seats, report: &mut Report) -> io::Result<Vec<Target>> {
-    let start = |kind| Target::start(kind, seats, common.cores);
+fn targets(
+    common: &CommonOptions,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<Vec<Target>> {
+    let start = |kind| Target::start(kind, layout, common.cores);
     let targets = vec![start(common.spawn)?, start(Kind::Unjournaled)?];
-    if targets[0].data().is_some_and(host::is_memory) {
+    if targets[0].data_dir().is_some_and(host::is_tmpfs) {
         report.doubt("the data directory is in memory: the journal has no disk".to_owned());
     }
     Ok(targets)
 }
 
 fn registrations(
-    common: &Common,
+    common: &CommonOptions,
     options: &Journal,
     outstanding: usize,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let publish = Publish {
@@ -140,17 +146,17 @@ fn registrations(
         subscriber: false,
         spread: false,
     };
-    let mut stages: Vec<Registering> = Vec::new();
-    for _ in 0..LIVES {
-        let targets = targets(common, seats, report)?;
-        let mut next = publish::turns(targets, &publish, outstanding, common.rounds)?;
-        for (stage, former) in next.iter_mut().zip(stages) {
-            stage.rounds.splice(..0, former.rounds);
+    let mut benches: Vec<Registering> = Vec::new();
+    for _ in 0..PROCESS_RUNS {
+        let targets = targets(common, layout, report)?;
+        let mut next = publish::run_servers(targets, &publish, outstanding, common.rounds)?;
+        for (bench, former) in next.iter_mut().zip(benches) {
+            bench.rounds.splice(..0, former.rounds);
         }
-        stages = next;
+        benches = next;
     }
-    tell_registrations(&stages, options.connections, outstanding, report)?;
-    let pairs = stages[0].rounds.iter().zip(&stages[1].rounds);
+    report_registrations(&benches, options.connections, outstanding, report)?;
+    let pairs = benches[0].rounds.iter().zip(&benches[1].rounds);
     let ratio = median(pairs.map(|(with, without)| with.per_second() / without.per_second()));
     report.headline(
         format!("{ratio:.2}x"),
@@ -160,24 +166,24 @@ fn registrations(
     Ok(())
 }
 
-fn tell_registrations(
-    stages: &[Registering],
+fn report_registrations(
+    benches: &[Registering],
     connections: usize,
     outstanding: usize,
     report: &mut Report,
 ) -> io::Result<()> {
-    for stage in stages {
-        let is_first = std::ptr::eq(stage, &stages[0]);
-        let pairs = || stages[0].rounds.iter().zip(&stage.rounds);
+    for bench in benches {
+        let is_first = std::ptr::eq(bench, &benches[0]);
+        let pairs = || benches[0].rounds.iter().zip(&bench.rounds);
         let rates =
             pairs().map(|(with, without)| rounded(with.per_second() / without.per_second()));
         let rates: Option<Vec<_>> = (!is_first).then(|| rates.collect());
         let each = |round: &Registrations| round.server_us().unwrap_or(f64::NAN);
         let cpu = pairs().map(|(with, without)| each(with) / each(without));
-        let rounds = &stage.rounds;
-        let written = written(stage, is_first)?;
-        let beyond = written.map(|written| written - stage.own_bytes_each());
-        if is_first && stage.target.metric("rollcall_journal_degraded")? > 0 {
+        let rounds = &bench.rounds;
+        let written = written(bench, is_first)?;
+        let beyond = written.map(|written| written - bench.data_bytes_each());
+        if is_first && bench.target.metric("rollcall_journal_degraded")? > 0 {
             report.doubt(format!(
                 "{outstanding} outstanding: the disk did not keep up, and the journal went on without some of the changes"
             ));
@@ -187,7 +193,7 @@ fn tell_registrations(
             json!({
                 "connections": connections,
                 "outstanding": outstanding,
-                "server": stage.target.name,
+                "server": bench.target.name,
                 "per_second": median(rounds.iter().map(Registrations::per_second)).round(),
                 "server_us": rounded(median(rounds.iter().map(each))),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
@@ -198,27 +204,27 @@ fn tell_registrations(
                 "rate_ratio_rounds": rates,
             }),
         );
-        stage
+        bench
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let load = format!("journal, {outstanding} outstanding");
-        meter::judge(&load, &stage.target.name, &windows, report);
+        meter::check_bottleneck(&load, &bench.target.name, &windows, report);
     }
     Ok(())
 }
 
 /// Waits for pending writes and returns the bytes written per registration.
-fn written(stage: &Registering, is_journaled: bool) -> io::Result<Option<f64>> {
+fn written(bench: &Registering, is_journaled: bool) -> io::Result<Option<f64>> {
     if !is_journaled {
         return Ok(None);
     }
-    wait_for_writes(&stage.target)?;
-    let bytes = stage
+    wait_for_writes(&bench.target)?;
+    let bytes = bench
         .target
         .metric("rollcall_journal_written_bytes_total")?;
-    Ok(Some(bytes as f64 / stage.answered().max(1) as f64))
+    Ok(Some(bytes as f64 / bench.answered().max(1) as f64))
 }
 
 /// Waits until the journal has no pending writes. Responses do not wait for the journal.
@@ -226,38 +232,43 @@ fn wait_for_writes(target: &Target) -> io::Result<()> {
     let start = Instant::now();
     while target.metric("rollcall_journal_bytes{of=\"pending\"}")? > 0 {
         interrupt::check()?;
-        if start.elapsed() > PATIENCE {
+        if start.elapsed() > TIMEOUT {
             return Err(io::Error::other(format!(
-                "{}: the journal was not written within {PATIENCE:?}",
+                "{}: the journal was not written within {TIMEOUT:?}",
                 target.name
             )));
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
-fn deliveries(common: &Common, load: Load, seats: Seats, report: &mut Report) -> io::Result<()> {
-    let stages = fanout::turns(targets(common, seats, report)?, load, common.rounds)?;
-    for stage in &stages {
-        let is_first = std::ptr::eq(stage, &stages[0]);
-        let pairs = || stages[0].rounds.iter().zip(&stage.rounds);
+fn deliveries(
+    common: &CommonOptions,
+    load: FanoutLoad,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
+    let benches = fanout::run_servers(targets(common, layout, report)?, load, common.rounds)?;
+    for bench in &benches {
+        let is_first = std::ptr::eq(bench, &benches[0]);
+        let pairs = || benches[0].rounds.iter().zip(&bench.rounds);
         let times = pairs().map(|(with, without)| rounded(with.p50_ms() / without.p50_ms()));
         let times: Option<Vec<_>> = (!is_first).then(|| times.collect());
         let more = pairs().map(|(with, without)| rounded((with.p50_ms() - without.p50_ms()) * 1e3));
         let more: Option<Vec<_>> = (!is_first).then(|| more.collect());
-        let rounds = &stage.rounds;
+        let rounds = &bench.rounds;
         report.row(
             DELIVERIES,
             json!({
                 "to": if load.subscribers == 1 { TO_ONE } else { TO_MANY },
                 "subscribers": load.subscribers,
                 "bytes": load.payload,
-                "server": stage.target.name,
+                "server": bench.target.name,
                 "p50_ms": rounded(median(rounds.iter().map(Changes::p50_ms))),
                 "delivery_p99_ms": rounded(median(rounds.iter().map(Changes::p99_ms))),
-                "server_us": stage.server_us().map(rounded),
-                "server_busy": stage.server_busy().map(rounded),
+                "server_us": bench.server_us().map(rounded),
+                "server_busy": bench.server_busy().map(rounded),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
                 "time_ratio": times.clone().map(|all| rounded(median(all))),
                 "more_us": more.clone().map(|all| rounded(median(all))),
@@ -265,21 +276,21 @@ fn deliveries(common: &Common, load: Load, seats: Seats, report: &mut Report) ->
                 "more_us_rounds": more,
             }),
         );
-        stage
+        bench
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let name = format!("journal, {load}");
-        meter::judge(&name, &stage.target.name, &windows, report);
+        meter::check_bottleneck(&name, &bench.target.name, &windows, report);
     }
-    draw(&stages, load, report);
+    draw(&benches, load, report);
     Ok(())
 }
 
-fn draw(stages: &[Fanout], load: Load, report: &mut Report) {
-    let deliveries: Vec<_> = stages.iter().map(Fanout::deliveries).collect();
-    let names = stages.iter().map(|stage| stage.target.name.as_str());
+fn draw(benches: &[Fanout], load: FanoutLoad, report: &mut Report) {
+    let deliveries: Vec<_> = benches.iter().map(Fanout::deliveries).collect();
+    let names = benches.iter().map(|bench| bench.target.name.as_str());
     report.plot(
         DELIVERIES,
         Plot::distribution(
@@ -288,13 +299,13 @@ fn draw(stages: &[Fanout], load: Load, report: &mut Report) {
             names.zip(&deliveries),
         ),
     );
-    let moments: Vec<Moments> = stages.iter().map(Fanout::moments).collect();
+    let time_series: Vec<TimeSeries> = benches.iter().map(Fanout::time_series).collect();
     report.plot(
         DELIVERIES,
         Plot::over_time(
             format!("Each change, servers in turns: {load}"),
             "ms",
-            moments,
+            time_series,
         ),
     );
 }

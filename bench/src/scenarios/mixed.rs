@@ -17,21 +17,21 @@ use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 use serde_json::json;
 
 use crate::args::Mixed;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::{Crowd, is_taken};
-use crate::harness::host::Seats;
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::{PassiveClients, is_accepted};
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
-use crate::harness::resends::Resends;
+use crate::harness::resends::Retries;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, quantile_ms, rounded};
 
 /// The time after which missing responses count as lost.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The silence after which a server is assumed to be done. SOFARegistry batches changes for about a
 /// second.
 const QUIET: Duration = Duration::from_secs(1);
@@ -41,79 +41,79 @@ const CLIENTS_PER_SERVICE: usize = 50;
 const PROBES: usize = 20;
 const PROBE_DATA_ID: &str = "com.example.Probe:1.0@DEFAULT";
 /// The intervals of probe changes and heartbeats. The deployment rate is an option.
-const PROBE_EVERY: Duration = Duration::from_millis(50);
-const HEARTBEAT_EVERY: Duration = Duration::from_millis(5);
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5);
 
 const TITLE: &str = "mixed: a deployment rolls through many clients";
 
 /// Runs the workload against each server.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Mixed,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    for target in Target::all(common, seats)? {
+    for target in Target::all(common, layout)? {
         let progress = Progress::new(format!("mixed, {}", target.name), 2);
         progress.begin(format_args!("{} clients come", options.clients));
-        let mut day = Day::begin(target, options)?;
+        let mut bench = MixedBench::set_up(target, options)?;
         progress.step();
         progress.begin("the day");
-        let window = day.pass(options)?;
+        let window = bench.run(options)?;
         drop(progress);
-        tell(&day, options, &window, report);
-        draw(&day, report);
+        write_rows(&bench, options, &window, report);
+        draw(&bench, report);
     }
     Ok(())
 }
 
 /// One server with its clients.
-struct Day {
+struct MixedBench {
     target: Target,
     clients: Clients,
-    people: People,
+    state: ClientState,
     /// The current connection of each client. A redeployed client gets a new one.
     connections: Vec<usize>,
     probe_publisher: usize,
 }
 
-impl Day {
-    fn begin(target: Target, options: &Mixed) -> io::Result<Self> {
+impl MixedBench {
+    fn set_up(target: Target, options: &Mixed) -> io::Result<Self> {
         let mut clients = Clients::new()?;
-        let mut crowd = Crowd::default();
+        let mut passive = PassiveClients::default();
         let connections = clients.connect(target.address, options.clients)?;
-        crowd.register(&mut clients, connections.clone(), 1, |client, out| {
+        passive.register(&mut clients, connections.clone(), 1, |client, out| {
             write(client, 1, out);
             2
         })?;
         // The non-reading clients have their initial lists and stop reading here.
-        for client in (0..options.clients).filter(|client| is_deaf(*client, options)) {
-            clients.read(client, false)?;
+        for client in (0..options.clients).filter(|client| never_reads(*client, options)) {
+            clients.set_reading(client, false)?;
         }
         let probes = clients.connect(target.address, PROBES)?;
-        crowd.register(&mut clients, probes.clone(), 1, |probe, out| {
+        passive.register(&mut clients, probes.clone(), 1, |probe, out| {
             registration(PROBE_DATA_ID.to_owned(), 3, probe, 1).subscribe(1, out);
             1
         })?;
         let probe_publisher = clients.connect(target.address, 1)?.start;
         // Drain the pushes caused by setup, so that they are not measured.
-        clients.settle(QUIET, PATIENCE, &mut crowd)?;
-        let mut people = People::new(probes.start, target.kind, options);
-        people.refused += crowd.refused;
-        people.closed += crowd.closed;
+        clients.drain(QUIET, TIMEOUT, &mut passive)?;
+        let mut state = ClientState::new(probes.start, target.kind, options);
+        state.refused += passive.refused;
+        state.closed += passive.closed;
         Ok(Self {
             target,
             clients,
-            people,
+            state,
             connections: connections.collect(),
             probe_publisher,
         })
     }
 
-    fn pass(&mut self, options: &Mixed) -> io::Result<Window> {
+    fn run(&mut self, options: &Mixed) -> io::Result<Window> {
         let meter = Meter::start(&self.target);
         let end = Instant::now() + Duration::from_secs(options.seconds);
-        for latency in self.people.latencies() {
+        for latency in self.state.latencies() {
             latency.timeline.begin();
         }
         let deploy_every =
@@ -121,30 +121,30 @@ impl Day {
         let mut due = [Instant::now(); 3];
         let mut counts = [0_usize; 3];
         while Instant::now() < end {
-            let periods = [deploy_every, HEARTBEAT_EVERY, PROBE_EVERY];
+            let periods = [deploy_every, HEARTBEAT_INTERVAL, PROBE_INTERVAL];
             for event in 0..due.len() {
                 if Instant::now() >= due[event] {
                     due[event] += periods[event];
                     counts[event] += 1;
-                    self.happen(event, counts[event], options)?;
+                    self.trigger(event, counts[event], options)?;
                 }
             }
             let next = due.iter().min().copied().unwrap_or(end);
             self.clients.poll(
                 next.saturating_duration_since(Instant::now()),
-                &mut self.people,
+                &mut self.state,
             )?;
         }
-        let done = |people: &People| people.under_way() == 0;
-        self.clients.poll_until(PATIENCE, &mut self.people, done)?;
-        self.people.lost = self.people.under_way();
+        let done = |state: &ClientState| state.in_flight() == 0;
+        self.clients.poll_until(TIMEOUT, &mut self.state, done)?;
+        self.state.lost = self.state.in_flight();
         Ok(meter.stop())
     }
 
-    fn happen(&mut self, event: usize, count: usize, options: &Mixed) -> io::Result<()> {
+    fn trigger(&mut self, event: usize, count: usize, options: &Mixed) -> io::Result<()> {
         match event {
             0 => self.redeploy(count, options),
-            1 => self.beat(count, options),
+            1 => self.send_heartbeat(count, options),
             _ => self.probe(count),
         }
     }
@@ -152,7 +152,7 @@ impl Day {
     /// Restarts a client: a new connection sends the same registrations with the next version.
     fn redeploy(&mut self, count: usize, options: &Mixed) -> io::Result<()> {
         let client = count % options.clients;
-        if is_deaf(client, options) {
+        if never_reads(client, options) {
             return Ok(());
         }
         let former = std::mem::replace(&mut self.connections[client], 0);
@@ -165,21 +165,21 @@ impl Day {
             2 + i64::try_from(count / options.clients).expect("a run ends"),
             &mut frames,
         );
-        self.people.registered.push((connection, Instant::now(), 2));
-        self.people.resends.sent(connection, &frames);
+        self.state.registered.push((connection, Instant::now(), 2));
+        self.state.retries.on_sent(connection, &frames);
         self.clients.send(connection, &frames)
     }
 
-    fn beat(&mut self, count: usize, options: &Mixed) -> io::Result<()> {
+    fn send_heartbeat(&mut self, count: usize, options: &Mixed) -> io::Result<()> {
         // Use a different stride than the deployment, so that the two hit different clients.
         let client = count * 7 % options.clients;
-        if is_deaf(client, options) {
+        if never_reads(client, options) {
             return Ok(());
         }
         let connection = self.connections[client];
         let mut frame = Vec::new();
         wire::heartbeat(1, &mut frame);
-        self.people.beats.push((connection, Instant::now(), 1));
+        self.state.heartbeats.push((connection, Instant::now(), 1));
         self.clients.send(connection, &frame)
     }
 
@@ -191,13 +191,13 @@ impl Day {
         let mut frame = Vec::new();
         registration(PROBE_DATA_ID.to_owned(), 1, usize::MAX >> 24, version)
             .publish(1, &boxes, &mut frame);
-        self.people.changes.push(Instant::now());
+        self.state.changes.push(Instant::now());
         self.clients.send(self.probe_publisher, &frame)
     }
 }
 
 /// Whether a client is one of those that stop reading.
-fn is_deaf(client: usize, options: &Mixed) -> bool {
+fn never_reads(client: usize, options: &Mixed) -> bool {
     options.deaf_percent > 0 && client % 100 < options.deaf_percent
 }
 
@@ -224,16 +224,16 @@ fn write(client: usize, version: i64, out: &mut Vec<u8>) {
 }
 
 /// The state of all clients and their pending requests.
-struct People {
+struct ClientState {
     acknowledgement: Vec<u8>,
     /// Whether each of the initial connections never reads.
-    deaf: Vec<bool>,
+    is_not_reading: Vec<bool>,
     first_probe: usize,
     /// The latest change and version received by each probe.
     seen: Vec<(usize, i64)>,
     changes: Vec<Instant>,
     registered: Vec<(usize, Instant, usize)>,
-    beats: Vec<(usize, Instant, usize)>,
+    heartbeats: Vec<(usize, Instant, usize)>,
     pushes: usize,
     /// Pushes without a new change.
     repeats: usize,
@@ -242,7 +242,7 @@ struct People {
     /// Responses and changes that never arrived.
     lost: usize,
     closed: usize,
-    resends: Resends,
+    retries: Retries,
     registration: Latency,
     heartbeat: Latency,
     push: Latency,
@@ -257,7 +257,7 @@ struct Latency {
 impl Latency {
     fn new() -> Self {
         Self {
-            times: times(),
+            times: latency_histogram(),
             timeline: Timeline::default(),
         }
     }
@@ -270,25 +270,25 @@ impl Latency {
     }
 }
 
-impl People {
+impl ClientState {
     fn new(first_probe: usize, kind: Kind, options: &Mixed) -> Self {
         Self {
             acknowledgement: wire::acknowledgement(),
-            deaf: (0..options.clients)
-                .map(|client| is_deaf(client, options))
+            is_not_reading: (0..options.clients)
+                .map(|client| never_reads(client, options))
                 .collect(),
             first_probe,
             seen: vec![(0, 0); PROBES],
             changes: Vec::new(),
             registered: Vec::new(),
-            beats: Vec::new(),
+            heartbeats: Vec::new(),
             pushes: 0,
             repeats: 0,
             refused: 0,
             wrong: 0,
             lost: 0,
             closed: 0,
-            resends: Resends::new(kind),
+            retries: Retries::new(kind),
             registration: Latency::new(),
             heartbeat: Latency::new(),
             push: Latency::new(),
@@ -299,7 +299,7 @@ impl People {
         [&mut self.registration, &mut self.heartbeat, &mut self.push]
     }
 
-    fn under_way(&self) -> usize {
+    fn in_flight(&self) -> usize {
         let unseen = self
             .seen
             .iter()
@@ -325,10 +325,10 @@ impl People {
             .and_then(|(_, boxes)| boxes.texts().flatten().next());
         let change =
             text.and_then(|text| usize::from_str_radix(text.to_string_lossy().get(..16)?, 16).ok());
-        let shown = change.filter(|change| {
+        let valid_change = change.filter(|change| {
             (*seen..=self.changes.len()).contains(change) && push.version > Some(*version)
         });
-        let Some(change) = shown else {
+        let Some(change) = valid_change else {
             self.wrong += 1;
             return;
         };
@@ -341,47 +341,55 @@ impl People {
 }
 
 /// Counts a response, and records the latency when it is the last one expected.
-fn answered(waiting: &mut Vec<(usize, Instant, usize)>, connection: usize, latency: &mut Latency) {
-    let Some(place) = waiting.iter().position(|(other, ..)| *other == connection) else {
+fn on_response(
+    waiting: &mut Vec<(usize, Instant, usize)>,
+    connection: usize,
+    latency: &mut Latency,
+) {
+    let Some(index) = waiting.iter().position(|(other, ..)| *other == connection) else {
         return;
     };
-    waiting[place].2 -= 1;
-    if waiting[place].2 == 0 {
-        let (_, at, _) = waiting.remove(place);
+    waiting[index].2 -= 1;
+    if waiting[index].2 == 0 {
+        let (_, at, _) = waiting.remove(index);
         latency.record(at);
     }
 }
 
-impl Hears for People {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for ClientState {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
                 self.on_push(connection, frame);
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
-            FrameKind::Response { .. } if is_taken(frame) => {
-                self.resends.taken(connection, frame.request_id);
-                answered(&mut self.registered, connection, &mut self.registration);
+            FrameKind::Response { .. } if is_accepted(frame) => {
+                self.retries.on_accepted(connection, frame.request_id);
+                on_response(&mut self.registered, connection, &mut self.registration);
             }
-            FrameKind::Response { .. }
-                if self.resends.refused(connection, frame.request_id, out) => {}
+            FrameKind::Response { .. } if self.retries.retry(connection, frame.request_id, out) => {
+            }
             FrameKind::HeartbeatAck { .. } => {
-                answered(&mut self.beats, connection, &mut self.heartbeat)
+                on_response(&mut self.heartbeats, connection, &mut self.heartbeat)
             }
             _ => self.refused += 1,
         }
     }
 
-    fn closed(&mut self, connection: usize) {
+    fn on_close(&mut self, connection: usize) {
         // A server may close a connection that is never read. Redeployed clients have higher
         // connection indexes.
-        let is_deaf = self.deaf.get(connection).copied().unwrap_or(false);
-        self.closed += usize::from(!is_deaf);
+        let is_not_reading = self
+            .is_not_reading
+            .get(connection)
+            .copied()
+            .unwrap_or(false);
+        self.closed += usize::from(!is_not_reading);
     }
 }
 
-fn tell(day: &Day, options: &Mixed, window: &Window, report: &mut Report) {
-    let (name, people) = (day.target.name.as_str(), &day.people);
+fn write_rows(bench: &MixedBench, options: &Mixed, window: &Window, report: &mut Report) {
+    let (name, state) = (bench.target.name.as_str(), &bench.state);
     report.row(
         TITLE,
         json!({
@@ -389,41 +397,41 @@ fn tell(day: &Day, options: &Mixed, window: &Window, report: &mut Report) {
             "deploys_per_second": options.deploys,
             "deaf_percent": options.deaf_percent,
             "server": name,
-            "pushes": people.pushes,
-            "repeats": people.repeats,
-            "sent_again": people.resends.count,
-            "push_p50_ms": quantile_ms(&people.push.times, 0.5),
-            "push_p99_ms": quantile_ms(&people.push.times, 0.99),
-            "registration_p50_ms": quantile_ms(&people.registration.times, 0.5),
-            "registration_p99_ms": quantile_ms(&people.registration.times, 0.99),
-            "heartbeat_p50_ms": quantile_ms(&people.heartbeat.times, 0.5),
-            "heartbeat_p99_ms": quantile_ms(&people.heartbeat.times, 0.99),
-            "rss_mib": day.target.resident_kib().map(|kib| rounded(kib as f64 / 1024.0)),
+            "pushes": state.pushes,
+            "repeats": state.repeats,
+            "sent_again": state.retries.count,
+            "push_p50_ms": quantile_ms(&state.push.times, 0.5),
+            "push_p99_ms": quantile_ms(&state.push.times, 0.99),
+            "registration_p50_ms": quantile_ms(&state.registration.times, 0.5),
+            "registration_p99_ms": quantile_ms(&state.registration.times, 0.99),
+            "heartbeat_p50_ms": quantile_ms(&state.heartbeat.times, 0.5),
+            "heartbeat_p99_ms": quantile_ms(&state.heartbeat.times, 0.99),
+            "rss_mib": bench.target.resident_kib().map(|kib| rounded(kib as f64 / 1024.0)),
             "server_busy": window.server_busy().map(rounded),
             "client_busy": rounded(window.client_busy()),
         }),
     );
-    let repeats = if day.target.kind.promises_less() {
+    let repeats = if bench.target.kind.has_weaker_guarantees() {
         0
     } else {
-        people.repeats
+        state.repeats
     };
-    let wrong = people.wrong + repeats;
-    if people.refused + wrong + people.lost + people.closed > 0 {
+    let wrong = state.wrong + repeats;
+    if state.refused + wrong + state.lost + state.closed > 0 {
         report.problem(format!(
             "{name}: {} refused, {wrong} wrong pushes, {} answers never came, {} connections ended",
-            people.refused, people.lost, people.closed
+            state.refused, state.lost, state.closed
         ));
     }
-    meter::judge("mixed", name, &[*window], report);
+    meter::check_bottleneck("mixed", name, &[*window], report);
 }
 
-fn draw(day: &Day, report: &mut Report) {
-    let (name, people) = (&day.target.name, &day.people);
+fn draw(bench: &MixedBench, report: &mut Report) {
+    let (name, state) = (&bench.target.name, &bench.state);
     let latencies = [
-        ("push", &people.push),
-        ("registration", &people.registration),
-        ("heartbeat", &people.heartbeat),
+        ("push", &state.push),
+        ("registration", &state.registration),
+        ("heartbeat", &state.heartbeat),
     ];
     for (what, latency) in latencies {
         report.headline(

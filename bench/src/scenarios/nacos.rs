@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::args::{Fanout, Nacos};
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
-use crate::harness::options::of_peer;
+use crate::harness::options::CommonOptions;
+use crate::harness::options::peer_result;
 use crate::harness::progress::Progress;
-use crate::harness::request_load::{self, Round, Speaks};
+use crate::harness::request_load::{self, RequestProtocol, RequestRound};
 use crate::harness::target::Target;
-use crate::peers::nacos::{Beats, Registrations};
+use crate::peers::nacos::{Heartbeats, Registrations};
 use crate::report::goal::at_most;
 use crate::report::{Bound, Goal, Report, median, rounded};
-use crate::scenarios::fanout::{self, Stage};
+use crate::scenarios::fanout::{self, FanoutBench};
 use crate::scenarios::idle;
 
 /// The table titles.
@@ -25,31 +25,31 @@ const MEMORY: &str = "nacos: what a client costs that follows a service and does
 const FROZEN: &str = "nacos: how soon a client is gone that says nothing";
 /// Row labels for the kinds of request.
 const REGISTRATIONS: &str = "registrations by gRPC";
-const BEATS: &str = "beats by HTTP";
+const HEARTBEATS: &str = "beats by HTTP";
 /// How long to wait for a frozen client to be removed.
-const FROZEN_MAX: Duration = Duration::from_secs(60);
+const FROZEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measures, then evaluates the goals.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Nacos,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let measured = measure(common, options, seats, report);
-    judge(common, options, report);
+    let measured = measure(common, options, layout, report);
+    evaluate_goals(common, options, report);
     measured
 }
 
 /// Measures changes, registrations, heartbeats and idle clients.
 pub(crate) fn measure(
-    common: &Common,
+    common: &CommonOptions,
     options: &Nacos,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let peer = common.vs.contains(&Kind::Rnacos).then_some(Kind::Rnacos);
-    let beside = |vs: Vec<Kind>| Common {
+    let compared_with = |vs: Vec<Kind>| CommonOptions {
         vs,
         ..common.clone()
     };
@@ -63,7 +63,7 @@ pub(crate) fn measure(
             payload: vec![options.payload],
             changes: None,
         };
-        fanout::run(&beside(vs), &load, seats, report)?;
+        fanout::run(&compared_with(vs), &load, layout, report)?;
     }
     let kinds: Vec<_> = with_peer.collect();
     let registrations = |_: &Target| Registrations::new(options.connections);
@@ -73,95 +73,100 @@ pub(crate) fn measure(
         REGISTRATIONS,
         registrations,
         options,
-        seats,
+        layout,
         report,
     )?;
-    let beats = |_: &Target| Beats::new(options.connections);
-    rates(common, &kinds, BEATS, beats, options, seats, report)?;
-    idle::of_subscribers(
-        Target::start(Kind::ForNacos, seats, common.cores)?,
+    let beats = |_: &Target| Heartbeats::new(options.connections);
+    rates(common, &kinds, HEARTBEATS, beats, options, layout, report)?;
+    idle::measure_subscribers(
+        Target::start(Kind::ForNacos, layout, common.cores)?,
         options.idle,
         options.rest_ms,
         MEMORY,
         report,
     )?;
-    frozen(common, options, seats, report)
+    frozen(common, options, layout, report)
 }
 
 /// Measures the maximum request rate of each server in alternating rounds.
-fn rates<S: Speaks>(
-    common: &Common,
+fn rates<S: RequestProtocol>(
+    common: &CommonOptions,
     kinds: &[Kind],
     what: &str,
-    speaks: impl Fn(&Target) -> S,
+    protocol: impl Fn(&Target) -> S,
     options: &Nacos,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let mut stages = Vec::new();
+    let mut benches = Vec::new();
     for &kind in kinds {
-        let target = Target::start(kind, seats, common.cores)?;
-        stages.push(request_load::Stage::set_up(
-            speaks(&target),
+        let target = Target::start(kind, layout, common.cores)?;
+        benches.push(request_load::RequestBench::set_up(
+            protocol(&target),
             target,
             options.connections,
         )?);
     }
-    let progress = Progress::new(what, common.rounds * stages.len());
+    let progress = Progress::new(what, common.rounds * benches.len());
     for round in 0..common.rounds {
-        for stage in &mut stages {
-            progress.begin(format_args!("round {}, {}", round + 1, stage.target.name));
-            stage.round(Duration::from_millis(options.round_ms))?;
+        for bench in &mut benches {
+            progress.begin(format_args!("round {}, {}", round + 1, bench.target.name));
+            bench.round(Duration::from_millis(options.round_ms))?;
             progress.step();
         }
     }
-    for stage in &stages {
-        let rounds = || stages[0].rounds.iter().zip(&stage.rounds);
+    for bench in &benches {
+        let rounds = || benches[0].rounds.iter().zip(&bench.rounds);
         let ratios = rounds().map(|(ours, theirs)| ours.per_second() / theirs.per_second());
-        let is_first = std::ptr::eq(stage, &stages[0]);
-        let each = |round: &Round| round.server_us().unwrap_or(f64::NAN);
+        let is_first = std::ptr::eq(bench, &benches[0]);
+        let each = |round: &RequestRound| round.server_us().unwrap_or(f64::NAN);
         report.row(
             RATES,
             json!({
                 "what": what,
                 "connections": options.connections,
-                "server": stage.target.name,
-                "per_second": median(stage.rounds.iter().map(Round::per_second)).round(),
-                "server_us": rounded(median(stage.rounds.iter().map(each))),
-                "client_busy": rounded(median(stage.rounds.iter().map(Round::client_busy))),
+                "server": bench.target.name,
+                "per_second": median(bench.rounds.iter().map(RequestRound::per_second)).round(),
+                "server_us": rounded(median(bench.rounds.iter().map(each))),
+                "client_busy": rounded(median(bench.rounds.iter().map(RequestRound::client_busy))),
                 "rate_ratio": (!is_first).then(|| rounded(median(ratios))),
             }),
         );
-        stage.judge(what, report);
+        bench.check_bottleneck(what, report);
     }
     Ok(())
 }
 
 /// Silences a provider without closing its connection, and measures the time until its subscriber
 /// is notified.
-fn frozen(common: &Common, options: &Nacos, seats: Seats, report: &mut Report) -> io::Result<()> {
+fn frozen(
+    common: &CommonOptions,
+    options: &Nacos,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
     if !options.frozen {
         return Ok(());
     }
-    let target = Target::start(Kind::ForNacos, seats, common.cores)?;
+    let target = Target::start(Kind::ForNacos, layout, common.cores)?;
     let progress = Progress::new("a provider is frozen", 1);
     progress.begin("its subscriber is to be told");
-    let mut stage = Stage::set_up(target, 1)?;
+    let mut bench = FanoutBench::set_up(target, 1)?;
     let begin = Instant::now();
-    let told = stage.freeze_publisher(FROZEN_MAX)?;
+    let is_notified = bench.freeze_publisher(FROZEN_TIMEOUT)?;
     progress.step();
     report.row(
         FROZEN,
         json!({
-            "server": stage.target.name,
-            "seconds": told.then(|| rounded(begin.elapsed().as_secs_f64())),
+            "server": bench.target.name,
+            "seconds": is_notified.then(|| rounded(begin.elapsed().as_secs_f64())),
         }),
     );
     Ok(())
 }
 
 /// Evaluates the goals.
-pub(crate) fn judge(common: &Common, options: &Nacos, report: &mut Report) {
+pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &mut Report) {
     let change = |report: &Report, subscribers: usize, kind: Kind, name: &str| {
         let row = [
             ("subscribers", json!(subscribers)),
@@ -197,7 +202,12 @@ pub(crate) fn judge(common: &Common, options: &Nacos, report: &mut Report) {
             4.0,
             10.0,
         ),
-        ("beats/s by HTTP, times those of r-nacos", BEATS, 3.0, 6.0),
+        (
+            "beats/s by HTTP, times those of r-nacos",
+            HEARTBEATS,
+            3.0,
+            6.0,
+        ),
     ];
     for (measure, what, must, stretch) in peers {
         let row = [
@@ -207,7 +217,7 @@ pub(crate) fn judge(common: &Common, options: &Nacos, report: &mut Report) {
         let faster = report.figure(RATES, &row, "rate_ratio");
         report.goal(Goal {
             measure,
-            measured: of_peer(common, Kind::Rnacos, faster),
+            measured: peer_result(common, Kind::Rnacos, faster),
             unit: "x",
             must: Some(Bound::AtLeast(must)),
             stretch: Some(Bound::AtLeast(stretch)),

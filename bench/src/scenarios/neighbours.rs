@@ -15,32 +15,32 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Neighbours;
-use crate::harness::clients::{Address, Clients, Hears};
-use crate::harness::crowd::{Crowd, is_taken};
-use crate::harness::host::{self, Seats};
+use crate::harness::clients::{Address, Clients, FrameHandler};
+use crate::harness::crowd::{PassiveClients, is_accepted};
+use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
-use crate::report::{Plot, Report, bytes, quantile_ms, rounded, shown};
-use crate::scenarios::fanout::Stage;
+use crate::report::{Plot, Report, bytes, format_number, quantile_ms, rounded};
+use crate::scenarios::fanout::FanoutBench;
 
 /// Connections that send the measured requests. There are enough that none has two in flight when
 /// the server is slow.
 const CONNECTIONS: usize = 100;
 /// The time limit for the last responses.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The baseline lasts the load duration divided by this.
-const QUIET_PART: u32 = 4;
+const BASELINE_DIVISOR: u32 = 4;
 /// The registration id kind of each phase. Versions restart in each phase, so the ids must differ.
 const QUIET: u16 = 4;
 const BUSY: u16 = 5;
 const LISTED: u16 = 6;
 /// The value size of each publisher in the long list, and the number of its subscribers.
 const LISTED_TEXT: usize = 1_700;
-const LISTENERS: usize = 100;
+const LONG_LIST_SUBSCRIBERS: usize = 100;
 /// Publishers per connection.
 const PUBLISHERS_EACH: usize = 1_000;
 /// The title of this scenario's table.
@@ -52,38 +52,38 @@ pub(crate) const LONG: &str = "a long list";
 
 /// Measures latency without background load, then with it.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Neighbours,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let loaded = Duration::from_millis(options.load_ms);
-    for target in Target::all(common, seats)? {
+    for target in Target::all(common, layout)? {
         let progress = Progress::new(format!("neighbours, {}", target.name), 4);
         progress.begin(format_args!("{} subscribers come", options.subscribers));
-        let mut stage = Stage::set_up(target, options.subscribers)?;
+        let mut bench = FanoutBench::set_up(target, options.subscribers)?;
         progress.step();
         progress.begin("others alone");
-        let (address, rate) = (stage.target.address, options.rate);
-        let meter = Meter::start(&stage.target);
-        let quiet = watch(meter, address, rate, loaded / QUIET_PART, QUIET, None)?;
+        let (address, rate) = (bench.target.address, options.rate);
+        let meter = Meter::start(&bench.target);
+        let quiet = measure_phase(meter, address, rate, loaded / BASELINE_DIVISOR, QUIET, None)?;
         progress.step();
         progress.begin("others while it pushes");
-        let meter = Meter::start(&stage.target);
-        let mut push = || stage.deliver(options.payload).map(|_| options.subscribers);
-        let busy = watch(meter, address, rate, loaded, BUSY, Some(&mut push))?;
+        let meter = Meter::start(&bench.target);
+        let mut push = || bench.deliver(options.payload).map(|_| options.subscribers);
+        let busy = measure_phase(meter, address, rate, loaded, BUSY, Some(&mut push))?;
         progress.step();
         let size = PushSize {
             subscribers: options.subscribers,
             bytes: options.payload,
         };
-        tell(&stage.target, size, "none", &quiet, report);
-        tell(&stage.target, size, LOADED, &busy, report);
+        write_rows(&bench.target, size, "none", &quiet, report);
+        write_rows(&bench.target, size, LOADED, &busy, report);
         if options.listed > 0 {
             progress.begin("others while it pushes a long list");
-            let mut list = LongList::set_up(&stage.target, options.listed)?;
-            let meter = Meter::start(&stage.target);
-            let beside = watch(
+            let mut list = LongList::set_up(&bench.target, options.listed)?;
+            let meter = Meter::start(&bench.target);
+            let long_list = measure_phase(
                 meter,
                 address,
                 rate,
@@ -92,18 +92,18 @@ pub(crate) fn run(
                 Some(&mut || list.push()),
             )?;
             let size = PushSize {
-                subscribers: LISTENERS,
+                subscribers: LONG_LIST_SUBSCRIBERS,
                 bytes: options.listed * LISTED_TEXT,
             };
-            tell(&stage.target, size, LONG, &beside, report);
-            list.crowd
+            write_rows(&bench.target, size, LONG, &long_list, report);
+            list.passive
                 .problem()
                 .into_iter()
                 .for_each(|it| report.problem(it));
         }
         drop(progress);
-        draw(&stage, options, &quiet.waits, &busy.waits, report);
-        stage
+        draw(&bench, options, &quiet.latencies, &busy.latencies, report);
+        bench
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
@@ -112,8 +112,8 @@ pub(crate) fn run(
 }
 
 /// The measurements of one phase.
-struct Watched {
-    waits: Waits,
+struct LatencyPhase {
+    latencies: RequestLatencies,
     pushes: usize,
     window: Window,
 }
@@ -122,17 +122,17 @@ struct Watched {
 type Push<'a> = &'a mut dyn FnMut() -> io::Result<usize>;
 
 /// Measures request latency for the given time while calling `push`, if any, in a loop.
-fn watch(
+fn measure_phase(
     meter: Meter,
     address: Address,
     rate: u32,
-    long: Duration,
+    duration: Duration,
     kind: u16,
     mut push: Option<Push<'_>>,
-) -> io::Result<Watched> {
+) -> io::Result<LatencyPhase> {
     let mut pushes = 0;
-    let waits = thread::scope(|scope| {
-        let others = scope.spawn(move || Waits::of(address, rate, long, kind));
+    let latencies = thread::scope(|scope| {
+        let others = scope.spawn(move || RequestLatencies::measure(address, rate, duration, kind));
         while let Some(push) = push.as_mut().filter(|_| !others.is_finished()) {
             pushes += push()?;
         }
@@ -140,8 +140,8 @@ fn watch(
             .join()
             .unwrap_or_else(|_| Err(io::Error::other("the thread of the others panicked")))
     })?;
-    Ok(Watched {
-        waits,
+    Ok(LatencyPhase {
+        latencies,
         pushes,
         window: meter.stop(),
     })
@@ -150,28 +150,28 @@ fn watch(
 /// A service with a long list, which every push carries in full.
 struct LongList {
     clients: Clients,
-    crowd: Crowd,
+    passive: PassiveClients,
     changes: usize,
 }
 
 impl LongList {
     fn set_up(target: &Target, publishers: usize) -> io::Result<Self> {
-        let (mut clients, mut crowd) = (Clients::new()?, Crowd::default());
+        let (mut clients, mut passive) = (Clients::new()?, PassiveClients::default());
         let connections = clients.connect(target.address, publishers.div_ceil(PUBLISHERS_EACH))?;
-        crowd.register(&mut clients, connections, 0, |connection, frames| {
+        passive.register(&mut clients, connections, 0, |connection, frames| {
             let first = connection * PUBLISHERS_EACH;
             let last = publishers.min(first + PUBLISHERS_EACH);
             (first..last).for_each(|number| publish(number, number, 1, frames));
             last - first
         })?;
-        let listeners = clients.connect(target.address, LISTENERS)?;
-        crowd.register(&mut clients, listeners, 1, |connection, frames| {
+        let listeners = clients.connect(target.address, LONG_LIST_SUBSCRIBERS)?;
+        passive.register(&mut clients, listeners, 1, |connection, frames| {
             listed(8, connection, 1).subscribe(0, frames);
             1
         })?;
         Ok(Self {
             clients,
-            crowd,
+            passive,
             changes: 0,
         })
     }
@@ -181,13 +181,13 @@ impl LongList {
         let mut frame = Vec::new();
         publish(0, self.changes, 1 + self.changes, &mut frame);
         self.clients.send(0, &frame)?;
-        let pushes = self.crowd.pushes + LISTENERS;
-        let all_have_it = |crowd: &Crowd| crowd.pushes >= pushes;
+        let pushes = self.passive.pushes + LONG_LIST_SUBSCRIBERS;
+        let all_have_it = |passive: &PassiveClients| passive.pushes >= pushes;
         if self
             .clients
-            .poll_until(PATIENCE, &mut self.crowd, all_have_it)?
+            .poll_until(TIMEOUT, &mut self.passive, all_have_it)?
         {
-            Ok(LISTENERS)
+            Ok(LONG_LIST_SUBSCRIBERS)
         } else {
             Err(io::Error::other("a long list did not reach everybody"))
         }
@@ -211,53 +211,58 @@ fn publish(publisher: usize, text: usize, version: usize, frames: &mut Vec<u8>) 
 }
 
 /// The measured requests and their latencies.
-struct Waits {
+struct RequestLatencies {
     due: Vec<Instant>,
     registration: Histogram<u64>,
     heartbeat: Histogram<u64>,
     timeline: Timeline,
     unanswered: usize,
     wrong: usize,
-    runs_first: bool,
+    is_realtime: bool,
 }
 
-impl Waits {
+impl RequestLatencies {
     /// Sends registrations and heartbeats alternately, each at `rate` per second.
-    fn of(address: Address, rate: u32, long: Duration, kind: u16) -> io::Result<Self> {
-        let mut waits = Self {
+    fn measure(address: Address, rate: u32, duration: Duration, kind: u16) -> io::Result<Self> {
+        let mut latencies = Self {
             due: Vec::new(),
-            registration: times(),
-            heartbeat: times(),
+            registration: latency_histogram(),
+            heartbeat: latency_histogram(),
             timeline: Timeline::default(),
             unanswered: 0,
             wrong: 0,
-            runs_first: host::run_first(),
+            is_realtime: host::set_realtime_priority(),
         };
         let mut clients = Clients::new()?;
         clients.connect(address, CONNECTIONS)?;
         let period = Duration::from_secs(1) / (2 * rate.max(1));
         let start = Instant::now();
-        waits.timeline.begin();
+        latencies.timeline.begin();
         for number in 0.. {
             let due = start + period * number;
-            if due > start + long {
+            if due > start + duration {
                 break;
             }
             while Instant::now() < due {
-                clients.poll(due.saturating_duration_since(Instant::now()), &mut waits)?;
+                clients.poll(
+                    due.saturating_duration_since(Instant::now()),
+                    &mut latencies,
+                )?;
             }
-            waits.due.push(due);
-            waits.unanswered += 1;
-            clients.send(number as usize % CONNECTIONS, &question(number, kind))?;
+            latencies.due.push(due);
+            latencies.unanswered += 1;
+            clients.send(number as usize % CONNECTIONS, &encode_request(number, kind))?;
         }
-        clients.poll_until(PATIENCE, &mut waits, |waits| waits.unanswered == 0)?;
-        Ok(waits)
+        clients.poll_until(TIMEOUT, &mut latencies, |latencies| {
+            latencies.unanswered == 0
+        })?;
+        Ok(latencies)
     }
 }
 
 /// Encodes a registration for even numbers and a heartbeat for odd ones. The number is the request
 /// id.
-fn question(number: u32, kind: u16) -> Vec<u8> {
+fn encode_request(number: u32, kind: u16) -> Vec<u8> {
     let mut frame = Vec::new();
     if number % 2 == 1 {
         wire::heartbeat(number, &mut frame);
@@ -266,20 +271,20 @@ fn question(number: u32, kind: u16) -> Vec<u8> {
     let boxes: Boxes = [wire::text(u64::from(number), 64).as_str()]
         .into_iter()
         .collect();
-    let who = number as usize % CONNECTIONS;
+    let client = number as usize % CONNECTIONS;
     let registration = Registration {
-        data_id: format!("com.example.Neighbour{who}:1.0@DEFAULT"),
-        register_id: wire::register_id(kind, who),
+        data_id: format!("com.example.Neighbour{client}:1.0@DEFAULT"),
+        register_id: wire::register_id(kind, client),
         version: i64::from(number) + 1,
     };
     registration.publish(number, &boxes, &mut frame);
     frame
 }
 
-impl Hears for Waits {
-    fn frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
+impl FrameHandler for RequestLatencies {
+    fn on_frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
         let times = match frame.kind {
-            Kind::Response { .. } if is_taken(frame) => &mut self.registration,
+            Kind::Response { .. } if is_accepted(frame) => &mut self.registration,
             Kind::HeartbeatAck { .. } => &mut self.heartbeat,
             _ => {
                 self.wrong += 1;
@@ -297,7 +302,7 @@ impl Hears for Waits {
         self.unanswered -= 1;
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.wrong += 1;
     }
 }
@@ -309,11 +314,17 @@ struct PushSize {
     bytes: usize,
 }
 
-fn tell(target: &Target, size: PushSize, load: &str, seen: &Watched, report: &mut Report) {
+fn write_rows(
+    target: &Target,
+    size: PushSize,
+    load: &str,
+    seen: &LatencyPhase,
+    report: &mut Report,
+) {
     let name = target.name.as_str();
     let PushSize { subscribers, bytes } = size;
-    let Watched {
-        waits,
+    let LatencyPhase {
+        latencies,
         pushes,
         window,
     } = seen;
@@ -325,32 +336,38 @@ fn tell(target: &Target, size: PushSize, load: &str, seen: &Watched, report: &mu
             "server": name,
             "pushes_to_many": load,
             "pushes": pushes,
-            "registration_p50_ms": quantile_ms(&waits.registration, 0.5),
-            "registration_p99_ms": quantile_ms(&waits.registration, 0.99),
-            "heartbeat_p50_ms": quantile_ms(&waits.heartbeat, 0.5),
-            "heartbeat_p99_ms": quantile_ms(&waits.heartbeat, 0.99),
-            "max_ms": rounded(waits.registration.max().max(waits.heartbeat.max()) as f64 / 1e6),
+            "registration_p50_ms": quantile_ms(&latencies.registration, 0.5),
+            "registration_p99_ms": quantile_ms(&latencies.registration, 0.99),
+            "heartbeat_p50_ms": quantile_ms(&latencies.heartbeat, 0.5),
+            "heartbeat_p99_ms": quantile_ms(&latencies.heartbeat, 0.99),
+            "max_ms": rounded(latencies.registration.max().max(latencies.heartbeat.max()) as f64 / 1e6),
             "server_busy": window.server_busy().map(rounded),
             "client_busy": rounded(window.client_busy()),
         }),
     );
-    if waits.wrong + waits.unanswered > 0 {
+    if latencies.wrong + latencies.unanswered > 0 {
         report.problem(format!(
             "{name}: {} of the others were refused or cut, {} never answered",
-            waits.wrong, waits.unanswered
+            latencies.wrong, latencies.unanswered
         ));
     }
-    if !waits.runs_first {
+    if !latencies.is_realtime {
         report.doubt(format!(
             "{name}: no real-time priority for the others' thread: its latencies include the time in which the client receives pushes"
         ));
     }
 }
 
-fn draw(stage: &Stage, options: &Neighbours, quiet: &Waits, busy: &Waits, report: &mut Report) {
+fn draw(
+    bench: &FanoutBench,
+    options: &Neighbours,
+    quiet: &RequestLatencies,
+    busy: &RequestLatencies,
+    report: &mut Report,
+) {
     let many = format!(
         "while {} x {} go out back to back",
-        shown(options.subscribers as f64),
+        format_number(options.subscribers as f64),
         bytes(options.payload)
     );
     for (what, times, alone) in [
@@ -358,15 +375,15 @@ fn draw(stage: &Stage, options: &Neighbours, quiet: &Waits, busy: &Waits, report
         ("heartbeat", &busy.heartbeat, &quiet.heartbeat),
     ] {
         report.headline(
-            format!("{} ms", shown(quantile_ms(times, 0.99))),
+            format!("{} ms", format_number(quantile_ms(times, 0.99))),
             format!("p99 of a {what} {many}"),
-            format!("alone {} ms", shown(quantile_ms(alone, 0.99))),
+            format!("alone {} ms", format_number(quantile_ms(alone, 0.99))),
         );
     }
     report.plot(
         TITLE,
         Plot::distribution(
-            format!("Time to the answer, {}", stage.target.name),
+            format!("Time to the answer, {}", bench.target.name),
             "ms",
             [
                 ("registration", &busy.registration),
@@ -379,7 +396,7 @@ fn draw(stage: &Stage, options: &Neighbours, quiet: &Waits, busy: &Waits, report
     report.plot(
         TITLE,
         Plot::over_time(
-            format!("Slowest of every 50 ms, {}", stage.target.name),
+            format!("Slowest of every 50 ms, {}", bench.target.name),
             "ms",
             vec![
                 quiet.timeline.slowest_ms("no pushes"),

@@ -13,19 +13,19 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use crate::args::Publish;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::is_taken;
-use crate::harness::host::Seats;
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
+use crate::harness::host::CpuLayout;
 use crate::harness::meter::{self, Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
-use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, median, rounded};
 
 /// The time limit for the remaining responses at the end of a round.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Publishers per connection, republished round-robin.
 const PUBLISHERS: usize = 64;
 
@@ -34,66 +34,66 @@ pub(crate) const TITLE: &str = "publish: registrations per second";
 
 /// Measures every pipeline depth.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Publish,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     for &outstanding in &options.outstanding {
-        let targets = Target::all(common, seats)?;
-        let stages = turns(targets, options, outstanding, common.rounds)?;
-        tell(&stages, options, outstanding, report);
-        draw(&stages, outstanding, report);
+        let targets = Target::all(common, layout)?;
+        let benches = run_servers(targets, options, outstanding, common.rounds)?;
+        write_rows(&benches, options, outstanding, report);
+        draw(&benches, outstanding, report);
     }
     Ok(())
 }
 
 /// Measures the servers in alternating rounds at one pipeline depth.
-pub(crate) fn turns(
+pub(crate) fn run_servers(
     targets: Vec<Target>,
     options: &Publish,
     outstanding: usize,
     rounds: usize,
-) -> io::Result<Vec<Stage>> {
+) -> io::Result<Vec<PublishBench>> {
     let progress = Progress::new(
         format!("publish, {outstanding} outstanding"),
         rounds * targets.len(),
     );
-    let mut stages = Vec::new();
+    let mut benches = Vec::new();
     for target in targets {
-        stages.push(Stage::set_up(target, options, outstanding)?);
+        benches.push(PublishBench::set_up(target, options, outstanding)?);
     }
     let length = Duration::from_millis(options.round_ms);
     for round in 0..rounds {
-        for stage in &mut stages {
-            progress.begin(format_args!("round {}, {}", round + 1, stage.target.name));
-            stage.round(length)?;
+        for bench in &mut benches {
+            progress.begin(format_args!("round {}, {}", round + 1, bench.target.name));
+            bench.round(length)?;
             progress.step();
         }
     }
-    Ok(stages)
+    Ok(benches)
 }
 
 /// One server with its clients.
-pub(crate) struct Stage {
+pub(crate) struct PublishBench {
     pub(crate) target: Target,
     generator: Generator,
-    pub(crate) rounds: Vec<Round>,
+    pub(crate) rounds: Vec<PublishRound>,
 }
 
 /// Connections that register, all on one thread.
 pub(crate) struct Generator {
     clients: Clients,
-    load: Load,
+    load: PublishLoad,
 }
 
 /// The result of one round.
-pub(crate) struct Round {
+pub(crate) struct PublishRound {
     pub(crate) answered: usize,
     pub(crate) window: Window,
 }
 
-impl Round {
+impl PublishRound {
     /// Registrations per second.
     pub(crate) fn per_second(&self) -> f64 {
         self.answered as f64 / self.window.wall.as_secs_f64()
@@ -105,11 +105,11 @@ impl Round {
     }
 }
 
-impl Stage {
+impl PublishBench {
     fn set_up(target: Target, options: &Publish, outstanding: usize) -> io::Result<Self> {
         let mut generator = Generator::connect(&target, options, outstanding, 0)?;
         if options.subscriber {
-            generator.listen(&target)?;
+            generator.subscribe_to_all(&target)?;
         }
         Ok(Self {
             target,
@@ -130,10 +130,10 @@ impl Stage {
     }
 
     /// The average minimum size of a registration's data, in bytes.
-    pub(crate) fn own_bytes_each(&self) -> f64 {
+    pub(crate) fn data_bytes_each(&self) -> f64 {
         let senders = &self.generator.load.senders;
         let frames = || senders.iter().flat_map(|sender| &sender.frames);
-        let all: usize = frames().map(|frame| frame.own_len).sum();
+        let all: usize = frames().map(|frame| frame.data_len).sum();
         all as f64 / frames().count() as f64
     }
 
@@ -155,12 +155,12 @@ impl Generator {
         clients.connect(target.address, options.connections)?;
         Ok(Self {
             clients,
-            load: Load::new(options, outstanding, first),
+            load: PublishLoad::new(options, outstanding, first),
         })
     }
 
     /// Adds a connection that subscribes to every service.
-    fn listen(&mut self, target: &Target) -> io::Result<()> {
+    fn subscribe_to_all(&mut self, target: &Target) -> io::Result<()> {
         let listener = self.clients.connect(target.address, 1)?.start;
         let mut frame = Vec::new();
         for number in 0..self.load.senders.len() {
@@ -172,18 +172,22 @@ impl Generator {
             registration.subscribe(1, &mut frame);
         }
         self.clients.send(listener, &frame)?;
-        self.load.listener = Some(listener);
+        self.load.subscriber = Some(listener);
         Ok(())
     }
 
     /// Registers for `length`, then waits for the remaining responses. The clients talk to the
     /// first of `targets`; CPU time is measured for all of them.
-    pub(crate) fn round(&mut self, targets: &[&Target], length: Duration) -> io::Result<Round> {
+    pub(crate) fn round(
+        &mut self,
+        targets: &[&Target],
+        length: Duration,
+    ) -> io::Result<PublishRound> {
         let meter = Meter::of_all(targets.iter().copied());
         let answered = self.load.answered;
         let start = Instant::now();
         self.load.timeline.begin();
-        self.load.stops = false;
+        self.load.is_stopping = false;
         for connection in 0..self.load.senders.len() {
             let mut out = Vec::new();
             for _ in 0..self.load.outstanding {
@@ -193,20 +197,20 @@ impl Generator {
         }
         self.clients
             .poll_until(length, &mut self.load, |_| start.elapsed() >= length)?;
-        let round = Round {
+        let round = PublishRound {
             window: meter.stop(),
             answered: self.load.answered - answered,
         };
-        self.load.stops = true;
+        self.load.is_stopping = true;
         let done = self
             .clients
-            .poll_until(PATIENCE, &mut self.load, |load| load.under_way == 0)?;
+            .poll_until(TIMEOUT, &mut self.load, |load| load.in_flight == 0)?;
         if done {
             Ok(round)
         } else {
             Err(io::Error::other(format!(
                 "{}: {} registrations were never answered",
-                targets[0].name, self.load.under_way
+                targets[0].name, self.load.in_flight
             )))
         }
     }
@@ -218,7 +222,7 @@ impl Generator {
 
     /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self, target: &Target) -> Option<String> {
-        let Load {
+        let PublishLoad {
             refused, closed, ..
         } = self.load;
         (refused + closed > 0).then(|| {
@@ -231,17 +235,17 @@ impl Generator {
 }
 
 /// The state of all connections and their pending requests.
-struct Load {
+struct PublishLoad {
     outstanding: usize,
     senders: Vec<Sender>,
-    listener: Option<usize>,
+    subscriber: Option<usize>,
     acknowledgement: Vec<u8>,
     answered: usize,
-    under_way: usize,
+    in_flight: usize,
     refused: u64,
     closed: u64,
     pushes: u64,
-    stops: bool,
+    is_stopping: bool,
     latency: Histogram<u64>,
     timeline: Timeline,
 }
@@ -249,20 +253,20 @@ struct Load {
 /// A connection that publishes.
 struct Sender {
     /// One prepared frame per publisher, patched for each request.
-    frames: Vec<Ready>,
+    frames: Vec<PreparedFrame>,
     sent: u32,
     /// The send time of each request in flight, by request id modulo the pipeline depth.
     sent_at: Vec<Instant>,
 }
 
-struct Ready {
+struct PreparedFrame {
     bytes: Vec<u8>,
     version_at: usize,
     text_at: usize,
-    own_len: usize,
+    data_len: usize,
 }
 
-impl Load {
+impl PublishLoad {
     fn new(options: &Publish, outstanding: usize, first: usize) -> Self {
         let connections = options.connections;
         let service = |connection, number| {
@@ -271,7 +275,7 @@ impl Load {
         };
         let ready = |connection, number| {
             let register_id = wire::register_id(1, (first + connection) * PUBLISHERS + number);
-            Ready::new(service(connection, number), register_id, options.payload)
+            PreparedFrame::new(service(connection, number), register_id, options.payload)
         };
         let sender = |connection| Sender {
             frames: (0..PUBLISHERS)
@@ -283,15 +287,15 @@ impl Load {
         Self {
             outstanding,
             senders: (0..connections).map(sender).collect(),
-            listener: None,
+            subscriber: None,
             acknowledgement: wire::acknowledgement(),
             answered: 0,
-            under_way: 0,
+            in_flight: 0,
             refused: 0,
             closed: 0,
             pushes: 0,
-            stops: false,
-            latency: times(),
+            is_stopping: false,
+            latency: latency_histogram(),
             timeline: Timeline::default(),
         }
     }
@@ -302,14 +306,14 @@ impl Load {
         sender.frames[number % PUBLISHERS].append(sender.sent, out);
         sender.sent_at[number % self.outstanding] = Instant::now();
         sender.sent += 1;
-        self.under_way += 1;
+        self.in_flight += 1;
     }
 
-    fn on_answer(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+    fn on_response(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         self.answered += 1;
-        self.under_way -= 1;
+        self.in_flight -= 1;
         // Decoding only one response in 100 keeps the load generator faster than the server.
-        if self.answered.is_multiple_of(100) && !is_taken(frame) {
+        if self.answered.is_multiple_of(100) && !is_accepted(frame) {
             self.refused += 1;
         }
         let sent_at =
@@ -318,17 +322,17 @@ impl Load {
         let nanos = nanos(now - sent_at);
         self.latency.saturating_record(nanos);
         self.timeline.record(now, nanos);
-        if !self.stops {
+        if !self.is_stopping {
             self.append_next(connection, out);
         }
     }
 }
 
-impl Hears for Load {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for PublishLoad {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
-            FrameKind::Response { .. } if Some(connection) != self.listener => {
-                self.on_answer(connection, frame, out)
+            FrameKind::Response { .. } if Some(connection) != self.subscriber => {
+                self.on_response(connection, frame, out)
             }
             FrameKind::Request { .. } => {
                 self.pushes += 1;
@@ -338,12 +342,12 @@ impl Hears for Load {
         }
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }
 
-impl Ready {
+impl PreparedFrame {
     fn new(data_id: String, register_id: String, payload: usize) -> Self {
         let registration = Registration {
             data_id,
@@ -355,16 +359,16 @@ impl Ready {
         let boxes: Boxes = [text.as_str()].into_iter().collect();
         let mut bytes = Vec::new();
         registration.publish(0, &boxes, &mut bytes);
-        let place = |wanted: &[u8]| {
+        let offset_of = |needle: &[u8]| {
             let found = bytes
-                .windows(wanted.len())
-                .position(|window| window == wanted);
+                .windows(needle.len())
+                .position(|window| window == needle);
             found.expect("it was just written")
         };
         Self {
-            version_at: place(&(1_i64 << 40).to_be_bytes()),
-            text_at: place(b"0000000000000000x"),
-            own_len: registration.own_len(&text),
+            version_at: offset_of(&(1_i64 << 40).to_be_bytes()),
+            text_at: offset_of(b"0000000000000000x"),
+            data_len: registration.data_len(&text),
             bytes,
         }
     }
@@ -384,21 +388,26 @@ fn service(connection: usize) -> String {
     format!("com.example.Publish{connection}:1.0@DEFAULT")
 }
 
-fn tell(stages: &[Stage], options: &Publish, outstanding: usize, report: &mut Report) {
-    let first = &stages[0];
-    for stage in stages {
-        let rounds = &stage.rounds;
-        let ratios = |of: fn(&Round) -> f64| -> Option<Vec<f64>> {
+fn write_rows(
+    benches: &[PublishBench],
+    options: &Publish,
+    outstanding: usize,
+    report: &mut Report,
+) {
+    let first = &benches[0];
+    for bench in benches {
+        let rounds = &bench.rounds;
+        let ratios = |of: fn(&PublishRound) -> f64| -> Option<Vec<f64>> {
             let pairs = first.rounds.iter().zip(rounds);
             let ratios = pairs.map(|(ours, theirs)| rounded(of(ours) / of(theirs)));
-            (!std::ptr::eq(stage, first)).then(|| ratios.collect())
+            (!std::ptr::eq(bench, first)).then(|| ratios.collect())
         };
-        let rates = ratios(Round::per_second);
+        let rates = ratios(PublishRound::per_second);
         let cpu = ratios(|round| round.server_us().unwrap_or(f64::NAN));
         let latency = |quantile| {
-            rounded(stage.generator.load.latency.value_at_quantile(quantile) as f64 / 1e3)
+            rounded(bench.generator.load.latency.value_at_quantile(quantile) as f64 / 1e3)
         };
-        let server_us: Option<Vec<_>> = rounds.iter().map(Round::server_us).collect();
+        let server_us: Option<Vec<_>> = rounds.iter().map(PublishRound::server_us).collect();
         let server_busy: Option<Vec<_>> = rounds
             .iter()
             .map(|round| round.window.server_busy())
@@ -408,12 +417,12 @@ fn tell(stages: &[Stage], options: &Publish, outstanding: usize, report: &mut Re
             json!({
                 "connections": options.connections,
                 "outstanding": outstanding,
-                "server": stage.target.name,
-                "per_second": median(rounds.iter().map(Round::per_second)).round(),
+                "server": bench.target.name,
+                "per_second": median(rounds.iter().map(PublishRound::per_second)).round(),
                 "best": rounds.iter().map(|round| round.per_second().round()).max_by(f64::total_cmp),
                 "p50_us": latency(0.5),
                 "p99_us": latency(0.99),
-                "pushes": stage.generator.load.pushes,
+                "pushes": bench.generator.load.pushes,
                 "server_us": server_us.map(|all| rounded(median(all))),
                 "server_busy": server_busy.map(|all| rounded(median(all))),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
@@ -422,30 +431,30 @@ fn tell(stages: &[Stage], options: &Publish, outstanding: usize, report: &mut Re
                 "rate_ratio_rounds": rates,
             }),
         );
-        stage
+        bench
             .problem()
             .into_iter()
             .for_each(|problem| report.problem(problem));
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
         let load = format!("publish, {outstanding} outstanding");
-        meter::judge(&load, &stage.target.name, &windows, report);
+        meter::check_bottleneck(&load, &bench.target.name, &windows, report);
     }
 }
 
-fn draw(stages: &[Stage], outstanding: usize, report: &mut Report) {
-    let per_second = median(stages[0].rounds.iter().map(Round::per_second));
-    let beside = stages.get(1).map_or_else(String::new, |other| {
-        let theirs = median(other.rounds.iter().map(Round::per_second));
+fn draw(benches: &[PublishBench], outstanding: usize, report: &mut Report) {
+    let per_second = median(benches[0].rounds.iter().map(PublishRound::per_second));
+    let comparison = benches.get(1).map_or_else(String::new, |other| {
+        let theirs = median(other.rounds.iter().map(PublishRound::per_second));
         format!("{} {:.0} k", other.target.name, theirs / 1e3)
     });
     report.headline(
         format!("{:.0} k/s", per_second / 1e3),
         format!("registrations, {outstanding} outstanding per connection"),
-        beside,
+        comparison,
     );
-    let latencies = stages
+    let latencies = benches
         .iter()
-        .map(|stage| (stage.target.name.as_str(), &stage.generator.load.latency));
+        .map(|bench| (bench.target.name.as_str(), &bench.generator.load.latency));
     report.plot(
         TITLE,
         Plot::distribution(
@@ -454,9 +463,9 @@ fn draw(stages: &[Stage], outstanding: usize, report: &mut Report) {
             latencies,
         ),
     );
-    let rates = stages
+    let rates = benches
         .iter()
-        .map(|stage| stage.generator.load.timeline.rates(&stage.target.name));
+        .map(|bench| bench.generator.load.timeline.rates(&bench.target.name));
     report.plot(
         TITLE,
         Plot::over_time(

@@ -15,22 +15,22 @@ use rollcall_core::protocol::sofa::{Boxes, received_data};
 use serde_json::json;
 
 use crate::args::Storm;
-use crate::harness::clients::{Clients, Hears};
-use crate::harness::crowd::is_taken;
-use crate::harness::host::Seats;
+use crate::harness::clients::{Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
-use crate::harness::resends::Resends;
+use crate::harness::resends::Retries;
 use crate::harness::target::Target;
-use crate::harness::timeline::{nanos, times};
+use crate::harness::timeline::{latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
-use crate::report::{Moments, Plot, Report, median, ms, rounded, shown};
-use list::List;
+use crate::report::{Plot, Report, TimeSeries, format_number, median, ms, rounded};
+use list::ListChecker;
 
 /// The time after which the storm counts as failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Clients that connect between two polls.
 const BATCH: usize = 50;
 /// Registrations per client.
@@ -45,48 +45,48 @@ pub(crate) const TITLE: &str = "storm: everyone comes at once";
 
 /// Runs one storm per round, each against a fresh server.
 pub(crate) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Storm,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let progress = Progress::new("storm", common.rounds);
     let services = services(options);
-    let words: Vec<_> = (0..options.clients)
-        .map(|client| words(client, services))
+    let frames: Vec<_> = (0..options.clients)
+        .map(|client| client_frames(client, services))
         .collect();
-    let mut servers: Vec<Server> = Vec::new();
+    let mut servers: Vec<ServerResults> = Vec::new();
     for round in 0..common.rounds {
         progress.begin(format_args!("round {}", round + 1));
-        for (place, target) in Target::all(common, seats)?.into_iter().enumerate() {
+        for (index, target) in Target::all(common, layout)?.into_iter().enumerate() {
             let deployment = Deployment::new(target.kind, options.clients, services);
             let meter = Meter::start(&target);
-            let storm = storm(&target, deployment, &words)?;
+            let storm = storm(&target, deployment, &frames)?;
             let window = meter.stop();
             if round == 0 {
-                servers.push(Server::new(&target.name));
+                servers.push(ServerResults::new(&target.name));
             }
-            servers[place].storms.push((storm, window));
-            tell(&servers[0], &servers[place], options, report);
+            servers[index].storms.push((storm, window));
+            write_rows(&servers[0], &servers[index], options, report);
         }
         progress.step();
     }
     drop(progress);
     for server in &servers {
         let windows: Vec<_> = server.storms.iter().map(|(_, window)| *window).collect();
-        meter::judge("storm", &server.name, &windows, report);
+        meter::check_bottleneck("storm", &server.name, &windows, report);
     }
     draw(options, &servers, report);
     Ok(())
 }
 
 /// The results of one server.
-struct Server {
+struct ServerResults {
     name: String,
     storms: Vec<(Deployment, Window)>,
 }
 
-impl Server {
+impl ServerResults {
     fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -95,21 +95,21 @@ impl Server {
     }
 
     /// The median time until all clients were served, in milliseconds.
-    fn whole(&self) -> f64 {
-        median(self.storms.iter().map(|(storm, _)| ms(storm.whole)))
+    fn total_ms(&self) -> f64 {
+        median(self.storms.iter().map(|(storm, _)| ms(storm.total)))
     }
 
     fn waits(&self) -> Histogram<u64> {
-        let mut waits = times();
+        let mut waits = latency_histogram();
         for served in self.storms.iter().flat_map(|(storm, _)| storm.served()) {
             waits.saturating_record(nanos(served));
         }
         waits
     }
 
-    fn arrivals(&self) -> Moments {
+    fn arrivals(&self) -> TimeSeries {
         let lines = self.storms.iter().map(|(storm, _)| storm.arrivals());
-        Moments {
+        TimeSeries {
             name: self.name.clone(),
             lines: lines.collect(),
         }
@@ -120,27 +120,31 @@ fn services(options: &Storm) -> usize {
     (options.clients / options.publishers).max(1)
 }
 
-fn storm(target: &Target, mut deployment: Deployment, words: &[Vec<u8>]) -> io::Result<Deployment> {
+fn storm(
+    target: &Target,
+    mut deployment: Deployment,
+    frames: &[Vec<u8>],
+) -> io::Result<Deployment> {
     let mut clients = Clients::new()?;
     deployment.start = Instant::now();
-    for batch in words.chunks(BATCH) {
+    for batch in frames.chunks(BATCH) {
         let connections = clients.connect(target.address, batch.len())?;
-        for (connection, words) in connections.zip(batch) {
-            deployment.clients[connection].came = Some(Instant::now());
-            deployment.resends.sent(connection, words);
-            clients.send(connection, words)?;
+        for (connection, frames) in connections.zip(batch) {
+            deployment.clients[connection].connected_at = Some(Instant::now());
+            deployment.retries.on_sent(connection, frames);
+            clients.send(connection, frames)?;
         }
         clients.poll(Duration::ZERO, &mut deployment)?;
     }
-    clients.poll_until(PATIENCE, &mut deployment, |deployment| {
-        deployment.served == words.len()
+    clients.poll_until(TIMEOUT, &mut deployment, |deployment| {
+        deployment.served == frames.len()
     })?;
-    deployment.whole = deployment.start.elapsed();
+    deployment.total = deployment.start.elapsed();
     Ok(deployment)
 }
 
 /// Encodes all registrations of a client.
-fn words(client: usize, services: usize) -> Vec<u8> {
+fn client_frames(client: usize, services: usize) -> Vec<u8> {
     let registration = |service: usize, kind| Registration {
         data_id: list::data_id(service % services),
         register_id: wire::register_id(kind, client),
@@ -169,9 +173,9 @@ fn boxes(client: usize) -> Boxes {
 /// All clients of one storm.
 struct Deployment {
     start: Instant,
-    whole: Duration,
+    total: Duration,
     /// One per service.
-    lists: Vec<List>,
+    lists: Vec<ListChecker>,
     acknowledgement: Vec<u8>,
     clients: Vec<Client>,
     served: usize,
@@ -181,14 +185,14 @@ struct Deployment {
     /// Pushes whose version did not increase.
     stale: usize,
     closed: usize,
-    resends: Resends,
+    retries: Retries,
 }
 
 #[derive(Debug)]
 struct Client {
     /// The registration ids of its subscriptions.
     register_ids: [String; SUBSCRIPTIONS],
-    came: Option<Instant>,
+    connected_at: Option<Instant>,
     answered: usize,
     /// Whether the list of each subscription is complete.
     complete: [bool; SUBSCRIPTIONS],
@@ -202,7 +206,7 @@ impl Deployment {
             register_ids: std::array::from_fn(|subscription| {
                 wire::register_id(subscriber(subscription), number)
             }),
-            came: None,
+            connected_at: None,
             answered: 0,
             complete: [false; SUBSCRIPTIONS],
             versions: [0; SUBSCRIPTIONS],
@@ -210,10 +214,10 @@ impl Deployment {
         };
         // Clients are assigned to services round-robin.
         let publishers = |service: usize| (clients - service).div_ceil(services);
-        let list = |service| List::new(service, publishers(service), &boxes(0));
+        let list = |service| ListChecker::new(service, publishers(service), &boxes(0));
         Self {
             start: Instant::now(),
-            whole: Duration::ZERO,
+            total: Duration::ZERO,
             lists: (0..services).map(list).collect(),
             acknowledgement: wire::acknowledgement(),
             clients: (0..clients).map(client).collect(),
@@ -223,7 +227,7 @@ impl Deployment {
             wrong: 0,
             stale: 0,
             closed: 0,
-            resends: Resends::new(kind),
+            retries: Retries::new(kind),
         }
     }
 
@@ -232,19 +236,19 @@ impl Deployment {
         let services = self.lists.len();
         let client = &mut self.clients[connection];
         let mut subscriptions = client.register_ids.iter().enumerate();
-        let shown = subscriptions.find_map(|(subscription, register_id)| {
+        let push = subscriptions.find_map(|(subscription, register_id)| {
             let list = &mut self.lists[(connection + subscription) % services];
-            Some((subscription, list.shown(content, register_id)?))
+            Some((subscription, list.check(content, register_id)?))
         });
-        match shown {
-            Some((subscription, shown)) if shown.version > client.versions[subscription] => {
-                client.versions[subscription] = shown.version;
-                client.complete[subscription] = shown.is_complete;
+        match push {
+            Some((subscription, push)) if push.version > client.versions[subscription] => {
+                client.versions[subscription] = push.version;
+                client.complete[subscription] = push.is_complete;
             }
             Some(_) => self.stale += 1,
             None => self.wrong += 1,
         }
-        self.look_at(connection);
+        self.update_served(connection);
     }
 
     /// Returns each client's wait time, in ascending order.
@@ -260,7 +264,7 @@ impl Deployment {
         let times = self
             .clients
             .iter()
-            .filter_map(|client| Some(client.came? + client.served?));
+            .filter_map(|client| Some(client.connected_at? + client.served?));
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         std::iter::once((self.start, 0.0))
@@ -268,42 +272,44 @@ impl Deployment {
             .collect()
     }
 
-    fn look_at(&mut self, connection: usize) {
+    fn update_served(&mut self, connection: usize) {
         let client = &mut self.clients[connection];
         let is_served =
             client.answered == REGISTRATIONS && client.complete.iter().all(|complete| *complete);
         if is_served && client.served.is_none() {
-            client.served = client.came.map(|came| came.elapsed());
+            client.served = client
+                .connected_at
+                .map(|connected_at| connected_at.elapsed());
             self.served += 1;
         }
     }
 }
 
-impl Hears for Deployment {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for Deployment {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
                 self.on_push(connection, frame.content);
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
-            FrameKind::Response { .. } if is_taken(frame) => {
-                self.resends.taken(connection, frame.request_id);
+            FrameKind::Response { .. } if is_accepted(frame) => {
+                self.retries.on_accepted(connection, frame.request_id);
                 self.clients[connection].answered += 1;
-                self.look_at(connection);
+                self.update_served(connection);
             }
-            FrameKind::Response { .. }
-                if self.resends.refused(connection, frame.request_id, out) => {}
+            FrameKind::Response { .. } if self.retries.retry(connection, frame.request_id, out) => {
+            }
             _ => self.refused += 1,
         }
     }
 
-    fn closed(&mut self, _: usize) {
+    fn on_close(&mut self, _: usize) {
         self.closed += 1;
     }
 }
 
 /// Reports a server's latest storm, compared with that of the first server.
-fn tell(first: &Server, server: &Server, options: &Storm, report: &mut Report) {
+fn write_rows(first: &ServerResults, server: &ServerResults, options: &Storm, report: &mut Report) {
     let name = &server.name;
     let (storm, window) = server.storms.last().expect("it just was");
     let (first_storm, first_window) = first.storms.last().expect("it went before");
@@ -312,7 +318,7 @@ fn tell(first: &Server, server: &Server, options: &Storm, report: &mut Report) {
     let last = served.last().copied().unwrap_or_default();
     let each = |window: &Window| window.server_us_each(options.clients);
     let is_other = !std::ptr::eq(first, server);
-    let time_ratio = ms(first_storm.whole) / ms(storm.whole);
+    let time_ratio = ms(first_storm.total) / ms(storm.total);
     let cpu_ratio = each(first_window)
         .zip(each(window))
         .map(|(ours, theirs)| ours / theirs);
@@ -323,12 +329,12 @@ fn tell(first: &Server, server: &Server, options: &Storm, report: &mut Report) {
             "services": storm.lists.len(),
             "round": server.storms.len(),
             "server": name,
-            "all_served_ms": ms(storm.whole),
+            "all_served_ms": ms(storm.total),
             "served_median_ms": ms(median),
             "served_max_ms": ms(last),
             "max_over_median": rounded(last.as_secs_f64() / median.as_secs_f64().max(1e-9)),
             "pushes": storm.pushes,
-            "sent_again": storm.resends.count,
+            "sent_again": storm.retries.count,
             "server_us_per_client": each(window).map(rounded),
             "server_busy": window.server_busy().map(rounded),
             "client_busy": rounded(window.client_busy()),
@@ -345,20 +351,20 @@ fn tell(first: &Server, server: &Server, options: &Storm, report: &mut Report) {
     }
 }
 
-fn draw(options: &Storm, servers: &[Server], report: &mut Report) {
-    let seconds = |server: &Server| format!("{:.2} s", server.whole() / 1e3);
-    let beside = servers.get(1);
+fn draw(options: &Storm, servers: &[ServerResults], report: &mut Report) {
+    let seconds = |server: &ServerResults| format!("{:.2} s", server.total_ms() / 1e3);
+    let comparison = servers.get(1);
     report.headline(
         servers.first().map(seconds).unwrap_or_default(),
         format!(
             "until {} clients that come at once have every list",
-            shown(options.clients as f64)
+            format_number(options.clients as f64)
         ),
-        beside.map_or_else(String::new, |server| {
+        comparison.map_or_else(String::new, |server| {
             format!("{} {}", server.name, seconds(server))
         }),
     );
-    let waits: Vec<_> = servers.iter().map(Server::waits).collect();
+    let waits: Vec<_> = servers.iter().map(ServerResults::waits).collect();
     let names = servers.iter().map(|server| server.name.as_str());
     report.plot(
         TITLE,
@@ -368,7 +374,7 @@ fn draw(options: &Storm, servers: &[Server], report: &mut Report) {
             names.zip(&waits),
         ),
     );
-    let arrivals = servers.iter().map(Server::arrivals).collect();
+    let arrivals = servers.iter().map(ServerResults::arrivals).collect();
     report.plot(
         TITLE,
         Plot::over_time("Clients served".to_owned(), "clients", arrivals),

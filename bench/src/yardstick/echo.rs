@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 
-use rollcall_io::desk::Desk;
-use rollcall_io::executor::Ringer;
+use rollcall_io::desk::UdpServer;
+use rollcall_io::executor::WakeHandle;
 use rustix::event::{PollFd, PollFlags, poll};
 
 /// Serves until the process is killed.
@@ -14,9 +14,9 @@ pub(super) fn serve() -> io::Result<()> {
     eprintln!(r#"{{"protocol":"dns","address":"{address}"}}"#);
     eprintln!(r#"{{"message":"ready"}}"#);
     let waiting = socket.try_clone()?;
-    let mut desk = Desk::new(vec![socket], &Ringer::new()?)?;
+    let mut server = UdpServer::new(vec![socket], &WakeHandle::new()?)?;
     loop {
-        if desk.serve(|_, question, out| out.extend_from_slice(question)) == 0 {
+        if server.serve(|_, question, out| out.extend_from_slice(question)) == 0 {
             poll(&mut [PollFd::new(&waiting, PollFlags::IN)], None)?;
         }
     }

@@ -10,7 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::protocol::bolt::{Frame, Head, Kind, Protocol, write_heartbeat_ack};
 use rollcall_core::protocol::sofa::{Boxes, PublisherRegister, publisher_register, received_data};
 
-use super::ring::{Answers, Broadcast};
+use super::ring::{BaselineHandler, Broadcast};
 use super::toy;
 use crate::harness::wire;
 
@@ -23,16 +23,16 @@ pub(super) struct Floor {
     to_send: Option<Broadcast>,
 }
 
-impl Answers for Floor {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl BaselineHandler for Floor {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             Kind::Heartbeat { .. } => write_heartbeat_ack(out, frame),
             Kind::Request { .. } if frame.class == publisher_register::CLASS.as_bytes() => {
-                toy::answer(frame, out);
+                toy::write_response(frame, out);
                 self.publish(frame);
             }
             Kind::Request { .. } => {
-                toy::answer(frame, out);
+                toy::write_response(frame, out);
                 out.extend_from_slice(&push(0, "", &Boxes::default()));
                 self.subscribe(connection);
             }
@@ -44,7 +44,7 @@ impl Answers for Floor {
         self.is_subscriber.get(connection) == Some(&true)
     }
 
-    fn broadcast(&mut self) -> Option<Broadcast> {
+    fn take_broadcast(&mut self) -> Option<Broadcast> {
         self.to_send.take()
     }
 }

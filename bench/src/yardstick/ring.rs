@@ -26,15 +26,15 @@ const GROUP: u16 = 0;
 const PAGE: usize = 4096;
 
 /// The request handling of a baseline server.
-pub(super) trait Answers {
+pub(super) trait BaselineHandler {
     /// Handles one frame. Bytes appended to `out` are sent on the same connection.
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
 
     /// Whether a connection's input is discarded without parsing.
     fn ignores(&self, connection: usize) -> bool;
 
     /// Takes the pending broadcast, if any.
-    fn broadcast(&mut self) -> Option<Broadcast>;
+    fn take_broadcast(&mut self) -> Option<Broadcast>;
 }
 
 /// One frame for many connections.
@@ -49,7 +49,7 @@ struct Connection {
     partial: Vec<u8>,
     out: Vec<u8>,
     /// The buffer that the kernel is sending. It must not move until the send completes.
-    flight: Vec<u8>,
+    in_flight: Vec<u8>,
     is_dirty: bool,
 }
 
@@ -61,11 +61,11 @@ struct Server<A> {
     dirty: Vec<usize>,
     /// Broadcast frames in flight, each with its number of incomplete sends.
     broadcasts: VecDeque<(Rc<[u8]>, usize)>,
-    answers: A,
+    handler: A,
 }
 
 /// Serves until the process is killed.
-pub(super) fn serve(listener: &TcpListener, answers: impl Answers) -> io::Result<()> {
+pub(super) fn serve(listener: &TcpListener, handler: impl BaselineHandler) -> io::Result<()> {
     let ring = IoUring::builder()
         .setup_single_issuer()
         .setup_defer_taskrun()
@@ -80,7 +80,7 @@ pub(super) fn serve(listener: &TcpListener, answers: impl Answers) -> io::Result
         connections: Vec::new(),
         dirty: Vec::new(),
         broadcasts: VecDeque::new(),
-        answers,
+        handler,
     };
     server.push(
         opcode::AcceptMulti::new(Fd(listener.as_raw_fd()))
@@ -92,13 +92,13 @@ pub(super) fn serve(listener: &TcpListener, answers: impl Answers) -> io::Result
     }
 }
 
-impl<A: Answers> Server<A> {
+impl<A: BaselineHandler> Server<A> {
     fn turn(&mut self) -> io::Result<()> {
         self.submit(1)?;
         while let Some(entry) = { self.ring.completion().next() } {
             self.on_completion(&entry)?;
         }
-        while let Some(broadcast) = self.answers.broadcast() {
+        while let Some(broadcast) = self.handler.take_broadcast() {
             self.send_to_many(broadcast);
         }
         for connection in std::mem::take(&mut self.dirty) {
@@ -114,7 +114,7 @@ impl<A: Answers> Server<A> {
             ACCEPT => self.on_accept(entry.result()),
             RECEIVE => self.on_receive(connection, entry),
             SEND => {
-                self.connections[connection].flight.clear();
+                self.connections[connection].in_flight.clear();
                 self.send(connection);
                 Ok(())
             }
@@ -145,8 +145,8 @@ impl<A: Answers> Server<A> {
         let len = entry.result();
         if let Some(buffer) = cqueue::buffer_select(entry.flags()) {
             let len = usize::try_from(len).unwrap_or(0);
-            if !self.answers.ignores(connection) {
-                self.hear(connection, buffer, len)?;
+            if !self.handler.ignores(connection) {
+                self.on_bytes(connection, buffer, len)?;
             }
             self.buffers.provide(buffer);
         }
@@ -156,18 +156,18 @@ impl<A: Answers> Server<A> {
         Ok(())
     }
 
-    fn hear(&mut self, connection: usize, buffer: u16, len: usize) -> io::Result<()> {
+    fn on_bytes(&mut self, connection: usize, buffer: u16, len: usize) -> io::Result<()> {
         let bytes = self.buffers.bytes(buffer, len);
         let at = &mut self.connections[connection];
-        let taken = if at.partial.is_empty() {
-            let taken = hear_frames(&mut self.answers, connection, bytes, &mut at.out)?;
-            at.partial.extend_from_slice(&bytes[taken..]);
+        let consumed = if at.partial.is_empty() {
+            let consumed = handle_frames(&mut self.handler, connection, bytes, &mut at.out)?;
+            at.partial.extend_from_slice(&bytes[consumed..]);
             0
         } else {
             at.partial.extend_from_slice(bytes);
-            hear_frames(&mut self.answers, connection, &at.partial, &mut at.out)?
+            handle_frames(&mut self.handler, connection, &at.partial, &mut at.out)?
         };
-        at.partial.drain(..taken);
+        at.partial.drain(..consumed);
         if !at.out.is_empty() && !std::mem::replace(&mut at.is_dirty, true) {
             self.dirty.push(connection);
         }
@@ -176,11 +176,11 @@ impl<A: Answers> Server<A> {
 
     fn send(&mut self, connection: usize) {
         let at = &mut self.connections[connection];
-        if at.out.is_empty() || !at.flight.is_empty() {
+        if at.out.is_empty() || !at.in_flight.is_empty() {
             return;
         }
-        std::mem::swap(&mut at.out, &mut at.flight);
-        let entry = whole_send(connection, &at.flight);
+        std::mem::swap(&mut at.out, &mut at.in_flight);
+        let entry = whole_send(connection, &at.in_flight);
         self.push(entry.user_data(SEND | connection as u64));
     }
 
@@ -243,24 +243,24 @@ impl<A: Answers> Server<A> {
     }
 }
 
-fn hear_frames(
-    answers: &mut impl Answers,
+fn handle_frames(
+    handler: &mut impl BaselineHandler,
     connection: usize,
     bytes: &[u8],
     out: &mut Vec<u8>,
 ) -> io::Result<usize> {
-    let mut taken = 0;
-    while taken < bytes.len() {
-        match decode(&bytes[taken..]) {
+    let mut consumed = 0;
+    while consumed < bytes.len() {
+        match decode(&bytes[consumed..]) {
             Ok(Decoded::Frame { frame, len }) => {
-                answers.frame(connection, &frame, out);
-                taken += len;
+                handler.on_frame(connection, &frame, out);
+                consumed += len;
             }
             Ok(Decoded::Incomplete { .. }) => break,
             Err(error) => return Err(io::Error::other(error.to_string())),
         }
     }
-    Ok(taken)
+    Ok(consumed)
 }
 
 fn fd(connection: usize) -> Fd {
@@ -346,10 +346,10 @@ impl Buffers {
     }
 
     fn provide(&mut self, buffer: u16) {
-        let place = usize::from(self.tail & (limits::RECEIVE_BUFFERS - 1));
+        let index = usize::from(self.tail & (limits::RECEIVE_BUFFERS - 1));
         let start = self.start(buffer);
         // SAFETY: inside the leaked pages; the kernel reads an entry only after the tail below has passed it.
-        let entry = unsafe { &mut *self.entries.add(place) };
+        let entry = unsafe { &mut *self.entries.add(index) };
         entry.set_addr(start as u64);
         entry.set_len(limits::RECEIVE_BUFFER_BYTES);
         entry.set_bid(buffer);

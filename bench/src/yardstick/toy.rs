@@ -7,17 +7,17 @@ use rollcall_core::protocol::sofa::{
     register_response,
 };
 
-use super::ring::{Answers, Broadcast};
+use super::ring::{BaselineHandler, Broadcast};
 
 /// The server without a registry.
 #[derive(Debug)]
 pub(super) struct Toy;
 
-impl Answers for Toy {
-    fn frame(&mut self, _: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl BaselineHandler for Toy {
+    fn on_frame(&mut self, _: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             Kind::Heartbeat { .. } => write_heartbeat_ack(out, frame),
-            Kind::Request { .. } => answer(frame, out),
+            Kind::Request { .. } => write_response(frame, out),
             _ => {}
         }
     }
@@ -26,13 +26,13 @@ impl Answers for Toy {
         false
     }
 
-    fn broadcast(&mut self) -> Option<Broadcast> {
+    fn take_broadcast(&mut self) -> Option<Broadcast> {
         None
     }
 }
 
 /// Appends a success response to a publisher or subscriber registration.
-pub(super) fn answer(frame: &Frame<'_>, out: &mut Vec<u8>) {
+pub(super) fn write_response(frame: &Frame<'_>, out: &mut Vec<u8>) {
     if let Some(base) = base(frame) {
         let response = RegisterResponse {
             success: true,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// An admin role. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Power {
+pub enum AdminRole {
     /// Public endpoints only: server discovery and health.
     #[default]
     Nothing,
@@ -19,7 +19,7 @@ pub enum Power {
     Administer,
 }
 
-impl Power {
+impl AdminRole {
     /// All roles, lowest first.
     pub const ALL: [Self; 4] = [Self::Nothing, Self::Read, Self::Operate, Self::Administer];
 
@@ -34,7 +34,7 @@ impl Power {
     }
 }
 
-impl FromStr for Power {
+impl FromStr for AdminRole {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {

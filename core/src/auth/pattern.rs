@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::names::DataInfoId;
 
 /// The separator between the parts of a service name.
-const BETWEEN: &str = "#@#";
+const SEPARATOR: &str = "#@#";
 
 /// `dataId`, or `dataId#@#instanceId#@#group`. In each part, `*` matches any text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl fmt::Display for Pattern {
 impl Pattern {
     /// Returns whether the pattern matches the service.
     pub fn covers(&self, service: &DataInfoId) -> bool {
-        let mut parts = self.0.split(BETWEEN);
+        let mut parts = self.0.split(SEPARATOR);
         let names = [service.data_id(), service.instance_id(), service.group()];
         let all = names
             .iter()
@@ -65,11 +65,11 @@ fn matches(pattern: &str, text: &str) -> bool {
                 done += 1;
             }
             _ => {
-                let Some((place, taken)) = star else {
+                let Some((star_at, taken)) = star else {
                     return false;
                 };
-                star = Some((place, taken + 1));
-                at = place + 1;
+                star = Some((star_at, taken + 1));
+                at = star_at + 1;
                 done = taken + 1;
             }
         }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_is_any_text_and_every_part_that_is_named_counts() {
+    fn a_star_matches_any_text_and_every_given_part_must_match() {
         let service = DataInfoId::new("com.example.Pay:1.0@DEFAULT", "PUBLIC", "SOFA");
         let covers = |pattern: &str| Pattern::from(pattern).covers(&service);
 
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn many_stars_and_a_long_name_end_soon() {
+    fn many_stars_and_a_long_name_match_quickly() {
         let name = "a".repeat(1_000);
         let pattern = format!("{}b", "a*".repeat(500));
 

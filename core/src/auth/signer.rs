@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-use super::signer;
+use super::keyed_mac;
 use crate::protocol::sofa::Credentials;
 
 /// An access key's name and secret, as a client holds them.
@@ -22,7 +22,7 @@ impl Signer {
     pub fn new(name: &str, secret: &str) -> Self {
         Self {
             name: name.into(),
-            mac: signer(secret),
+            mac: keyed_mac(secret),
         }
     }
 

@@ -8,91 +8,91 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::Instant;
 
-use super::registration::{Phase, Registration, Standing};
+use super::registration::{RegistrationKey, RegistrationPhase, RegistrationState};
 
 /// The maximum number of unanswered registrations. The next one is sent when a response arrives.
 pub(super) const UNANSWERED_MAX: usize = 256;
 
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct ServerConnection {
     /// The connection number, from 1. It distinguishes what was sent on earlier connections.
     number: u32,
-    told_up_to: Told,
+    resend: ResendProgress,
     /// Other registrations to send, and when. Each appears at most once.
-    due: BTreeSet<(Instant, Registration)>,
-    unanswered: BTreeMap<u32, Asked>,
+    due: BTreeSet<(Instant, RegistrationKey)>,
+    unanswered: BTreeMap<u32, PendingRegistration>,
     /// When the next heartbeat is due, and how many are unanswered.
-    beats_at: Instant,
-    beats: u32,
+    heartbeat_at: Instant,
+    missed_heartbeats: u32,
 }
 
 /// The progress of sending the registrations that existed when the connection started.
 #[derive(Debug)]
-enum Told {
-    Nothing,
-    UpTo(Registration),
-    Everything,
+enum ResendProgress {
+    NotStarted,
+    UpTo(RegistrationKey),
+    Done,
 }
 
 /// A registration request that awaits its response.
 #[derive(Debug)]
-pub(super) struct Asked {
-    pub(super) registration: Registration,
+pub(super) struct PendingRegistration {
+    pub(super) registration: RegistrationKey,
     pub(super) version: i64,
-    at: Instant,
+    sent_at: Instant,
 }
 
 /// The server has stopped answering heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server does not answer heartbeats")]
-pub struct Silent;
+pub struct HeartbeatTimeout;
 
-impl Line {
-    pub(super) fn new(number: u32, beats_at: Instant) -> Self {
+impl ServerConnection {
+    pub(super) fn new(number: u32, heartbeat_at: Instant) -> Self {
         Self {
             number,
-            told_up_to: Told::Nothing,
+            resend: ResendProgress::NotStarted,
             due: BTreeSet::new(),
             unanswered: BTreeMap::new(),
-            beats_at,
-            beats: 0,
+            heartbeat_at,
+            missed_heartbeats: 0,
         }
     }
 
     pub(super) fn next_timeout(&self) -> Instant {
         let oldest = self.unanswered.first_key_value();
-        let oldest = oldest.map(|(_, asked)| asked.at + limits::CLIENT_ANSWER_MAX);
-        let due = match self.told_up_to {
-            Told::Everything => self.due.first().map(|(at, _)| *at),
+        let oldest = oldest.map(|(_, pending)| pending.sent_at + limits::CLIENT_RESPONSE_TIMEOUT);
+        let due = match self.resend {
+            ResendProgress::Done => self.due.first().map(|(at, _)| *at),
             _ => Some(Instant::default()),
         };
         let due = due.filter(|_| self.has_room());
         let first = oldest.into_iter().chain(due).min();
-        first.map_or(self.beats_at, |first| first.min(self.beats_at))
+        first.map_or(self.heartbeat_at, |first| first.min(self.heartbeat_at))
     }
 
     /// Records that the server sent something, and postpones the next heartbeat to the given time.
-    pub(super) fn is_heard(&mut self, beats_at: Instant) {
-        self.beats_at = beats_at;
-        self.beats = 0;
+    pub(super) fn on_received(&mut self, heartbeat_at: Instant) {
+        self.heartbeat_at = heartbeat_at;
+        self.missed_heartbeats = 0;
     }
 
     /// Returns whether a heartbeat is due, and counts it. Fails if too many are unanswered.
-    pub(super) fn is_to_be_asked(
+    pub(super) fn poll_heartbeat(
         &mut self,
         now: Instant,
-        silence: Duration,
-    ) -> Result<bool, Silent> {
-        if now < self.beats_at {
+        interval: Duration,
+    ) -> Result<bool, HeartbeatTimeout> {
+        if now < self.heartbeat_at {
             return Ok(false);
         }
-        if self.beats == limits::CLIENT_BEATS_MISSED_MAX {
-            return Err(Silent);
+        if self.missed_heartbeats == limits::CLIENT_MISSED_HEARTBEATS_MAX {
+            return Err(HeartbeatTimeout);
         }
         // Count from now, not from the due time, so that a stalled client sends one heartbeat
         // before it gives up.
-        self.beats_at = now + silence;
-        self.beats += 1;
+        self.heartbeat_at = now + interval;
+        self.missed_heartbeats += 1;
         Ok(true)
     }
 
@@ -104,8 +104,8 @@ impl Line {
     pub(super) fn next(
         &mut self,
         now: Instant,
-        registrations: &mut BTreeMap<Registration, Standing>,
-    ) -> Option<Registration> {
+        registrations: &mut BTreeMap<RegistrationKey, RegistrationState>,
+    ) -> Option<RegistrationKey> {
         if !self.has_room() {
             return None;
         }
@@ -113,104 +113,107 @@ impl Line {
             return self.due.pop_first().map(|(_, registration)| registration);
         }
         loop {
-            let behind = match &self.told_up_to {
-                Told::Nothing => Bound::Unbounded,
-                Told::UpTo(last) => Bound::Excluded(last),
-                Told::Everything => return None,
+            let start = match &self.resend {
+                ResendProgress::NotStarted => Bound::Unbounded,
+                ResendProgress::UpTo(last) => Bound::Excluded(last),
+                ResendProgress::Done => return None,
             };
-            let next = registrations.range_mut((behind, Bound::Unbounded)).next();
-            let Some((registration, standing)) = next else {
-                self.told_up_to = Told::Everything;
+            let next = registrations.range_mut((start, Bound::Unbounded)).next();
+            let Some((registration, state)) = next else {
+                self.resend = ResendProgress::Done;
                 return None;
             };
             let registration = registration.clone();
-            self.told_up_to = Told::UpTo(registration.clone());
-            if standing.connection == self.number || standing.phase == Phase::Refused {
+            self.resend = ResendProgress::UpTo(registration.clone());
+            if state.connection == self.number || state.phase == RegistrationPhase::Refused {
                 continue;
             }
             // A subscription that was being removed has already ended with the previous connection.
-            if standing.boxes.is_none() && registration.listens() {
-                if !standing.returns {
+            if state.boxes.is_none() && registration.is_subscription() {
+                if !state.reregister {
                     registrations.remove(&registration);
                     continue;
                 }
-                standing.come_back();
+                state.register_again();
             }
             return Some(registration);
         }
     }
 
     /// Records that a registration was sent.
-    pub(super) fn has_asked(
+    pub(super) fn on_sent(
         &mut self,
-        at: Instant,
+        sent_at: Instant,
         request: u32,
-        registration: Registration,
-        standing: &mut Standing,
+        registration: RegistrationKey,
+        state: &mut RegistrationState,
     ) {
-        standing.connection = self.number;
-        standing.phase = Phase::Asked;
-        let version = standing.version;
-        let asked = Asked {
+        state.connection = self.number;
+        state.phase = RegistrationPhase::Sent;
+        let version = state.version;
+        let pending = PendingRegistration {
             registration,
             version,
-            at,
+            sent_at,
         };
-        self.unanswered.insert(request, asked);
+        self.unanswered.insert(request, pending);
     }
 
     /// Removes and returns the pending request with this id, unless it has timed out.
-    pub(super) fn answered(&mut self, request: u32) -> Option<Asked> {
+    pub(super) fn take_pending(&mut self, request: u32) -> Option<PendingRegistration> {
         self.unanswered.remove(&request)
     }
 
     /// Schedules a resend of the requests that have timed out.
-    pub(super) fn give_up_waiting(
+    pub(super) fn retry_timed_out(
         &mut self,
         now: Instant,
-        registrations: &mut BTreeMap<Registration, Standing>,
+        registrations: &mut BTreeMap<RegistrationKey, RegistrationState>,
     ) {
         while let Some(oldest) = self.unanswered.first_entry() {
-            if now < oldest.get().at + limits::CLIENT_ANSWER_MAX {
+            if now < oldest.get().sent_at + limits::CLIENT_RESPONSE_TIMEOUT {
                 return;
             }
-            let Asked { registration, .. } = oldest.remove();
-            if let Some(standing) = registrations.get_mut(&registration) {
-                self.say_at(now, registration, standing);
+            let PendingRegistration { registration, .. } = oldest.remove();
+            if let Some(state) = registrations.get_mut(&registration) {
+                self.schedule(now, registration, state);
             }
         }
     }
 
     /// Schedules a changed registration. It is sent once the previous version is answered.
-    pub(super) fn change(
+    pub(super) fn on_change(
         &mut self,
         now: Instant,
-        registration: Registration,
-        standing: &mut Standing,
+        registration: RegistrationKey,
+        state: &mut RegistrationState,
     ) {
-        let is_under_way = matches!(standing.phase, Phase::Due | Phase::Asked);
-        let has_its_turn = if standing.connection == self.number {
-            is_under_way
+        let is_pending = matches!(
+            state.phase,
+            RegistrationPhase::Due | RegistrationPhase::Sent
+        );
+        let is_scheduled = if state.connection == self.number {
+            is_pending
         } else {
-            match &self.told_up_to {
-                Told::Nothing => true,
-                Told::UpTo(last) => *last < registration,
-                Told::Everything => false,
+            match &self.resend {
+                ResendProgress::NotStarted => true,
+                ResendProgress::UpTo(last) => *last < registration,
+                ResendProgress::Done => false,
             }
         };
-        if !has_its_turn {
-            self.say_at(now, registration, standing);
+        if !is_scheduled {
+            self.schedule(now, registration, state);
         }
     }
 
-    pub(super) fn say_at(
+    pub(super) fn schedule(
         &mut self,
         at: Instant,
-        registration: Registration,
-        standing: &mut Standing,
+        registration: RegistrationKey,
+        state: &mut RegistrationState,
     ) {
-        standing.connection = self.number;
-        standing.phase = Phase::Due;
+        state.connection = self.number;
+        state.phase = RegistrationPhase::Due;
         self.due.insert((at, registration));
     }
 }

@@ -24,7 +24,7 @@ pub struct Provider {
 }
 
 /// The weight of a provider without a `weight` parameter.
-const WEIGHT: u32 = 100;
+const DEFAULT_WEIGHT: u32 = 100;
 
 impl Provider {
     /// Creates a provider from a published string, its zone and its data center.
@@ -38,7 +38,7 @@ impl Provider {
             text: text.into(),
             zone,
             data_center,
-            weight: weight.unwrap_or(WEIGHT),
+            weight: weight.unwrap_or(DEFAULT_WEIGHT),
         }
     }
 
@@ -134,34 +134,37 @@ impl Change {
     /// Computes the change from `before` to `list`.
     pub fn between(before: &List, list: List) -> Self {
         Self {
-            came: beyond(&list, before).cloned().collect(),
-            went: beyond(before, &list).cloned().collect(),
+            came: difference(&list, before).cloned().collect(),
+            went: difference(before, &list).cloned().collect(),
             list,
         }
     }
 }
 
 /// Returns the multiset difference: providers that occur more often in `list` than in `other`.
-fn beyond<'a>(list: &'a [Provider], other: &'a [Provider]) -> impl Iterator<Item = &'a Provider> {
-    let (list, other) = differing(list, other);
+fn difference<'a>(
+    list: &'a [Provider],
+    other: &'a [Provider],
+) -> impl Iterator<Item = &'a Provider> {
+    let (list, other) = trim_common(list, other);
     let mut counts = BTreeMap::<_, usize>::new();
     // If each side has at most one provider left, they differ and need no counting.
     if list.len().max(other.len()) > 1 {
         let others = other.iter();
         others.for_each(|it| *counts.entry(it).or_default() += 1);
     }
-    let is_beyond = move |provider: &&Provider| match counts.get_mut::<Provider>(provider) {
+    let is_extra = move |provider: &&Provider| match counts.get_mut::<Provider>(provider) {
         Some(count @ 1..) => {
             *count -= 1;
             false
         }
         _ => true,
     };
-    list.iter().filter(is_beyond)
+    list.iter().filter(is_extra)
 }
 
 /// Strips the common prefix and suffix. Usually one provider of thousands remains.
-fn differing<'a>(
+fn trim_common<'a>(
     mut one: &'a [Provider],
     mut other: &'a [Provider],
 ) -> (&'a [Provider], &'a [Provider]) {
@@ -179,34 +182,34 @@ fn differing<'a>(
 }
 
 fn are_same(one: &List, other: &List) -> bool {
-    one.len() == other.len() && beyond(one, other).next().is_none()
+    one.len() == other.len() && difference(one, other).next().is_none()
 }
 
 /// A subscriber's view of one service: one list per data center.
 #[derive(Debug, Default)]
-pub struct Lists {
+pub struct ProviderLists {
     centers: BTreeMap<Name, (DatumVersion, List)>,
     all: Option<List>,
 }
 
-impl Lists {
+impl ProviderLists {
     /// Returns the providers of all data centers, or `None` before the first push.
     pub fn all(&self) -> Option<&List> {
         self.all.as_ref()
     }
 
     /// Applies a push for one data center. Returns the combined list if it changed.
-    pub fn take(
+    pub fn apply(
         &mut self,
         data_center: &str,
         version: DatumVersion,
         zones: &[(String, Boxes)],
     ) -> Option<&List> {
-        let known = self.centers.get_key_value(data_center);
-        if known.is_some_and(|(_, (known, _))| version <= *known) {
+        let current = self.centers.get_key_value(data_center);
+        if current.is_some_and(|(_, (current, _))| version <= *current) {
             return None;
         }
-        let data_center = known.map_or_else(|| data_center.into(), |(name, _)| Name::clone(name));
+        let data_center = current.map_or_else(|| data_center.into(), |(name, _)| Name::clone(name));
         let list = List(providers(&data_center, zones).into());
         self.centers.insert(data_center, (version, list));
         let mut lists = self.centers.values().map(|(_, list)| list);
@@ -215,7 +218,11 @@ impl Lists {
             (first, _) => first.into_iter().chain(lists).flatten().cloned().collect(),
         };
         // Some servers send the same providers in a different order each time.
-        if self.all.as_ref().is_some_and(|known| are_same(known, &all)) {
+        if self
+            .all
+            .as_ref()
+            .is_some_and(|current| are_same(current, &all))
+        {
             return None;
         }
         self.all = Some(all);
@@ -249,14 +256,14 @@ mod tests {
     }
 
     #[test]
-    fn a_change_tells_who_came_and_who_went() {
-        let mut lists = Lists::default();
+    fn a_change_lists_added_and_removed_providers() {
+        let mut lists = ProviderLists::default();
         let version = DatumVersion::new;
         assert_eq!(lists.all(), None);
-        let first = lists.take("here", version(7), &zones(&["a", "b", "b"]));
+        let first = lists.apply("here", version(7), &zones(&["a", "b", "b"]));
         let first = first.expect("news").clone();
 
-        let second = lists.take("here", version(8), &zones(&["c", "b", "a"]));
+        let second = lists.apply("here", version(8), &zones(&["c", "b", "a"]));
 
         let change = Change::between(&first, second.expect("news").clone());
         assert_eq!(texts(&change.list), ["c", "b", "a"]);
@@ -265,52 +272,52 @@ mod tests {
     }
 
     #[test]
-    fn an_older_list_and_one_of_a_server_that_knows_nothing_are_not_taken() {
-        let mut lists = Lists::default();
-        lists.take("here", DatumVersion::new(7), &zones(&["a"]));
+    fn older_and_unknown_versions_are_ignored() {
+        let mut lists = ProviderLists::default();
+        lists.apply("here", DatumVersion::new(7), &zones(&["a"]));
 
         assert_eq!(
-            lists.take("here", DatumVersion::new(7), &zones(&["b"])),
+            lists.apply("here", DatumVersion::new(7), &zones(&["b"])),
             None
         );
-        assert_eq!(lists.take("here", DatumVersion::NOTHING_KNOWN, &[]), None);
+        assert_eq!(lists.apply("here", DatumVersion::UNKNOWN, &[]), None);
 
         assert_eq!(lists.all().map(|list| texts(list)), Some(vec!["a"]));
     }
 
     #[test]
     fn the_same_in_another_order_is_no_change() {
-        let mut lists = Lists::default();
-        lists.take("here", DatumVersion::new(7), &zones(&["a", "b"]));
+        let mut lists = ProviderLists::default();
+        lists.apply("here", DatumVersion::new(7), &zones(&["a", "b"]));
 
         assert_eq!(
-            lists.take("here", DatumVersion::new(8), &zones(&["b", "a"])),
+            lists.apply("here", DatumVersion::new(8), &zones(&["b", "a"])),
             None
         );
         assert!(
             lists
-                .take("here", DatumVersion::new(9), &zones(&["b", "b"]))
+                .apply("here", DatumVersion::new(9), &zones(&["b", "b"]))
                 .is_some()
         );
     }
 
     #[test]
-    fn data_centers_have_lists_of_their_own_and_the_first_word_counts_though_it_is_nobody() {
-        let mut lists = Lists::default();
-        let nobody = lists.take("here", DatumVersion::NOTHING_KNOWN, &[]);
-        assert_eq!(nobody, Some(&List::default()));
+    fn data_centers_have_separate_lists_and_an_empty_first_push_counts() {
+        let mut lists = ProviderLists::default();
+        let empty = lists.apply("here", DatumVersion::UNKNOWN, &[]);
+        assert_eq!(empty, Some(&List::default()));
 
-        lists.take("there", DatumVersion::new(5), &zones(&["far"]));
-        let both = lists.take("here", DatumVersion::new(3), &zones(&["near"]));
+        lists.apply("there", DatumVersion::new(5), &zones(&["far"]));
+        let both = lists.apply("here", DatumVersion::new(3), &zones(&["near"]));
 
         let both = both.expect("news");
         assert_eq!(texts(both), ["near", "far"]);
-        let places = [&both[0], &both[1]].map(|it| (it.data_center(), it.zone()));
-        assert_eq!(places, [("here", "zone"), ("there", "zone")]);
+        let locations = [&both[0], &both[1]].map(|it| (it.data_center(), it.zone()));
+        assert_eq!(locations, [("here", "zone"), ("there", "zone")]);
     }
 
     #[test]
-    fn a_provider_is_taken_apart() {
+    fn a_provider_is_parsed() {
         let provider = |text| Provider::new(text, "zone", "here");
         let full = provider("bolt://10.0.0.7:12200/path?weight=50&app=pay");
         assert_eq!(full.address(), "10.0.0.7:12200");

@@ -9,11 +9,11 @@ use crate::protocol::sofa::{
     configurator_register, packed, publisher_register, subscriber_register,
 };
 
-use super::Identity;
+use super::ClientIdentity;
 
 /// Identifies one registration of a client. Registrations are sent in this order, publishers first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Registration {
+pub enum RegistrationKey {
     /// A publisher of this service. The number distinguishes the client's publishers of one
     /// service.
     Publisher(DataInfoId, u64),
@@ -23,7 +23,7 @@ pub enum Registration {
     Configurator(DataInfoId),
 }
 
-impl Registration {
+impl RegistrationKey {
     /// Returns the service or value that the registration refers to.
     pub fn service(&self) -> &DataInfoId {
         match self {
@@ -35,7 +35,7 @@ impl Registration {
 
     /// Returns whether the registration receives pushes. Such a registration always ends with its
     /// connection, while publishers have a grace period.
-    pub(super) fn listens(&self) -> bool {
+    pub(super) fn is_subscription(&self) -> bool {
         !matches!(self, Self::Publisher(..))
     }
 
@@ -50,7 +50,7 @@ impl Registration {
 
 /// The state of one registration.
 #[derive(Debug)]
-pub(super) struct Standing {
+pub(super) struct RegistrationState {
     /// The registration's number within this client.
     number: u64,
     /// Increases with each change.
@@ -59,8 +59,8 @@ pub(super) struct Standing {
     pub(super) boxes: Option<Boxes>,
     /// Whether to register again once the removal completes. A server that saw no change would push
     /// no list.
-    pub(super) returns: bool,
-    pub(super) phase: Phase,
+    pub(super) reregister: bool,
+    pub(super) phase: RegistrationPhase,
     /// The connection that `phase` refers to, or 0 if the registration was never sent.
     pub(super) connection: u32,
     backoff: Backoff,
@@ -68,25 +68,25 @@ pub(super) struct Standing {
 
 /// The progress of a registration on one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum RegistrationPhase {
     /// Waiting to be sent.
     Due,
     /// Sent and not yet answered.
-    Asked,
+    Sent,
     /// Accepted by the server.
-    Taken,
+    Accepted,
     /// Refused permanently, as it would be by every server.
     Refused,
 }
 
-impl Standing {
+impl RegistrationState {
     pub(super) fn new(number: u64) -> Self {
         Self {
             number,
             version: 0,
             boxes: None,
-            returns: false,
-            phase: Phase::Due,
+            reregister: false,
+            phase: RegistrationPhase::Due,
             connection: 0,
             backoff: Backoff::default(),
         }
@@ -96,54 +96,54 @@ impl Standing {
     pub(super) fn change(&mut self, boxes: Option<Boxes>) {
         self.boxes = boxes;
         self.version += 1;
-        if self.phase == Phase::Refused {
+        if self.phase == RegistrationPhase::Refused {
             // No server has refused the changed registration.
-            self.phase = Phase::Due;
+            self.phase = RegistrationPhase::Due;
             self.connection = 0;
         }
     }
 
     /// Registers again after a completed removal.
-    pub(super) fn come_back(&mut self) {
-        self.returns = false;
+    pub(super) fn register_again(&mut self) {
+        self.reregister = false;
         self.change(Some(Boxes::default()));
     }
 
-    pub(super) fn is_being_taken_back(&self) -> bool {
+    pub(super) fn is_unregistering(&self) -> bool {
         self.boxes.is_none() && self.version > 0
     }
 
     /// Returns whether the registration was never sent to a server.
-    pub(super) fn is_unheard_of(&self) -> bool {
+    pub(super) fn is_unsent(&self) -> bool {
         self.connection == 0
     }
 
-    pub(super) fn be_taken(&mut self) {
-        self.phase = Phase::Taken;
+    pub(super) fn mark_accepted(&mut self) {
+        self.phase = RegistrationPhase::Accepted;
         self.backoff.reset();
     }
 
     /// Returns the delay before retrying a rejected registration.
-    pub(super) fn pause(&mut self, random: u64) -> std::time::Duration {
+    pub(super) fn retry_delay(&mut self, random: u64) -> std::time::Duration {
         let spread = (random ^ self.number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.backoff.pause(spread)
+        self.backoff.next_delay(spread)
     }
 
     /// Appends the request frame for the registration.
     pub(super) fn write(
         &self,
-        who: &Identity,
-        registration: &Registration,
+        identity: &ClientIdentity,
+        registration: &RegistrationKey,
         now_ms: u64,
         request: u32,
         out: &mut Vec<u8>,
     ) {
         let service = registration.service();
-        let register_id = register_id(who.id, self.number);
+        let register_id = register_id(identity.id, self.number);
         let base = BaseRegister {
             instance_id: Some(service.instance_id().into()),
-            zone: Some((&*who.zone).into()),
-            app_name: Some((&*who.app).into()),
+            zone: Some((&*identity.zone).into()),
+            app_name: Some((&*identity.app).into()),
             data_id: Some(service.data_id().into()),
             group: Some(service.group().into()),
             regist_id: Some(register_id.into()),
@@ -155,25 +155,26 @@ impl Standing {
             timestamp: i64::try_from(now_ms).ok(),
             ip: None,
         };
-        let timeout_ms = i32::try_from(limits::CLIENT_ANSWER_MAX.as_millis()).unwrap_or(i32::MAX);
+        let timeout_ms =
+            i32::try_from(limits::CLIENT_RESPONSE_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
         let head = Head::request(Protocol::V1, request, timeout_ms, registration.class());
         head.write(out, |out| {
             match registration {
-                Registration::Publisher(..) => PublisherRegister {
+                RegistrationKey::Publisher(..) => PublisherRegister {
                     base,
                     boxes: self.boxes.clone().unwrap_or_default(),
                 }
                 .encode(out),
-                Registration::Subscriber(_, scope) => SubscriberRegister {
+                RegistrationKey::Subscriber(_, scope) => SubscriberRegister {
                     base,
                     scope: *scope,
                     accept_encoding: Some(packed::ENCODING.into()),
                     accept_multi: false,
                 }
                 .encode(out),
-                Registration::Configurator(_) => ConfiguratorRegister { base }.encode(out),
+                RegistrationKey::Configurator(_) => ConfiguratorRegister { base }.encode(out),
             }
-            if let Some(key) = &who.key {
+            if let Some(key) = &identity.key {
                 key.sign(service.instance_id(), now_ms).append_to(out);
             }
         });

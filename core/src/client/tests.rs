@@ -10,18 +10,18 @@ use crate::protocol::sofa::{
     SubscriberRegister, acknowledgement, configurator_register, publisher_register,
 };
 
-const SILENCE: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 fn service(name: &str) -> DataInfoId {
     DataInfoId::new(name, "", "")
 }
 
-fn subscriber(name: &str) -> Registration {
-    Registration::Subscriber(service(name), Scope::DataCenter)
+fn subscriber(name: &str) -> RegistrationKey {
+    RegistrationKey::Subscriber(service(name), Scope::DataCenter)
 }
 
-fn publisher(name: &str) -> Registration {
-    Registration::Publisher(service(name), 1)
+fn publisher(name: &str) -> RegistrationKey {
+    RegistrationKey::Publisher(service(name), 1)
 }
 
 fn boxes(text: &str) -> Boxes {
@@ -30,14 +30,14 @@ fn boxes(text: &str) -> Boxes {
 
 /// A registration as a server reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Said {
+struct SentRegistration {
     request: u32,
-    what: String,
+    summary: String,
     register_id: String,
     version: i64,
 }
 
-impl Said {
+impl SentRegistration {
     fn read(frame: &Frame<'_>) -> Self {
         let base: BaseRegister<'_> = if frame.class == publisher_register::CLASS.as_bytes() {
             PublisherRegister::decode(frame.content).expect("one").base
@@ -53,7 +53,7 @@ impl Said {
         };
         Self {
             request: frame.request_id,
-            what: format!("{sign}{}", base.data_id.expect("a name")),
+            summary: format!("{sign}{}", base.data_id.expect("a name")),
             register_id: base.regist_id.expect("an id").into_owned(),
             version: base.version.expect("a version"),
         }
@@ -61,14 +61,14 @@ impl Said {
 }
 
 /// A client with a fake clock.
-struct Dialogue {
-    client: Client,
+struct TestClient {
+    client: ClientMachine,
     now: Now,
 }
 
-impl Dialogue {
+impl TestClient {
     fn new() -> Self {
-        let who = Identity {
+        let identity = ClientIdentity {
             id: 0x1234_5678_9abc_def0,
             app: "shop".into(),
             zone: "zone".into(),
@@ -78,17 +78,17 @@ impl Dialogue {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
         };
-        let client = Client::new(who, SILENCE);
+        let client = ClientMachine::new(identity, HEARTBEAT_INTERVAL);
         Self { client, now }
     }
 
     fn connected() -> Self {
         let mut new = Self::new();
-        new.client.connected(new.now.monotonic);
+        new.client.on_connected(new.now.monotonic);
         new
     }
 
-    fn register(&mut self, registration: Registration, text: Option<&str>) {
+    fn register(&mut self, registration: RegistrationKey, text: Option<&str>) {
         let boxes = text.map(boxes).unwrap_or_default();
         self.client
             .register(self.now.monotonic, registration, boxes);
@@ -99,57 +99,64 @@ impl Dialogue {
         self
     }
 
-    fn says(&mut self) -> Vec<Said> {
+    fn sent(&mut self) -> Vec<SentRegistration> {
         let mut bytes = Vec::new();
-        let lives = self.client.go_on(self.now, &mut bytes);
-        lives.expect("the server is not silent");
-        let (mut bytes, mut said) = (&bytes[..], Vec::new());
+        let result = self.client.poll_transmit(self.now, &mut bytes);
+        result.expect("the server is not silent");
+        let (mut bytes, mut sent) = (&bytes[..], Vec::new());
         while let Ok(Decoded::Frame { frame, len }) = decode(bytes) {
             if matches!(frame.kind, Kind::Request { .. }) {
-                said.push(Said::read(&frame));
+                sent.push(SentRegistration::read(&frame));
             }
             bytes = &bytes[len..];
         }
-        said
+        sent
     }
 
-    fn says_what(&mut self) -> Vec<String> {
-        self.says().into_iter().map(|said| said.what).collect()
+    fn sent_summaries(&mut self) -> Vec<String> {
+        self.sent().into_iter().map(|sent| sent.summary).collect()
     }
 
     /// Delivers a frame, and returns the event and the client's response.
-    fn hears(&mut self, bytes: &[u8]) -> (Option<Heard>, Vec<u8>) {
+    fn receive(&mut self, bytes: &[u8]) -> (Option<ServerEvent>, Vec<u8>) {
         let Ok(Decoded::Frame { frame, .. }) = decode(bytes) else {
             panic!("no frame");
         };
         let mut answer = Vec::new();
-        let heard = self.client.hear(self.now.monotonic, &frame, &mut answer);
-        (heard.expect("sense"), answer)
+        let event = self
+            .client
+            .on_frame(self.now.monotonic, &frame, &mut answer);
+        (event.expect("sense"), answer)
     }
 
-    fn is_answered(&mut self, said: &Said, success: bool, refused: bool) -> Option<Heard> {
+    fn respond(
+        &mut self,
+        sent: &SentRegistration,
+        success: bool,
+        refused: bool,
+    ) -> Option<ServerEvent> {
         let head = Head {
             kind: Kind::Response {
                 status: Status::Success,
             },
-            ..Head::request(Protocol::V1, said.request, 0, register_response::CLASS)
+            ..Head::request(Protocol::V1, sent.request, 0, register_response::CLASS)
         };
         let response = RegisterResponse {
             success,
             refused,
-            version: said.version,
+            version: sent.version,
             message: Some("full".into()),
             regist_id: None,
         };
         let mut bytes = Vec::new();
         head.write(&mut bytes, |out| response.encode(out));
-        self.hears(&bytes).0
+        self.receive(&bytes).0
     }
 
-    fn is_taken(&mut self, said: &[Said]) {
-        for said in said {
-            let heard = self.is_answered(said, true, false);
-            assert!(matches!(heard, Some(Heard::Taken(_))), "{heard:?}");
+    fn accept(&mut self, sent: &[SentRegistration]) {
+        for sent in sent {
+            let event = self.respond(sent, true, false);
+            assert!(matches!(event, Some(ServerEvent::Accepted(_))), "{event:?}");
         }
     }
 }
@@ -175,25 +182,25 @@ fn push(service: &DataInfoId, version: i64, text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn each_server_is_told_all_by_the_same_ids_and_publishers_come_first() {
-    let mut one = Dialogue::connected();
+fn each_server_gets_all_registrations_with_the_same_ids_publishers_first() {
+    let mut one = TestClient::connected();
     one.register(subscriber("a"), None);
     one.register(subscriber("a"), None);
     one.register(publisher("b"), Some("10.0.0.1:80"));
-    let first = one.says();
-    one.is_taken(&first);
-    assert_eq!(one.says(), []);
-    assert_eq!(one.client.wants(), 2);
+    let first = one.sent();
+    one.accept(&first);
+    assert_eq!(one.sent(), []);
+    assert_eq!(one.client.registration_count(), 2);
 
-    one.client.connected(one.now.monotonic);
-    let again = one.says();
+    one.client.on_connected(one.now.monotonic);
+    let again = one.sent();
 
-    let ids = |said: &[Said]| {
-        let mut ids: Vec<_> = said.iter().map(|it| it.register_id.clone()).collect();
+    let ids = |sent: &[SentRegistration]| {
+        let mut ids: Vec<_> = sent.iter().map(|it| it.register_id.clone()).collect();
         ids.sort();
         ids
     };
-    let what: Vec<_> = again.iter().map(|it| &*it.what).collect();
+    let what: Vec<_> = again.iter().map(|it| &*it.summary).collect();
     assert_eq!(what, ["+b", "+a"]);
     assert_eq!(ids(&first), ids(&again));
     assert!(
@@ -204,169 +211,177 @@ fn each_server_is_told_all_by_the_same_ids_and_publishers_come_first() {
 }
 
 #[test]
-fn a_server_is_told_in_slices_and_what_comes_meanwhile() {
-    let mut one = Dialogue::new();
+fn registrations_are_sent_in_slices_including_new_ones() {
+    let mut one = TestClient::new();
     let count = 2 * UNANSWERED_MAX + 10;
     (0..count).for_each(|number| one.register(subscriber(&format!("{number:04}")), None));
-    one.client.connected(one.now.monotonic);
+    one.client.on_connected(one.now.monotonic);
 
-    let first = one.says();
+    let first = one.sent();
     assert_eq!(first.len(), UNANSWERED_MAX);
-    assert_eq!(one.says(), []);
+    assert_eq!(one.sent(), []);
     one.register(subscriber("0000 and a bit"), None);
-    let mut told = first.len();
+    let mut sent_count = first.len();
     let mut slice = first;
     while !slice.is_empty() {
-        one.is_taken(&slice);
-        slice = one.says();
-        told += slice.len();
+        one.accept(&slice);
+        slice = one.sent();
+        sent_count += slice.len();
     }
 
-    assert_eq!(told, count + 1);
+    assert_eq!(sent_count, count + 1);
 }
 
 #[test]
-fn changes_while_an_answer_is_awaited_are_said_as_one() {
-    let mut one = Dialogue::connected();
+fn changes_during_a_pending_request_are_coalesced() {
+    let mut one = TestClient::connected();
     one.register(publisher("a"), Some("1"));
-    let first = one.says();
+    let first = one.sent();
     (2..9).for_each(|text| one.register(publisher("a"), Some(&text.to_string())));
-    assert_eq!(one.says(), []);
+    assert_eq!(one.sent(), []);
 
-    let heard = one.is_answered(&first[0], true, false);
+    let event = one.respond(&first[0], true, false);
 
-    assert_eq!(heard, None);
-    let second = one.says();
+    assert_eq!(event, None);
+    let second = one.sent();
     assert_eq!(second.len(), 1);
     assert_eq!((first[0].version, second[0].version), (1, 8));
-    one.is_taken(&second);
+    one.accept(&second);
 }
 
 #[test]
-fn what_is_not_taken_is_said_again_after_a_while_and_what_is_refused_once_it_has_changed() {
-    let mut one = Dialogue::connected();
+fn a_rejection_is_retried_after_a_delay_and_a_refusal_after_a_change() {
+    let mut one = TestClient::connected();
     one.register(publisher("a"), Some("1"));
-    let first = one.says();
-    let refused = |is_for_good| {
-        Some(Heard::Refused {
+    let first = one.sent();
+    let refused = |is_permanent| {
+        Some(ServerEvent::Refused {
             registration: publisher("a"),
-            why: "full".to_owned(),
-            is_for_good,
+            reason: "full".to_owned(),
+            is_permanent,
         })
     };
-    assert_eq!(one.is_answered(&first[0], false, false), refused(false));
-    assert_eq!(one.says(), []);
+    assert_eq!(one.respond(&first[0], false, false), refused(false));
+    assert_eq!(one.sent(), []);
 
     let next = one.client.next_timeout().expect("a time");
     one.now.monotonic = next;
-    let second = one.says();
+    let second = one.sent();
     assert_eq!(second[0].version, first[0].version);
-    assert_eq!(one.is_answered(&second[0], true, true), refused(true));
+    assert_eq!(one.respond(&second[0], true, true), refused(true));
 
-    one.client.connected(one.now.monotonic);
-    assert_eq!(one.after(SILENCE / 2).says(), []);
+    one.client.on_connected(one.now.monotonic);
+    assert_eq!(one.after(HEARTBEAT_INTERVAL / 2).sent(), []);
     one.register(publisher("a"), Some("2"));
-    assert_eq!(one.says_what(), ["+a"]);
+    assert_eq!(one.sent_summaries(), ["+a"]);
 }
 
 #[test]
-fn what_is_not_answered_is_said_again() {
-    let mut one = Dialogue::connected();
+fn an_unanswered_registration_is_resent() {
+    let mut one = TestClient::connected();
     one.register(subscriber("a"), None);
-    let first = one.says();
+    let first = one.sent();
 
-    let again = one.after(limits::CLIENT_ANSWER_MAX).says();
+    let again = one.after(limits::CLIENT_RESPONSE_TIMEOUT).sent();
 
     assert_eq!(again[0].register_id, first[0].register_id);
     // The first response arrives late, and is ignored.
-    assert_eq!(one.is_answered(&first[0], true, false), None);
-    one.is_taken(&again);
+    assert_eq!(one.respond(&first[0], true, false), None);
+    one.accept(&again);
 }
 
 #[test]
-fn a_publisher_that_is_taken_back_while_no_server_is_there_is_taken_back_at_the_next() {
-    let mut one = Dialogue::connected();
+fn a_publisher_removed_while_disconnected_is_removed_at_the_next_server() {
+    let mut one = TestClient::connected();
     one.register(publisher("a"), Some("1"));
     one.register(subscriber("b"), None);
-    let said = one.says();
-    one.is_taken(&said);
-    one.client.disconnected();
+    let sent = one.sent();
+    one.accept(&sent);
+    one.client.on_disconnected();
     one.client.unregister(one.now.monotonic, &publisher("a"));
     one.client.unregister(one.now.monotonic, &subscriber("b"));
-    assert!(one.client.takes_anything_back());
+    assert!(one.client.has_pending_removals());
 
-    one.client.connected(one.now.monotonic);
-    let said = one.says();
+    one.client.on_connected(one.now.monotonic);
+    let sent = one.sent();
 
-    assert_eq!(said[0].what, "-a");
-    assert_eq!(said.len(), 1);
-    one.is_taken(&said);
-    assert!(!one.client.takes_anything_back());
+    assert_eq!(sent[0].summary, "-a");
+    assert_eq!(sent.len(), 1);
+    one.accept(&sent);
+    assert!(!one.client.has_pending_removals());
 }
 
 /// A server that saw no change would push no list.
 #[test]
-fn who_subscribes_again_at_once_is_taken_back_in_between() {
-    let mut one = Dialogue::connected();
+fn an_immediate_resubscription_unregisters_first() {
+    let mut one = TestClient::connected();
     one.register(subscriber("a"), None);
-    let said = one.says();
-    one.is_taken(&said);
-    let take_back = |one: &mut Dialogue| {
+    let sent = one.sent();
+    one.accept(&sent);
+    let unsubscribe = |one: &mut TestClient| {
         one.client.unregister(one.now.monotonic, &subscriber("a"));
     };
-    take_back(&mut one);
+    unsubscribe(&mut one);
     one.register(subscriber("a"), None);
-    assert_eq!(one.client.wants(), 1);
+    assert_eq!(one.client.registration_count(), 1);
 
-    let back = one.says();
-    assert_eq!(back[0].what, "-a");
-    assert_eq!(one.is_answered(&back[0], true, false), None);
-    let again = one.says();
-    assert_eq!(again[0].what, "+a");
-    one.is_taken(&again);
+    let back = one.sent();
+    assert_eq!(back[0].summary, "-a");
+    assert_eq!(one.respond(&back[0], true, false), None);
+    let again = one.sent();
+    assert_eq!(again[0].summary, "+a");
+    one.accept(&again);
 
     // Closing the connection has the same effect.
-    take_back(&mut one);
+    unsubscribe(&mut one);
     one.register(subscriber("a"), None);
-    one.client.connected(one.now.monotonic);
-    assert_eq!(one.says_what(), ["+a"]);
-    take_back(&mut one);
+    one.client.on_connected(one.now.monotonic);
+    assert_eq!(one.sent_summaries(), ["+a"]);
+    unsubscribe(&mut one);
     one.register(subscriber("a"), None);
-    take_back(&mut one);
-    assert_eq!(one.client.wants(), 0);
+    unsubscribe(&mut one);
+    assert_eq!(one.client.registration_count(), 0);
 }
 
 #[test]
-fn a_silent_server_is_asked_whether_it_lives_and_given_up_after_three_misses() {
-    let mut one = Dialogue::connected();
-    assert_eq!(one.says(), []);
-    let mut beats = Vec::new();
-    for _ in 0..limits::CLIENT_BEATS_MISSED_MAX {
-        assert_eq!(one.client.next_timeout(), Some(one.now.monotonic + SILENCE));
-        one.after(SILENCE);
-        one.client.go_on(one.now, &mut beats).expect("patience");
+fn a_silent_server_is_given_up_after_three_heartbeats() {
+    let mut one = TestClient::connected();
+    assert_eq!(one.sent(), []);
+    let mut heartbeats = Vec::new();
+    for _ in 0..limits::CLIENT_MISSED_HEARTBEATS_MAX {
+        assert_eq!(
+            one.client.next_timeout(),
+            Some(one.now.monotonic + HEARTBEAT_INTERVAL)
+        );
+        one.after(HEARTBEAT_INTERVAL);
+        one.client
+            .poll_transmit(one.now, &mut heartbeats)
+            .expect("patience");
     }
-    one.after(SILENCE);
-    assert_eq!(one.client.go_on(one.now, &mut beats), Err(Silent));
+    one.after(HEARTBEAT_INTERVAL);
+    assert_eq!(
+        one.client.poll_transmit(one.now, &mut heartbeats),
+        Err(HeartbeatTimeout)
+    );
 
-    let Ok(Decoded::Frame { frame, .. }) = decode(&beats) else {
+    let Ok(Decoded::Frame { frame, .. }) = decode(&heartbeats) else {
         panic!("no heartbeat");
     };
     let mut answer = Vec::new();
     write_heartbeat_ack(&mut answer, &frame);
-    one.hears(&answer);
-    assert_eq!(one.client.go_on(one.now, &mut beats), Ok(()));
+    one.receive(&answer);
+    assert_eq!(one.client.poll_transmit(one.now, &mut heartbeats), Ok(()));
 }
 
 #[test]
-fn a_list_is_taken_and_one_that_nobody_follows_any_more_is_taken_and_forgotten() {
-    let mut one = Dialogue::connected();
+fn every_push_is_acknowledged_but_only_subscribed_ones_are_delivered() {
+    let mut one = TestClient::connected();
     one.register(subscriber("a"), None);
 
-    let (list, answer) = one.hears(&push(&service("a"), 9, "10.0.0.1:80"));
-    let (other, other_answer) = one.hears(&push(&service("b"), 9, "10.0.0.1:80"));
+    let (list, answer) = one.receive(&push(&service("a"), 9, "10.0.0.1:80"));
+    let (other, other_answer) = one.receive(&push(&service("b"), 9, "10.0.0.1:80"));
 
-    let expected = Heard::List {
+    let expected = ServerEvent::List {
         data_info_id: service("a"),
         scope: Scope::DataCenter,
         data_center: "west".to_owned(),
@@ -383,24 +398,29 @@ fn a_list_is_taken_and_one_that_nobody_follows_any_more_is_taken_and_forgotten()
 }
 
 #[test]
-fn a_registration_shows_whose_key_its_client_has() {
-    let mut one = Dialogue::connected();
+fn a_registration_carries_the_clients_credentials() {
+    let mut one = TestClient::connected();
     let registrations = [
         publisher("a"),
         subscriber("a"),
-        Registration::Configurator(service("a")),
+        RegistrationKey::Configurator(service("a")),
     ];
     for registration in registrations {
         one.register(registration, Some("1"));
         let mut bytes = Vec::new();
-        one.client.go_on(one.now, &mut bytes).expect("it lives");
+        one.client
+            .poll_transmit(one.now, &mut bytes)
+            .expect("it lives");
 
         let Ok(Decoded::Frame { frame, .. }) = decode(&bytes) else {
             panic!("no frame");
         };
-        let shown = Credentials::of(&frame).expect("credentials");
+        let credentials = Credentials::of(&frame).expect("credentials");
         let signer = Signer::new("orders", "secret");
-        assert_eq!(shown, signer.sign("DEFAULT_INSTANCE_ID", one.now.wall_ms));
-        assert_eq!(Said::read(&frame).what, "+a");
+        assert_eq!(
+            credentials,
+            signer.sign("DEFAULT_INSTANCE_ID", one.now.wall_ms)
+        );
+        assert_eq!(SentRegistration::read(&frame).summary, "+a");
     }
 }

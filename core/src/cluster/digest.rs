@@ -13,7 +13,8 @@ use crate::model::publisher::Publisher;
 
 /// An order-independent checksum of claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Digest {
+#[serde(rename = "Digest")]
+pub struct ClaimDigest {
     count: u32,
     sum: u64,
 }
@@ -21,7 +22,8 @@ pub struct Digest {
 /// The digests of one session core's publishers in a range of slots, sent to one core of their
 /// owner.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Digests {
+#[serde(rename = "Digests")]
+pub struct SlotDigests {
     /// The sending core. The digests do not cover the slots of other cores.
     pub core: CoreId,
     /// The number of cores on the sending node.
@@ -31,26 +33,26 @@ pub struct Digests {
     /// The last slot of the range, inclusive.
     pub last: Slot,
     /// The slots that have publishers, in order.
-    pub slots: Vec<(Slot, Digest)>,
+    pub slots: Vec<(Slot, ClaimDigest)>,
 }
 
-impl AddAssign<&Publisher> for Digest {
+impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
         self.count = self.count.wrapping_add(1);
         self.sum = self.sum.wrapping_add(publisher.digest());
     }
 }
 
-impl Digests {
+impl SlotDigests {
     /// Returns the digest of a slot, which is the empty digest if the slot is not listed.
-    pub fn of(&self, slot: Slot) -> Digest {
+    pub fn get(&self, slot: Slot) -> ClaimDigest {
         let found = self.slots.binary_search_by_key(&slot, |&(slot, _)| slot);
-        found.map_or_else(|_| Digest::default(), |place| self.slots[place].1)
+        found.map_or_else(|_| ClaimDigest::default(), |index| self.slots[index].1)
     }
 
     /// Returns whether the range is exactly this slot. Such a digest is sent instead of the claims
     /// when a slot's stream restarts.
-    pub fn are_of(&self, slot: Slot) -> bool {
+    pub fn is_only_for(&self, slot: Slot) -> bool {
         (self.first, self.last) == (slot, slot)
     }
 
@@ -66,9 +68,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_about_the_slots_of_its_core_in_its_range() {
-        let digest = Digest { count: 1, sum: 7 };
-        let digests = Digests {
+    fn digests_cover_the_slots_of_their_core_in_their_range() {
+        let digest = ClaimDigest { count: 1, sum: 7 };
+        let digests = SlotDigests {
             core: CoreId(1),
             cores: 2,
             first: Slot(2),
@@ -79,7 +81,7 @@ mod tests {
         let covered: Vec<_> = (0..10).filter(|&it| digests.covers(Slot(it))).collect();
 
         assert_eq!(covered, [3, 5, 7]);
-        assert_eq!(digests.of(Slot(3)), digest);
-        assert_eq!(digests.of(Slot(5)), Digest::default());
+        assert_eq!(digests.get(Slot(3)), digest);
+        assert_eq!(digests.get(Slot(5)), ClaimDigest::default());
     }
 }

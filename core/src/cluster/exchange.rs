@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::model::names::{DataInfoId, RegisterId, brief};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
 /// The sender's id for a change. It is returned in `Done`, and identifies a resend.
@@ -78,7 +78,8 @@ pub struct Removal {
     pub holder: Holder,
     /// The highest precedence removed. It supersedes lower versions, and claims that arrive later
     /// but are older by both clocks.
-    pub order: Order,
+    #[serde(rename = "order")]
+    pub precedence: Precedence,
     /// Whether the connection closed and the client may reconnect. False if the client or an
     /// operator requested the removal.
     pub may_return: bool,
@@ -90,21 +91,23 @@ pub struct Removal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
     /// A removal with this precedence supersedes the claim. The claim is stored but hidden.
-    Removed(Order),
+    Removed(Precedence),
     /// A limit is reached. The claim is not stored, and any previous claim stays visible.
-    NoRoom(Bound),
+    NoRoom(OwnerLimit),
 }
 
 /// An owner's limit that a registration would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Bound {
+#[serde(rename = "Bound")]
+pub enum OwnerLimit {
     /// The service's list would become too large.
     List {
         /// The list size limit.
         bytes_max: usize,
     },
     /// The publisher alone exceeds the list size limit.
-    OneInList {
+    #[serde(rename = "OneInList")]
+    SinglePublisher {
         /// The list size limit.
         bytes_max: usize,
     },
@@ -140,7 +143,7 @@ pub enum ToSession {
         /// The version after the changes.
         to: DatumVersion,
         /// The changes, in order.
-        changes: Arc<[Change]>,
+        changes: Arc<[DatumChange]>,
     },
     /// The whole datum, in response to `Interest`.
     Snapshot {
@@ -181,7 +184,8 @@ impl ToSession {
 
 /// One difference between two versions of a datum.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Change {
+#[serde(rename = "Change")]
+pub enum DatumChange {
     /// A publisher was added or changed.
     Put(Arc<Publisher>),
     /// A publisher was removed.

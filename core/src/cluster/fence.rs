@@ -5,15 +5,15 @@
 //! version only shows which side is behind. Most tables do not change a given slot, so refusing
 //! messages by table version would leave subscribers stale forever.
 
-use crate::cluster::peer_message::{Content, Parcel};
-use crate::cluster::slots::{Row, Table};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::slots::{SlotRow, SlotTable};
 use crate::model::names::{Incarnation, NodeId};
 
 /// What to do with a peer message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum FenceVerdict {
     /// Process the message.
-    Taken,
+    Accepted,
     /// Discard the message. A replacement is already on its way.
     Dropped,
     /// The sender uses an older slot table, and needs the current one.
@@ -26,7 +26,7 @@ pub enum Verdict {
 #[derive(Clone, Copy, Debug)]
 pub struct Fence<'a> {
     /// The receiver's slot table.
-    pub table: &'a Table,
+    pub table: &'a SlotTable,
     /// The receiving node.
     pub me: NodeId,
     /// The incarnation of the receiver's session.
@@ -35,106 +35,132 @@ pub struct Fence<'a> {
 
 impl Fence<'_> {
     /// Decides what to do with a message from the node `from`.
-    pub fn judge(&self, from: NodeId, parcel: &Parcel) -> Verdict {
-        let Some(row) = self.table.find_row(parcel.slot) else {
-            return Verdict::Dropped;
+    pub fn check(&self, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        let Some(row) = self.table.find_row(message.slot) else {
+            return FenceVerdict::Dropped;
         };
-        match &parcel.content {
-            Content::ToData(_) | Content::Declare(_) => self.at_owner(row, from, parcel),
-            Content::Digests(digests) if digests.are_of(parcel.slot) => {
-                self.at_owner(row, from, parcel)
+        match &message.content {
+            PeerPayload::ToData(_) | PeerPayload::Resync(_) => {
+                self.check_at_owner(row, from, message)
             }
-            Content::Digests(_) => self.about_digests(from, parcel),
-            Content::ToSession(_) | Content::DeclareWanted => self.at_session(row, from, parcel),
-            Content::ToReplica(_) => self.at_replica(row, from, parcel),
-            Content::Has { .. } | Content::Lost(_) => self.about_copy(row, from, parcel),
-            Content::Sealed { .. } => self.about_seal(row, from, parcel),
-            Content::KeptWanted { .. } => self.at_keeper(row, from, parcel),
-            Content::Kept(_) => self.about_copy(row, from, parcel),
+            PeerPayload::Digests(digests) if digests.is_only_for(message.slot) => {
+                self.check_at_owner(row, from, message)
+            }
+            PeerPayload::Digests(_) => self.check_digests(from, message),
+            PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
+                self.check_at_session(row, from, message)
+            }
+            PeerPayload::ToReplica(_) => self.check_at_replica(row, from, message),
+            PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
+                self.check_from_replica(row, from, message)
+            }
+            PeerPayload::Sealed { .. } => self.check_seal(row, from, message),
+            PeerPayload::RecoveryRequest { .. } => {
+                self.check_at_previous_replica(row, from, message)
+            }
+            PeerPayload::RecoveryResponse(_) => self.check_from_replica(row, from, message),
         }
     }
 
-    fn at_owner(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
-        let is_alive = self.table.session(from) == Some(parcel.incarnation);
-        if parcel.counter < row.counter {
-            return Verdict::Refused;
+    fn check_at_owner(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        let is_alive = self.table.session(from) == Some(message.incarnation);
+        if message.epoch < row.epoch {
+            return FenceVerdict::Refused;
         }
-        if is_alive && parcel.counter == row.counter && row.owner == self.me {
-            Verdict::Taken
-        } else if self.is_behind(parcel) {
-            Verdict::Held
+        if is_alive && message.epoch == row.epoch && row.owner == self.me {
+            FenceVerdict::Accepted
+        } else if self.is_behind(message) {
+            FenceVerdict::Held
         } else {
-            Verdict::Refused
+            FenceVerdict::Refused
         }
     }
 
     /// Digests cover many slots, so they are useful only if both sides have the same table.
-    fn about_digests(&self, from: NodeId, parcel: &Parcel) -> Verdict {
-        let is_alive = self.table.session(from) == Some(parcel.incarnation);
-        if is_alive && parcel.epoch == self.table.epoch() {
-            Verdict::Taken
+    fn check_digests(&self, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        let is_alive = self.table.session(from) == Some(message.incarnation);
+        if is_alive && message.table_version == self.table.version() {
+            FenceVerdict::Accepted
         } else {
-            Verdict::Dropped
+            FenceVerdict::Dropped
         }
     }
 
-    fn at_session(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
-        if parcel.incarnation != self.incarnation || parcel.counter < row.counter {
-            return Verdict::Dropped;
+    fn check_at_session(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        if message.incarnation != self.incarnation || message.epoch < row.epoch {
+            return FenceVerdict::Dropped;
         }
-        if parcel.counter == row.counter && from == row.owner {
-            Verdict::Taken
-        } else if self.is_behind(parcel) {
-            Verdict::Held
+        if message.epoch == row.epoch && from == row.owner {
+            FenceVerdict::Accepted
+        } else if self.is_behind(message) {
+            FenceVerdict::Held
         } else {
-            Verdict::Dropped
+            FenceVerdict::Dropped
         }
     }
 
-    fn at_replica(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
+    fn check_at_replica(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
         let follows =
-            parcel.counter == row.counter && from == row.owner && row.is_copied_by(self.me);
-        let counts = follows || self.is_of_predecessor(row, from, parcel);
-        self.taken_if(counts, row, parcel)
+            message.epoch == row.epoch && from == row.owner && row.has_replica_on(self.me);
+        let is_valid = follows || self.is_from_previous_owner(row, from, message);
+        self.accept_if(is_valid, row, message)
     }
 
-    fn about_copy(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
+    fn check_from_replica(
+        &self,
+        row: &SlotRow,
+        from: NodeId,
+        message: &PeerMessage,
+    ) -> FenceVerdict {
         let node = self.table.node(from);
-        let is_alive = node.is_some_and(|node| node.incarnation == parcel.incarnation);
+        let is_alive = node.is_some_and(|node| node.incarnation == message.incarnation);
         // In a planned move, the previous owner waits until the new owner has all its data.
-        let is_mine = parcel.counter == row.counter && row.owner == self.me
-            || parcel.counter.next() == row.counter && row.from == Some(self.me);
-        self.taken_if(is_alive && is_mine, row, parcel)
+        let is_mine = message.epoch == row.epoch && row.owner == self.me
+            || message.epoch.next() == row.epoch && row.handoff_from == Some(self.me);
+        self.accept_if(is_alive && is_mine, row, message)
     }
 
-    fn about_seal(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
-        self.taken_if(self.is_of_predecessor(row, from, parcel), row, parcel)
+    fn check_seal(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        self.accept_if(
+            self.is_from_previous_owner(row, from, message),
+            row,
+            message,
+        )
     }
 
-    fn at_keeper(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
-        let is_asked = parcel.counter == row.counter && from == row.owner;
-        self.taken_if(is_asked && row.is_kept_by(self.me), row, parcel)
+    fn check_at_previous_replica(
+        &self,
+        row: &SlotRow,
+        from: NodeId,
+        message: &PeerMessage,
+    ) -> FenceVerdict {
+        let is_from_owner = message.epoch == row.epoch && from == row.owner;
+        self.accept_if(
+            is_from_owner && row.has_previous_replica_on(self.me),
+            row,
+            message,
+        )
     }
 
     /// Accepts a valid message. An invalid one is held if a newer table could make it valid.
-    fn taken_if(&self, counts: bool, row: &Row, parcel: &Parcel) -> Verdict {
-        if counts {
-            Verdict::Taken
-        } else if parcel.counter >= row.counter && self.is_behind(parcel) {
-            Verdict::Held
+    fn accept_if(&self, is_valid: bool, row: &SlotRow, message: &PeerMessage) -> FenceVerdict {
+        if is_valid {
+            FenceVerdict::Accepted
+        } else if message.epoch >= row.epoch && self.is_behind(message) {
+            FenceVerdict::Held
         } else {
-            Verdict::Dropped
+            FenceVerdict::Dropped
         }
     }
 
-    fn is_of_predecessor(&self, row: &Row, from: NodeId, parcel: &Parcel) -> bool {
-        let is_last = parcel.counter.next() == row.counter;
-        is_last && row.owner == self.me && row.from == Some(from)
+    fn is_from_previous_owner(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> bool {
+        let is_last = message.epoch.next() == row.epoch;
+        is_last && row.owner == self.me && row.handoff_from == Some(from)
     }
 
     /// Returns whether the sender has a newer table than the receiver.
-    fn is_behind(&self, parcel: &Parcel) -> bool {
-        parcel.epoch > self.table.epoch()
+    fn is_behind(&self, message: &PeerMessage) -> bool {
+        message.table_version > self.table.version()
     }
 }
 
@@ -143,9 +169,11 @@ mod tests {
     use super::*;
     use crate::cluster::exchange::{ToSession, Token};
     use crate::cluster::link::Roles;
-    use crate::cluster::replication::{Lost, Position, ToReplica};
-    use crate::cluster::resync::Declare;
-    use crate::cluster::slots::{Counter, Epoch, Follower, Node, NodeState, SessionNode, Slot};
+    use crate::cluster::replication::{Position, ReplicationGap, ToReplica};
+    use crate::cluster::resync::Resync;
+    use crate::cluster::slots::{
+        Epoch, NodeState, SessionNode, Slot, SlotFollower, SlotTableNode, TableVersion,
+    };
 
     const ME: NodeId = NodeId(1);
     const OWNER: NodeId = NodeId(2);
@@ -153,20 +181,20 @@ mod tests {
     /// A slot that `ME` owns, with `OWNER` as first replica.
     const MINE: Slot = Slot(0);
     /// A slot that `OWNER` owns and `ME` replicates.
-    const COPIED: Slot = Slot(1);
+    const REPLICATED: Slot = Slot(1);
     /// A slot that `OWNER` owns and `ME` does not replicate.
-    const FOREIGN: Slot = Slot(2);
+    const UNRELATED: Slot = Slot(2);
     /// A slot that `OTHER` hands over to `ME`.
-    const GIVEN: Slot = Slot(3);
-    const COUNTER: Counter = Counter(7);
-    const OLDER: Counter = Counter(6);
-    const NEWER: Counter = Counter(8);
-    const PRESENT: Epoch = epoch(10);
-    const LATER: Epoch = epoch(11);
-    const EARLIER: Epoch = epoch(9);
+    const HANDED_OVER: Slot = Slot(3);
+    const EPOCH: Epoch = Epoch(7);
+    const OLDER: Epoch = Epoch(6);
+    const NEWER: Epoch = Epoch(8);
+    const PRESENT: TableVersion = table_version(10);
+    const LATER: TableVersion = table_version(11);
+    const EARLIER: TableVersion = table_version(9);
 
-    const fn epoch(number: u64) -> Epoch {
-        Epoch {
+    const fn table_version(number: u64) -> TableVersion {
+        TableVersion {
             generation: 0,
             number,
         }
@@ -176,8 +204,8 @@ mod tests {
         Incarnation(node.0 * 100)
     }
 
-    fn table() -> Table {
-        let nodes = [ME, OWNER, OTHER].map(|id| Node {
+    fn table() -> SlotTable {
+        let nodes = [ME, OWNER, OTHER].map(|id| SlotTableNode {
             id,
             incarnation: incarnation(id),
             roles: Roles {
@@ -187,206 +215,221 @@ mod tests {
             },
             weight: 1,
             state: NodeState::Working,
-            remembers: true,
+            has_previous_data: true,
         });
         let sessions = [ME, OWNER].map(|node| SessionNode {
             node,
             incarnation: incarnation(node),
         });
-        let mut rows = [ME, OWNER, OWNER, ME].map(|owner| Row {
-            counter: COUNTER,
-            ..Row::of(owner)
+        let mut rows = [ME, OWNER, OWNER, ME].map(|owner| SlotRow {
+            epoch: EPOCH,
+            ..SlotRow::owned_by(owner)
         });
         rows[0].first_replica = Some(OWNER);
-        rows[1].followers.push(Follower {
+        rows[1].followers.push(SlotFollower {
             node: ME,
             since: PRESENT,
             is_learner: true,
         });
-        rows[3].from = Some(OTHER);
-        Table::new(PRESENT, nodes.into(), sessions.into(), rows.into())
+        rows[3].handoff_from = Some(OTHER);
+        SlotTable::new(PRESENT, nodes.into(), sessions.into(), rows.into())
     }
 
-    fn judged(
+    fn verdict_for(
         from: NodeId,
         slot: Slot,
-        counter: Counter,
-        epoch: Epoch,
-        content: Content,
-    ) -> Verdict {
-        judged_of(from, incarnation(from), slot, counter, epoch, content)
+        slot_epoch: Epoch,
+        version: TableVersion,
+        content: PeerPayload,
+    ) -> FenceVerdict {
+        verdict_for_incarnation(from, incarnation(from), slot, slot_epoch, version, content)
     }
 
-    fn judged_of(
+    fn verdict_for_incarnation(
         from: NodeId,
-        incarnation_said: Incarnation,
+        sender_incarnation: Incarnation,
         slot: Slot,
-        counter: Counter,
-        epoch: Epoch,
-        content: Content,
-    ) -> Verdict {
+        slot_epoch: Epoch,
+        version: TableVersion,
+        content: PeerPayload,
+    ) -> FenceVerdict {
         let fence = Fence {
             table: &table(),
             me: ME,
             incarnation: incarnation(ME),
         };
-        let parcel = Parcel {
+        let message = PeerMessage {
             slot,
-            counter,
-            incarnation: incarnation_said,
-            epoch,
+            epoch: slot_epoch,
+            incarnation: sender_incarnation,
+            table_version: version,
             content,
         };
-        fence.judge(from, &parcel)
+        fence.check(from, &message)
     }
 
-    fn declare() -> Content {
-        Content::Declare(Declare::default())
+    fn resync() -> PeerPayload {
+        PeerPayload::Resync(Resync::default())
     }
 
-    fn done() -> Content {
-        Content::ToSession(ToSession::Done {
+    fn done() -> PeerPayload {
+        PeerPayload::ToSession(ToSession::Done {
             token: Token(1),
             refused: None,
         })
     }
 
-    fn steps() -> Content {
-        Content::ToReplica(ToReplica::Steps {
+    fn entries() -> PeerPayload {
+        PeerPayload::ToReplica(ToReplica::Entries {
             attempt: 0,
             after: Position(1),
             to: Position(2),
-            steps: Vec::new(),
+            entries: Vec::new(),
         })
     }
 
-    fn has() -> Content {
-        Content::Has {
+    fn ack() -> PeerPayload {
+        PeerPayload::ReplicaAck {
             attempt: 0,
             position: Position(2),
         }
     }
 
-    fn sealed() -> Content {
-        Content::Sealed {
+    fn sealed() -> PeerPayload {
+        PeerPayload::Sealed {
             position: Position(2),
         }
     }
 
     #[test]
-    fn an_owner_takes_the_word_of_a_living_session_whatever_its_epoch() {
-        for epoch in [EARLIER, PRESENT, LATER] {
+    fn an_owner_accepts_a_live_session_whatever_its_table_version() {
+        for version in [EARLIER, PRESENT, LATER] {
             assert_eq!(
-                judged(OWNER, MINE, COUNTER, epoch, declare()),
-                Verdict::Taken
+                verdict_for(OWNER, MINE, EPOCH, version, resync()),
+                FenceVerdict::Accepted
             );
         }
     }
 
     #[test]
-    fn a_session_that_is_behind_is_told_so() {
+    fn a_session_that_is_behind_is_refused() {
         assert_eq!(
-            judged(OWNER, MINE, OLDER, EARLIER, declare()),
-            Verdict::Refused
+            verdict_for(OWNER, MINE, OLDER, EARLIER, resync()),
+            FenceVerdict::Refused
         );
         assert_eq!(
-            judged(OWNER, FOREIGN, COUNTER, PRESENT, declare()),
-            Verdict::Refused
+            verdict_for(OWNER, UNRELATED, EPOCH, PRESENT, resync()),
+            FenceVerdict::Refused
         );
     }
 
     #[test]
     fn a_dead_session_is_refused_and_one_that_is_not_known_yet_waits() {
         let dead = Incarnation(5);
-        for (epoch, verdict) in [(PRESENT, Verdict::Refused), (LATER, Verdict::Held)] {
-            let judged = judged_of(OWNER, dead, MINE, COUNTER, epoch, declare());
-            assert_eq!(judged, verdict, "{epoch:?}");
+        for (version, verdict) in [
+            (PRESENT, FenceVerdict::Refused),
+            (LATER, FenceVerdict::Held),
+        ] {
+            let actual = verdict_for_incarnation(OWNER, dead, MINE, EPOCH, version, resync());
+            assert_eq!(actual, verdict, "{version:?}");
         }
         assert_eq!(
-            judged(OTHER, MINE, COUNTER, EARLIER, declare()),
-            Verdict::Refused
+            verdict_for(OTHER, MINE, EPOCH, EARLIER, resync()),
+            FenceVerdict::Refused
         );
     }
 
     #[test]
-    fn what_is_said_of_a_later_ownership_waits_for_its_table() {
-        for content in [declare(), steps(), has(), sealed()] {
-            let verdict = judged(OWNER, MINE, NEWER, LATER, content);
-            assert_eq!(verdict, Verdict::Held);
+    fn a_message_of_a_later_epoch_waits_for_its_table() {
+        for content in [resync(), entries(), ack(), sealed()] {
+            let verdict = verdict_for(OWNER, MINE, NEWER, LATER, content);
+            assert_eq!(verdict, FenceVerdict::Held);
         }
-        let answer = judged_of(OWNER, incarnation(ME), COPIED, NEWER, LATER, done());
-        assert_eq!(answer, Verdict::Held);
+        let answer =
+            verdict_for_incarnation(OWNER, incarnation(ME), REPLICATED, NEWER, LATER, done());
+        assert_eq!(answer, FenceVerdict::Held);
     }
 
     #[test]
-    fn a_session_takes_what_its_owner_answers_to_its_present_life() {
-        let said = |counter, life| judged_of(OWNER, life, FOREIGN, counter, EARLIER, done());
+    fn a_session_accepts_its_owners_responses_to_its_current_incarnation() {
+        let check = |epoch, sender| {
+            verdict_for_incarnation(OWNER, sender, UNRELATED, epoch, EARLIER, done())
+        };
 
-        assert_eq!(said(COUNTER, incarnation(ME)), Verdict::Taken);
-        assert_eq!(said(OLDER, incarnation(ME)), Verdict::Dropped);
-        assert_eq!(said(COUNTER, Incarnation(5)), Verdict::Dropped);
-        let other = judged_of(OTHER, incarnation(ME), FOREIGN, COUNTER, PRESENT, done());
-        assert_eq!(other, Verdict::Dropped);
+        assert_eq!(check(EPOCH, incarnation(ME)), FenceVerdict::Accepted);
+        assert_eq!(check(OLDER, incarnation(ME)), FenceVerdict::Dropped);
+        assert_eq!(check(EPOCH, Incarnation(5)), FenceVerdict::Dropped);
+        let other =
+            verdict_for_incarnation(OTHER, incarnation(ME), UNRELATED, EPOCH, PRESENT, done());
+        assert_eq!(other, FenceVerdict::Dropped);
     }
 
     #[test]
-    fn a_replica_follows_the_owner_that_it_copies() {
-        let said = |slot, counter, epoch| judged(OWNER, slot, counter, epoch, steps());
+    fn a_replica_accepts_only_its_slots_owner() {
+        let check =
+            |slot, slot_epoch, version| verdict_for(OWNER, slot, slot_epoch, version, entries());
 
-        assert_eq!(said(COPIED, COUNTER, EARLIER), Verdict::Taken);
-        assert_eq!(said(COPIED, OLDER, EARLIER), Verdict::Dropped);
-        assert_eq!(said(FOREIGN, COUNTER, PRESENT), Verdict::Dropped);
-        assert_eq!(said(FOREIGN, COUNTER, LATER), Verdict::Held);
-        assert_eq!(said(MINE, COUNTER, EARLIER), Verdict::Dropped);
+        assert_eq!(check(REPLICATED, EPOCH, EARLIER), FenceVerdict::Accepted);
+        assert_eq!(check(REPLICATED, OLDER, EARLIER), FenceVerdict::Dropped);
+        assert_eq!(check(UNRELATED, EPOCH, PRESENT), FenceVerdict::Dropped);
+        assert_eq!(check(UNRELATED, EPOCH, LATER), FenceVerdict::Held);
+        assert_eq!(check(MINE, EPOCH, EARLIER), FenceVerdict::Dropped);
     }
 
     #[test]
     fn the_next_owner_follows_the_last_up_to_its_seal() {
-        for content in [steps(), sealed()] {
-            let said = |from, counter| judged(from, GIVEN, counter, PRESENT, content.clone());
-            assert_eq!(said(OTHER, OLDER), Verdict::Taken);
-            assert_eq!(said(OWNER, OLDER), Verdict::Dropped);
-            assert_eq!(said(OTHER, COUNTER), Verdict::Dropped);
+        for content in [entries(), sealed()] {
+            let check =
+                |from, epoch| verdict_for(from, HANDED_OVER, epoch, PRESENT, content.clone());
+            assert_eq!(check(OTHER, OLDER), FenceVerdict::Accepted);
+            assert_eq!(check(OWNER, OLDER), FenceVerdict::Dropped);
+            assert_eq!(check(OTHER, EPOCH), FenceVerdict::Dropped);
         }
         assert_eq!(
-            judged(OWNER, MINE, OLDER, PRESENT, sealed()),
-            Verdict::Dropped
+            verdict_for(OWNER, MINE, OLDER, PRESENT, sealed()),
+            FenceVerdict::Dropped
         );
     }
 
     #[test]
-    fn what_a_copy_has_counts_for_the_life_that_has_it() {
-        let lost = || Content::Lost(Lost { attempt: 0 });
-        for content in [has(), lost()] {
-            let said = |life, counter, epoch| {
-                judged_of(OWNER, life, MINE, counter, epoch, content.clone())
+    fn a_replicas_messages_count_only_for_its_current_incarnation() {
+        let lost = || PeerPayload::ReplicaGap(ReplicationGap { attempt: 0 });
+        for content in [ack(), lost()] {
+            let check = |sender, slot_epoch, version| {
+                verdict_for_incarnation(OWNER, sender, MINE, slot_epoch, version, content.clone())
             };
-            assert_eq!(said(incarnation(OWNER), COUNTER, PRESENT), Verdict::Taken);
-            assert_eq!(said(incarnation(OWNER), OLDER, PRESENT), Verdict::Dropped);
-            assert_eq!(said(Incarnation(5), COUNTER, PRESENT), Verdict::Dropped);
-            assert_eq!(said(Incarnation(5), COUNTER, LATER), Verdict::Held);
+            assert_eq!(
+                check(incarnation(OWNER), EPOCH, PRESENT),
+                FenceVerdict::Accepted
+            );
+            assert_eq!(
+                check(incarnation(OWNER), OLDER, PRESENT),
+                FenceVerdict::Dropped
+            );
+            assert_eq!(check(Incarnation(5), EPOCH, PRESENT), FenceVerdict::Dropped);
+            assert_eq!(check(Incarnation(5), EPOCH, LATER), FenceVerdict::Held);
         }
     }
 
     #[test]
     fn a_message_about_a_slot_outside_the_table_is_dropped() {
         for slot in [Slot(4), Slot(64), Slot(u16::MAX)] {
-            for content in [declare(), done(), steps()] {
+            for content in [resync(), done(), entries()] {
                 assert_eq!(
-                    judged(OWNER, slot, COUNTER, LATER, content),
-                    Verdict::Dropped
+                    verdict_for(OWNER, slot, EPOCH, LATER, content),
+                    FenceVerdict::Dropped
                 );
             }
         }
     }
 
     #[test]
-    fn the_largest_counter_is_not_taken_for_a_predecessor() {
-        let largest = Counter(u64::MAX);
+    fn the_largest_epoch_is_not_mistaken_for_a_predecessor() {
+        let largest = Epoch(u64::MAX);
 
         assert_eq!(
-            judged(OTHER, GIVEN, largest, PRESENT, steps()),
-            Verdict::Dropped
+            verdict_for(OTHER, HANDED_OVER, largest, PRESENT, entries()),
+            FenceVerdict::Dropped
         );
     }
 }

@@ -11,8 +11,10 @@ mod refusal;
 mod secret;
 
 pub use backoff::Backoff;
-pub use frame::{Frame, FrameError, HEAD_BYTES, Kind, Topic, decode};
-pub use handshake::{Failed, Handshake, Nonce, Peer, Progress};
-pub use hello::{Advertised, Hello, Identity, Meant, Protocols, Purpose, Roles, UnknownRole};
-pub use refusal::{Reason, Refusal, SecretFault, TlsFault};
-pub use secret::{Secret, UnfitSecret};
+pub use frame::{HEADER_BYTES, LinkFrame, LinkFrameError, LinkFrameKind, LinkTopic, decode};
+pub use handshake::{Handshake, HandshakeError, HandshakeProgress, Nonce, Peer};
+pub use hello::{
+    Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
+};
+pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
+pub use secret::{InvalidSecretLength, Secret};

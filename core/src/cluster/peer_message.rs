@@ -8,61 +8,69 @@ mod stream;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::digest::Digests;
+use crate::cluster::digest::SlotDigests;
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::replication::{Lost, Position, ToReplica};
-use crate::cluster::resync::{Declare, Shown};
-use crate::cluster::slots::{Counter, Epoch, Slot};
+use crate::cluster::replication::{Position, ReplicationGap, ToReplica};
+use crate::cluster::resync::{Resync, VisibleList};
+use crate::cluster::slots::{Epoch, Slot, TableVersion};
 use crate::model::names::Incarnation;
 use crate::model::version::DatumVersion;
 
-pub use stream::{Heard, Told, Unreadable};
+pub use stream::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
 
 /// A message between two nodes. Messages from one node to another about one slot arrive in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Parcel {
+#[serde(rename = "Parcel")]
+pub struct PeerMessage {
     /// The incarnation of the session that sends or receives the message. For replication and
     /// recovery, that of the data node that holds the replica.
     pub incarnation: Incarnation,
     /// The version of the sender's slot table. It never fences a message, but shows which side is
     /// behind.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub table_version: TableVersion,
     /// The slot's ownership epoch, as the sender knows it.
-    pub counter: Counter,
+    #[serde(rename = "counter")]
+    pub epoch: Epoch,
     /// The slot. It also selects the receiving core.
     pub slot: Slot,
     /// The payload.
-    pub content: Content,
+    pub content: PeerPayload,
 }
 
 /// The payload of a peer message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Content {
+#[serde(rename = "Content")]
+pub enum PeerPayload {
     /// Session to owner: a request.
     ToData(ToData),
     /// Session to owner: all its claims. If lost, the owner requests it again or detects the
     /// difference later.
-    Declare(Declare),
+    #[serde(rename = "Declare")]
+    Resync(Resync),
     /// Session to the owner of several slots: digests of its claims. If lost, the next ones follow
     /// soon.
-    Digests(Digests),
+    Digests(SlotDigests),
     /// Owner to session: a response or notice.
     ToSession(ToSession),
     /// Owner to session: requests a resync. If lost, it is sent again.
-    DeclareWanted,
+    #[serde(rename = "DeclareWanted")]
+    ResyncRequest,
     /// Owner to replica: replicated state. If lost, the next message shows a gap and replication
     /// restarts.
     ToReplica(ToReplica),
     /// Replica to owner: acknowledges everything up to a position. If lost, the next
     /// acknowledgement covers it.
-    Has {
+    #[serde(rename = "Has")]
+    ReplicaAck {
         /// The replication attempt.
         attempt: u64,
         /// The position that the replica has reached.
         position: Position,
     },
     /// Replica to owner: a message is missing. If lost, it is sent again at the next gap.
-    Lost(Lost),
+    #[serde(rename = "Lost")]
+    ReplicaGap(ReplicationGap),
     /// Previous owner to new owner, in a planned move: nothing follows this position. Resent after
     /// a disconnect.
     Sealed {
@@ -71,34 +79,36 @@ pub enum Content {
     },
     /// Owner to previous replica: requests the lists newer than a version. If lost, it is sent
     /// again.
-    KeptWanted {
+    #[serde(rename = "KeptWanted")]
+    RecoveryRequest {
         /// The owner's highest version in the slot.
         above: DatumVersion,
     },
     /// Previous replica to owner: the lists newer than the owner's. If lost, they are requested
     /// again.
-    Kept(Vec<Shown>),
+    #[serde(rename = "Kept")]
+    RecoveryResponse(Vec<VisibleList>),
 }
 
-impl Content {
+impl PeerPayload {
     /// Returns the class of similar payloads, for delta encoding.
     fn kind(&self) -> usize {
         match self {
             Self::ToData(ToData::Put { .. }) => 0,
-            Self::ToData(_) | Self::Declare(_) | Self::Digests(_) => 1,
+            Self::ToData(_) | Self::Resync(_) | Self::Digests(_) => 1,
             Self::ToSession(ToSession::Done { .. }) => 2,
-            Self::ToSession(_) | Self::DeclareWanted => 3,
+            Self::ToSession(_) | Self::ResyncRequest => 3,
             Self::ToReplica(_) => 4,
-            Self::Has { .. }
-            | Self::Lost(_)
+            Self::ReplicaAck { .. }
+            | Self::ReplicaGap(_)
             | Self::Sealed { .. }
-            | Self::KeptWanted { .. }
-            | Self::Kept(_) => 5,
+            | Self::RecoveryRequest { .. }
+            | Self::RecoveryResponse(_) => 5,
         }
     }
 
     /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
-        matches!(self, Self::ToSession(_) | Self::DeclareWanted)
+        matches!(self, Self::ToSession(_) | Self::ResyncRequest)
     }
 }

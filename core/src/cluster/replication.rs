@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::model::names::{DataInfoId, RegisterId, brief};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
 /// The number of entries that a slot's owner has replicated in one epoch.
@@ -29,18 +29,21 @@ impl Position {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToReplica {
     /// One part of a snapshot.
-    Part {
+    #[serde(rename = "Part")]
+    SnapshotPart {
         /// How often the owner has started replicating the slot to this node.
         attempt: u64,
         /// The part's index. The first part discards the replica's previous state.
         number: u32,
         /// The entries in this part.
-        steps: Vec<Step>,
+        #[serde(rename = "steps")]
+        entries: Vec<ReplicationEntry>,
         /// Set on the last part: the position that the snapshot covers.
         through: Option<Position>,
     },
     /// The changes between two positions.
-    Steps {
+    #[serde(rename = "Steps")]
+    Entries {
         /// The replication attempt.
         attempt: u64,
         /// The position before these entries.
@@ -48,47 +51,53 @@ pub enum ToReplica {
         /// The position after these entries.
         to: Position,
         /// The changed entries.
-        steps: Vec<Step>,
+        #[serde(rename = "steps")]
+        entries: Vec<ReplicationEntry>,
     },
 }
 
 /// A replica has missed a message, so replication must restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lost {
+#[serde(rename = "Lost")]
+pub struct ReplicationGap {
     /// The replication attempt.
     pub attempt: u64,
 }
 
 /// The replicated state of one service, or of one of its registrations.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Step {
+#[serde(rename = "Step")]
+pub struct ReplicationEntry {
     /// The service.
     #[serde(with = "brief")]
     pub data_info_id: DataInfoId,
     /// The service's version.
     pub version: DatumVersion,
     /// The registration, if the entry is about one.
-    pub registration: Option<CopiedRegistration>,
+    pub registration: Option<ReplicatedRegistration>,
 }
 
 /// The complete replicated state of one registration id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CopiedRegistration {
+#[serde(rename = "CopiedRegistration")]
+pub struct ReplicatedRegistration {
     /// The registration id.
     pub register_id: RegisterId,
     /// The highest precedence removed.
-    pub tombstone: Option<Order>,
+    pub tombstone: Option<Precedence>,
     /// The claims to the id.
-    pub claims: Vec<CopiedClaim>,
+    pub claims: Vec<ReplicatedClaim>,
 }
 
 /// One session's claim to a registration id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CopiedClaim {
+#[serde(rename = "CopiedClaim")]
+pub struct ReplicatedClaim {
     /// The registration.
     pub publisher: Arc<Publisher>,
     /// Whether a newer removal supersedes the claim.
-    pub is_forbidden: bool,
+    #[serde(rename = "is_forbidden")]
+    pub is_superseded: bool,
     /// Whether the connection has closed and the client may still reconnect.
     pub is_held: bool,
 }

@@ -18,10 +18,10 @@ mod change;
 pub mod plan;
 mod table;
 
-pub use change::{Change, Complete, Level, OwnerReport};
+pub use change::{InSyncReport, OwnerReport, TableChange, TakeoverReport};
 pub use table::{
-    Counter, Epoch, Follower, InvalidSlotTable, Keeper, Kept, Node, NodeState, Row, SessionNode,
-    Table,
+    Completeness, Epoch, InvalidSlotTable, NodeState, PreviousReplica, SessionNode, SlotFollower,
+    SlotRow, SlotTable, SlotTableNode, TableVersion,
 };
 
 /// One partition of the dataInfoIds, numbered from 0.
@@ -42,13 +42,13 @@ pub struct SlotCount {
 
 /// Returns a fingerprint of the mapping from services to cores. Builds with the same fingerprint
 /// map all services alike.
-pub fn rule() -> u64 {
+pub fn mapping_fingerprint() -> u64 {
     const SAMPLES: u64 = 4_096;
     const CORES: u16 = 3;
-    (0..SAMPLES).fold(SAMPLES, |rule, sample| {
+    (0..SAMPLES).fold(SAMPLES, |fingerprint, sample| {
         let service = DataInfoId::new(&format!("sample {sample}"), "", "");
         let slot = SlotCount::DEFAULT.slot_of(service.ring_hash());
-        mix(rule ^ (u64::from(slot.0) << u16::BITS | u64::from(slot.core(CORES).0)))
+        mix(fingerprint ^ (u64::from(slot.0) << u16::BITS | u64::from(slot.core(CORES).0)))
     })
 }
 
@@ -163,8 +163,8 @@ mod tests {
     }
 
     #[test]
-    fn the_rule_is_the_one_that_journals_are_written_by() {
-        assert_eq!(rule(), 0x5cdc_1d53_ca34_f03c);
+    fn the_mapping_fingerprint_matches_existing_journals() {
+        assert_eq!(mapping_fingerprint(), 0x5cdc_1d53_ca34_f03c);
     }
 
     #[test]

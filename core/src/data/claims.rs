@@ -8,8 +8,8 @@
 use std::sync::Arc;
 
 use crate::cluster::exchange::Removal;
-use crate::cluster::replication::CopiedClaim;
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::cluster::replication::ReplicatedClaim;
+use crate::model::publisher::{Holder, Precedence, Publisher};
 
 /// One session's registration under an id.
 #[derive(Debug)]
@@ -31,19 +31,19 @@ impl Claim {
     }
 
     fn is_of(&self, holder: Holder) -> bool {
-        self.publisher.holder.is_of_same_session(holder)
+        self.publisher.holder.is_same_session(holder)
     }
 
     /// Converts a replicated claim.
-    pub(super) fn pasted(copied: CopiedClaim) -> Self {
+    pub(super) fn from_replicated(replicated: ReplicatedClaim) -> Self {
         Self {
-            publisher: copied.publisher,
-            is_forbidden: copied.is_forbidden,
-            is_held: copied.is_held,
+            publisher: replicated.publisher,
+            is_forbidden: replicated.is_superseded,
+            is_held: replicated.is_held,
         }
     }
 
-    fn counts(&self) -> bool {
+    fn is_active(&self) -> bool {
         !self.is_forbidden && !self.is_held
     }
 
@@ -71,9 +71,9 @@ impl Claims {
     }
 
     /// The publishers of the claims that are not held.
-    pub(super) fn declared(&self) -> impl Iterator<Item = &Arc<Publisher>> {
-        let declared = self.0.iter().filter(|claim| !claim.is_held);
-        declared.map(|claim| &claim.publisher)
+    pub(super) fn live_publishers(&self) -> impl Iterator<Item = &Arc<Publisher>> {
+        let live = self.0.iter().filter(|claim| !claim.is_held);
+        live.map(|claim| &claim.publisher)
     }
 
     /// The size that all claims would have in a push.
@@ -82,18 +82,18 @@ impl Claims {
     }
 
     /// All claims, for a replica.
-    pub(super) fn copy(&self) -> impl Iterator<Item = CopiedClaim> {
-        self.0.iter().map(|claim| CopiedClaim {
+    pub(super) fn export(&self) -> impl Iterator<Item = ReplicatedClaim> {
+        self.0.iter().map(|claim| ReplicatedClaim {
             publisher: Arc::clone(&claim.publisher),
-            is_forbidden: claim.is_forbidden,
+            is_superseded: claim.is_forbidden,
             is_held: claim.is_held,
         })
     }
 
     /// Hides the claims that are older than the tombstone.
-    pub(super) fn forbid(&mut self, tombstone: Order) {
+    pub(super) fn apply_tombstone(&mut self, tombstone: Precedence) {
         for claim in &mut self.0 {
-            claim.is_forbidden |= tombstone.forbids_version_of(claim.publisher.order);
+            claim.is_forbidden |= tombstone.supersedes_version_of(claim.publisher.precedence);
         }
     }
 
@@ -102,27 +102,28 @@ impl Claims {
     pub(super) fn put(
         &mut self,
         publisher: Arc<Publisher>,
-        tombstone: Option<Order>,
-    ) -> Option<Order> {
-        let order = publisher.order;
+        tombstone: Option<Precedence>,
+    ) -> Option<Precedence> {
+        let order = publisher.precedence;
         let own = self.take(publisher.holder);
         let is_forbidden = match &own {
             Some(own)
-                if own.publisher.holder == publisher.holder && own.publisher.order == order =>
+                if own.publisher.holder == publisher.holder
+                    && own.publisher.precedence == order =>
             {
                 own.is_forbidden
             }
             // A claim that replaces an active claim of the same session is not a delayed message.
-            Some(own) if own.counts() => {
-                tombstone.is_some_and(|tombstone| tombstone.forbids_version_of(order))
+            Some(own) if own.is_active() => {
+                tombstone.is_some_and(|tombstone| tombstone.supersedes_version_of(order))
             }
-            _ => tombstone.is_some_and(|tombstone| tombstone.forbids_late(order)),
+            _ => tombstone.is_some_and(|tombstone| tombstone.supersedes_late(order)),
         };
         // A returning client supersedes an awaited publisher, even if its version restarted at one.
         // It also supersedes the claims of earlier incarnations of its node.
         self.0.retain(|claim| {
             let holder = claim.publisher.holder;
-            !claim.awaits_client() && !holder.is_of_same_node(publisher.holder)
+            !claim.awaits_client() && !holder.is_same_node(publisher.holder)
         });
         self.0.push(Claim {
             publisher,
@@ -137,19 +138,20 @@ impl Claims {
     pub(super) fn remove(
         &mut self,
         removal: &Removal,
-        tombstone: Order,
+        tombstone: Precedence,
         is_held: bool,
-    ) -> Option<Order> {
+    ) -> Option<Precedence> {
         let own = self.take(removal.holder);
-        let counted = own.as_ref().is_some_and(Claim::counts);
-        self.forbid(tombstone);
+        let was_active = own.as_ref().is_some_and(Claim::is_active);
+        self.apply_tombstone(tombstone);
         // No session will remove an awaited publisher, so an unregistration from any session
         // applies to it too.
         let version = tombstone
             .version
             .saturating_add(i64::from(!removal.may_return));
-        self.0
-            .retain(|claim| !claim.awaits_client() || claim.publisher.order.version >= version);
+        self.0.retain(|claim| {
+            !claim.awaits_client() || claim.publisher.precedence.version >= version
+        });
         let Some(successor) = &removal.successor else {
             self.0
                 .extend(own.filter(|_| is_held).map(|own| Claim { is_held, ..own }));
@@ -157,11 +159,11 @@ impl Claims {
         };
         // A session that was declared dead and took a new incarnation may have resynced the
         // successor before it resends this removal.
-        let declared = self.take(successor.holder);
-        let is_forbidden = if counted || declared.is_some_and(|it| it.counts()) {
-            tombstone.forbids_version_of(successor.order)
+        let resynced = self.take(successor.holder);
+        let is_forbidden = if was_active || resynced.is_some_and(|it| it.is_active()) {
+            tombstone.supersedes_version_of(successor.precedence)
         } else {
-            tombstone.forbids_late(successor.order)
+            tombstone.supersedes_late(successor.precedence)
         };
         self.0.push(Claim {
             publisher: Arc::clone(successor),
@@ -185,22 +187,22 @@ impl Claims {
     /// Takes out the claim to list. A held claim wins only if there is no other.
     pub(super) fn elect(&mut self) -> Option<Claim> {
         let claims = self.0.iter().enumerate();
-        let (place, _) =
+        let (index, _) =
             claims
                 .filter(|(_, claim)| !claim.is_forbidden)
                 .max_by_key(|(_, claim)| {
                     (
                         !claim.is_held,
-                        claim.publisher.order,
+                        claim.publisher.precedence,
                         claim.publisher.holder,
                     )
                 })?;
-        Some(self.0.swap_remove(place))
+        Some(self.0.swap_remove(index))
     }
 
     fn take(&mut self, holder: Holder) -> Option<Claim> {
-        let place = self.0.iter().position(|claim| claim.is_of(holder))?;
-        Some(self.0.swap_remove(place))
+        let index = self.0.iter().position(|claim| claim.is_of(holder))?;
+        Some(self.0.swap_remove(index))
     }
 }
 

@@ -9,22 +9,22 @@ use crate::cluster::exchange::Removal;
 use crate::cluster::slots::{Slot, SlotCount};
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Holder;
-use crate::support::tables::{Seed, Table};
+use crate::support::tables::{Seed, SeededMap};
 
 use super::datum::Datum;
 
 /// All datums of a shard.
 #[derive(Debug)]
 pub(super) struct DatumStore {
-    places: Table<DataInfoId, usize>,
+    indexes: SeededMap<DataInfoId, usize>,
     datums: Slab<(DataInfoId, Datum)>,
     /// The index by slot. Only a cluster needs it, to move and replicate slots.
-    by_slot: Option<Box<BySlot>>,
+    by_slot: Option<Box<DatumSlotIndex>>,
 }
 
 /// The datums of each slot.
 #[derive(Debug)]
-struct BySlot {
+struct DatumSlotIndex {
     count: SlotCount,
     ids: BTreeMap<Slot, BTreeSet<DataInfoId>>,
 }
@@ -32,15 +32,15 @@ struct BySlot {
 impl DatumStore {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
-            places: seed.table(),
+            indexes: seed.map(),
             datums: Slab::new(),
             by_slot: None,
         }
     }
 
     /// Builds the index by slot, and maintains it from then on.
-    pub(super) fn divide(&mut self, count: SlotCount) {
-        let mut by_slot = BySlot {
+    pub(super) fn index_by_slot(&mut self, count: SlotCount) {
+        let mut by_slot = DatumSlotIndex {
             count,
             ids: BTreeMap::new(),
         };
@@ -55,7 +55,7 @@ impl DatumStore {
     }
 
     /// The ids of the datums in a slot, in order. Empty without the index by slot.
-    pub(super) fn of_slot(&self, slot: Slot) -> Vec<DataInfoId> {
+    pub(super) fn ids_in_slot(&self, slot: Slot) -> Vec<DataInfoId> {
         let ids = self.by_slot.as_ref().and_then(|it| it.ids.get(&slot));
         ids.map_or_else(Vec::new, |ids| ids.iter().cloned().collect())
     }
@@ -74,12 +74,12 @@ impl DatumStore {
         may_return: bool,
     ) -> Vec<(DataInfoId, RegisterId, Removal)> {
         let mut removals = Vec::new();
-        for data_info_id in self.of_slot(slot) {
+        for data_info_id in self.ids_in_slot(slot) {
             let claims = self.get(&data_info_id).into_iter().flat_map(Datum::claims);
             for claim in claims.filter(|claim| matches(claim.holder)) {
                 let removal = Removal {
                     holder: claim.holder,
-                    order: claim.order,
+                    precedence: claim.precedence,
                     may_return,
                     successor: None,
                 };
@@ -95,56 +95,56 @@ impl DatumStore {
     }
 
     /// Applies a function to every datum, in no particular order.
-    pub(super) fn each_mut(&mut self, mut change: impl FnMut(&mut Datum)) {
+    pub(super) fn for_each_mut(&mut self, mut change: impl FnMut(&mut Datum)) {
         self.datums
             .iter_mut()
             .for_each(|(_, (_, datum))| change(datum));
     }
 
     pub(super) fn get(&self, id: &DataInfoId) -> Option<&Datum> {
-        let &place = self.places.get(id)?;
-        Some(&self.datums[place].1)
+        let &index = self.indexes.get(id)?;
+        Some(&self.datums[index].1)
     }
 
     pub(super) fn get_mut(&mut self, id: &DataInfoId) -> Option<&mut Datum> {
-        let &place = self.places.get(id)?;
-        Some(&mut self.datums[place].1)
+        let &index = self.indexes.get(id)?;
+        Some(&mut self.datums[index].1)
     }
 
     /// Like `get_mut`, but also returns the index.
-    pub(super) fn find_mut(&mut self, id: &DataInfoId) -> Option<(usize, &mut Datum)> {
-        let &place = self.places.get(id)?;
-        Some((place, &mut self.datums[place].1))
+    pub(super) fn get_indexed_mut(&mut self, id: &DataInfoId) -> Option<(usize, &mut Datum)> {
+        let &index = self.indexes.get(id)?;
+        Some((index, &mut self.datums[index].1))
     }
 
     /// The datum at an index.
-    pub(super) fn at(&self, place: usize) -> Option<(&DataInfoId, &Datum)> {
-        let held = self.datums.get(place);
-        held.map(|(id, datum)| (id, datum))
+    pub(super) fn get_by_index(&self, index: usize) -> Option<(&DataInfoId, &Datum)> {
+        let entry = self.datums.get(index);
+        entry.map(|(id, datum)| (id, datum))
     }
 
     /// The datum with this id. If there is none, inserts an empty one that was never published.
     pub(super) fn get_or_insert(&mut self, id: &DataInfoId) -> &mut Datum {
-        let place = match self.places.get(id) {
-            Some(&place) => place,
+        let index = match self.indexes.get(id) {
+            Some(&index) => index,
             None => {
-                let place = self.datums.insert((id.clone(), Datum::default()));
-                self.places.insert(id.clone(), place);
+                let index = self.datums.insert((id.clone(), Datum::default()));
+                self.indexes.insert(id.clone(), index);
                 if let Some(by_slot) = &mut self.by_slot {
                     by_slot.add(id);
                 }
-                place
+                index
             }
         };
-        &mut self.datums[place].1
+        &mut self.datums[index].1
     }
 
     pub(super) fn remove(&mut self, id: &DataInfoId) -> Option<Datum> {
-        let place = self.places.remove(id)?;
+        let index = self.indexes.remove(id)?;
         if let Some(by_slot) = &mut self.by_slot {
             by_slot.remove(id);
         }
-        let (_, datum) = self.datums.remove(place);
+        let (_, datum) = self.datums.remove(index);
         Some(datum)
     }
 
@@ -154,29 +154,29 @@ impl DatumStore {
 
     /// Every index from `start` on, with its datum if it has one. Like `next_from`, it visits every
     /// datum that exists throughout the scan.
-    pub(super) fn places_from(
+    pub(super) fn entries_from(
         &self,
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<(&DataInfoId, &Datum)>)> {
         let start = usize::try_from(start).unwrap_or(usize::MAX);
-        (start..self.datums.capacity()).map(|place| {
-            let held = self.datums.get(place);
-            (place as u64, held.map(|(id, datum)| (id, datum)))
+        (start..self.datums.capacity()).map(|index| {
+            let entry = self.datums.get(index);
+            (index as u64, entry.map(|(id, datum)| (id, datum)))
         })
     }
 
     /// The first datum at or after this index, with its index. A scan that resumes after each
     /// result visits every datum that exists throughout the scan.
-    pub(super) fn next_from(&self, place: usize) -> Option<(usize, &DataInfoId, &Datum)> {
+    pub(super) fn next_from(&self, index: usize) -> Option<(usize, &DataInfoId, &Datum)> {
         // Indexes are dense: a slab reuses a free one before it grows.
         let end = self.datums.capacity();
-        let (place, (id, datum)) =
-            (place..end).find_map(|place| Some((place, self.datums.get(place)?)))?;
-        Some((place, id, datum))
+        let (index, (id, datum)) =
+            (index..end).find_map(|index| Some((index, self.datums.get(index)?)))?;
+        Some((index, id, datum))
     }
 }
 
-impl BySlot {
+impl DatumSlotIndex {
     fn add(&mut self, id: &DataInfoId) {
         let slot = self.count.slot_of(id.ring_hash());
         self.ids.entry(slot).or_default().insert(id.clone());
@@ -202,18 +202,18 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_meets_every_datum_that_stays_whatever_else_comes_and_goes() {
+    fn a_scan_visits_every_datum_that_exists_throughout() {
         let mut datums = DatumStore::new(Seed(1));
         for number in 0..100 {
             datums.get_or_insert(&id(number));
         }
 
-        let mut met = Vec::new();
-        let mut place = 0;
+        let mut visited = Vec::new();
+        let mut index = 0;
         let mut step = 0;
-        while let Some((at, data_info_id, _)) = datums.next_from(place) {
-            met.push(data_info_id.clone());
-            place = at + 1;
+        while let Some((at, data_info_id, _)) = datums.next_from(index) {
+            visited.push(data_info_id.clone());
+            index = at + 1;
             step += 1;
             datums.remove(&id(step * 7 % 50));
             if step < 50 {
@@ -222,13 +222,16 @@ mod tests {
         }
 
         for number in 50..100 {
-            let met = met.iter().filter(|met| **met == id(number)).count();
-            assert_eq!(met, 1, "service {number}");
+            let visited = visited
+                .iter()
+                .filter(|visited| **visited == id(number))
+                .count();
+            assert_eq!(visited, 1, "service {number}");
         }
     }
 
     #[test]
-    fn what_was_removed_is_not_there_and_its_place_is_used_again() {
+    fn a_removed_datum_is_gone_and_its_index_is_reused() {
         let mut datums = DatumStore::new(Seed(1));
         datums.get_or_insert(&id(1));
         datums.remove(&id(1));

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToData;
-use crate::cluster::peer_message::Parcel;
-use crate::cluster::resync::Declare;
-use crate::cluster::slots::{Slot, Table};
-use crate::model::clients::Clients;
-use crate::model::names::{DataInfoId, Member, NodeId};
+use crate::cluster::peer_message::PeerMessage;
+use crate::cluster::resync::Resync;
+use crate::cluster::slots::{Slot, SlotTable};
+use crate::model::clients::ClientSelector;
+use crate::model::names::{DataInfoId, NodeCore, NodeId};
 
-use super::journal::{Failure, Lane};
+use super::journal::{DiskFailure, DiskQueue};
 
 /// An input of a data shard.
 #[derive(Debug)]
@@ -17,44 +17,44 @@ pub enum Event {
     /// A request from a session core.
     FromSession {
         /// The sender, which also receives the responses and notices.
-        session: Member,
+        session: NodeCore,
         /// The request.
         message: ToData,
     },
     /// A session core of this node resends all its registrations in a slot.
-    Declared {
+    Resync {
         /// The sender.
-        session: Member,
+        session: NodeCore,
         /// The slot being resynced.
         slot: Slot,
         /// The session's whole state in that slot.
-        declare: Box<Declare>,
+        resync: Box<Resync>,
     },
     /// A message from another node about a slot of this core.
     FromNode {
         /// The sender.
         node: NodeId,
         /// The message.
-        parcel: Box<Parcel>,
+        message: Box<PeerMessage>,
     },
     /// A newer slot table. A core's data shard receives it before the core's session does.
-    Table(Arc<Table>),
+    Table(Arc<SlotTable>),
     /// The link to this node was established. Messages in flight before that may be lost.
     Linked(NodeId),
     /// A disk operation has completed.
     Disk {
         /// The disk queue that ran the operation.
-        lane: Lane,
+        queue: DiskQueue,
         /// The outcome, with a description of the failure.
-        result: Result<(), Failure>,
+        result: Result<(), DiskFailure>,
         /// The buffer that was written, returned for reuse.
         buffer: Vec<u8>,
     },
     /// Stop waiting for these clients, and remove their publishers from before the restart.
-    Expel(Clients),
+    Expel(ClientSelector),
     /// An operator pauses or resumes grace periods. While they are paused, publishers stay listed
     /// even if their session is down or their client has not come back.
-    HoldGraces(bool),
+    PauseGraces(bool),
     /// Data that is pushed along with this list has changed: push it again under a new version.
     Renew(DataInfoId),
     /// The node shuts down cleanly. No event follows.

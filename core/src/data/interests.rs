@@ -1,7 +1,7 @@
 //! Handles a session's interest in a service: it gets the current list, then a notice per change.
 
 use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, Member};
+use crate::model::names::{DataInfoId, NodeCore};
 
 use super::outbox::PendingInterest;
 use super::topology::Topology;
@@ -38,7 +38,7 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         if let Some(grace) = writer.state.retention.restart_grace_mut()
             && grace.withholds(datum)
         {
-            return grace.withhold_answer(interest.session, interest.data_info_id, have);
+            return grace.defer_interest(interest.session, interest.data_info_id, have);
         }
         if have > datum.version() && (!datum.was_never_published() || T::IS_CLUSTER) {
             // Subscribers hold a higher version, so the list needs one above it. The exception is
@@ -48,7 +48,7 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         writer.restart().renew_if_uncertain(now, data_info_id);
         let state = &mut *writer.state;
         let datum = state.datums.get(data_info_id);
-        if !datum.is_some_and(|datum| state.journal.lets_through(datum.version())) {
+        if !datum.is_some_and(|datum| state.journal.may_push(datum.version())) {
             state.outbox.interests.push(interest);
         } else if let Some(response) = interest.answer(&mut state.datums) {
             writer.topology.route(response, out);
@@ -58,14 +58,14 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
     pub(super) fn on_no_interest(
         &mut self,
         now: Instant,
-        session: Member,
+        session: NodeCore,
         data_info_id: &DataInfoId,
     ) {
         let state = &mut *self.writer.state;
         let pending = &mut state.outbox.interests;
         pending.retain(|interest| !interest.matches(session, data_info_id));
         if let Some(grace) = state.retention.restart_grace_mut() {
-            grace.no_answer(session, data_info_id);
+            grace.cancel_interest(session, data_info_id);
         }
         self.writer.topology.cancel_interest(session, data_info_id);
         let Some(datum) = state.datums.get_mut(data_info_id) else {

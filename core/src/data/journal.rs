@@ -37,48 +37,48 @@ use crate::model::version::{DatumVersion, Reservation, VersionClock};
 
 use super::Effect;
 use super::datums::DatumStore;
-use super::report::Report;
-use accounts::Accounts;
-use background::Step;
-use ceiling::Ceiling;
-use condition::Condition;
-pub use disk::{Failure, File, Lane, Operation};
-use gate::{Gate, Turn};
-pub use life::{Durability, Former, Life};
-use live::Live;
-use mark::Mark;
-use record::Entry;
+use super::report::DataReport;
+use accounts::JournalUsage;
+use background::JournalTask;
+use ceiling::VersionLimit;
+use condition::JournalHealth;
+pub use disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
+use gate::{InFlightWrite, PushGate};
+pub use life::{Durability, ExistingLog, JournalOptions};
+use live::ActiveSegment;
+use mark::GapMarker;
+use record::JournalEntry;
 use seal::Seal;
-use segment::Header;
-use shelf::Shelf;
-use snapshot::Snapshot;
+use segment::SegmentHeader;
+use shelf::SegmentSet;
+use snapshot::JournalSnapshot;
 
 /// The boot id of a journal that has a gap. It matches no real boot.
-const IN_NO_START: [u8; 16] = [0; 16];
+const NO_BOOT_ID: [u8; 16] = [0; 16];
 
 /// The journal of one shard.
 #[derive(Debug)]
 pub struct Journal {
-    life: Life,
+    options: JournalOptions,
     /// The last boot of the machine in which nothing was missing.
-    complete_in: [u8; 16],
-    gate: Gate,
-    ceiling: Ceiling,
+    complete_in_boot: [u8; 16],
+    gate: PushGate,
+    version_limit: VersionLimit,
     /// The segment that changes are appended to. `None` before the first one, and after a disk
     /// failure.
-    live: Option<Live>,
+    active: Option<ActiveSegment>,
     /// The deadline for writing the pending records.
     write_by: Option<Instant>,
-    shelf: Shelf,
-    accounts: Accounts,
-    step: Option<Step>,
+    segments: SegmentSet,
+    usage: JournalUsage,
+    task: Option<JournalTask>,
     synced_at: Instant,
-    snapshot: Option<Snapshot>,
+    snapshot: Option<JournalSnapshot>,
     /// A snapshot is due regardless of the size of the log.
     wants_snapshot: bool,
-    mark: Mark,
+    gap_marker: GapMarker,
     seal: Seal,
-    reports: Vec<Report>,
+    reports: Vec<DataReport>,
     /// Bytes written so far.
     written_bytes: u64,
 }
@@ -86,44 +86,44 @@ pub struct Journal {
 impl Journal {
     /// A journal that writes nothing.
     pub fn off() -> Self {
-        let life = Life {
+        let options = JournalOptions {
             durability: Durability::Off,
             cluster: 0,
             shard: 0,
             shards: 1,
             boot_id: [0; 16],
         };
-        Self::new(life, Former::default(), DatumVersion::NOTHING_KNOWN)
+        Self::new(options, ExistingLog::default(), DatumVersion::UNKNOWN)
     }
 
     /// Continues the log of earlier incarnations. `floor` is above all versions that they issued.
-    pub fn new(life: Life, former: Former, floor: DatumVersion) -> Self {
-        let is_off = life.durability == Durability::Off;
-        let condition = if is_off {
-            Condition::Off
+    pub fn new(options: JournalOptions, existing: ExistingLog, floor: DatumVersion) -> Self {
+        let is_off = options.durability == Durability::Off;
+        let health = if is_off {
+            JournalHealth::Off
         } else {
-            Condition::Healthy
+            JournalHealth::Healthy
         };
-        let first = Snapshot::of_first_segment(former.needs_snapshot);
+        let first = JournalSnapshot::of_first_segment(existing.needs_snapshot);
         Self {
-            complete_in: if former.has_gap {
-                IN_NO_START
+            complete_in_boot: if existing.has_gap {
+                NO_BOOT_ID
             } else {
-                former.boot_id.unwrap_or(life.boot_id)
+                existing.boot_id.unwrap_or(options.boot_id)
             },
-            life,
-            gate: Gate::new(condition, floor),
-            ceiling: Ceiling::new(floor),
-            live: None,
+            options,
+            gate: PushGate::new(health, floor),
+            version_limit: VersionLimit::new(floor),
+            active: None,
             write_by: None,
-            mark: if former.has_gap {
-                Mark::Set
+            gap_marker: if existing.has_gap {
+                GapMarker::Set
             } else {
-                Mark::None
+                GapMarker::None
             },
-            accounts: Accounts::new(former.records),
-            shelf: Shelf::of(former),
-            step: None,
+            usage: JournalUsage::new(existing.records),
+            segments: SegmentSet::new(existing),
+            task: None,
             synced_at: Instant::default(),
             snapshot: (!is_off).then_some(first),
             wants_snapshot: false,
@@ -136,30 +136,30 @@ impl Journal {
     /// Whether versions may be issued: the first ones are reserved, and any required snapshot is
     /// complete. A failed disk is not waited for.
     pub fn is_ready(&self) -> bool {
-        let is_done = self.snapshot.as_ref().is_none_or(Snapshot::is_ready);
-        is_done || self.gate.condition.is_failed()
+        let is_done = self.snapshot.as_ref().is_none_or(JournalSnapshot::is_ready);
+        is_done || self.gate.health.is_failed()
     }
 
     /// Whether the journal has everything that was ever pushed. After a power loss it may not, and
     /// this carries over to later incarnations until the shard has recovered.
     pub(super) fn is_complete(&self) -> bool {
-        self.complete_in == self.life.boot_id
+        self.complete_in_boot == self.options.boot_id
     }
 
     /// Whether everything that was pushed survives a restart.
-    pub fn remembers(&self) -> bool {
-        self.life.durability != Durability::Off && self.is_complete()
+    pub fn survives_restart(&self) -> bool {
+        self.options.durability != Durability::Off && self.is_complete()
     }
 
     /// Records that the shard has recovered what may have been missing, so the next start is a
     /// normal one.
-    pub(super) fn be_complete(&mut self) {
-        self.complete_in = self.life.boot_id;
+    pub(super) fn mark_complete(&mut self) {
+        self.complete_in_boot = self.options.boot_id;
         self.wants_snapshot = true;
     }
 
     /// Takes the reports since the last call.
-    pub fn take_reports(&mut self) -> impl Iterator<Item = Report> {
+    pub fn take_reports(&mut self) -> impl Iterator<Item = DataReport> {
         std::mem::take(&mut self.reports).into_iter()
     }
 
@@ -170,32 +170,32 @@ impl Journal {
 
     /// The total size of the segments.
     pub fn disk_bytes(&self) -> u64 {
-        let snapshot = self.snapshot.as_ref().map_or(0, Snapshot::bytes);
-        self.shelf.bytes() + snapshot + self.live.as_ref().map_or(0, Live::len)
+        let snapshot = self.snapshot.as_ref().map_or(0, JournalSnapshot::bytes);
+        self.segments.bytes() + snapshot + self.active.as_ref().map_or(0, ActiveSegment::len)
     }
 
     /// The size that a snapshot of all live publishers would have, without delta encoding.
     pub fn live_bytes(&self) -> u64 {
-        self.accounts.bytes()
+        self.usage.bytes()
     }
 
     /// The bytes that no write has taken yet.
     pub fn pending_bytes(&self) -> usize {
-        self.live.as_ref().map_or(0, Live::pending_bytes)
+        self.active.as_ref().map_or(0, ActiveSegment::pending_bytes)
     }
 
     /// The version at which more should be reserved. Below it, versions may follow the clock. Above
     /// it they count up by one, because only half of the reserved range is left.
     pub(super) fn renew_at(&self) -> DatumVersion {
-        match self.gate.condition {
-            Condition::Off | Condition::Failed { .. } => DatumVersion::MAX,
-            Condition::Healthy | Condition::Behind { .. } => self.ceiling.renew_at(),
+        match self.gate.health {
+            JournalHealth::Off | JournalHealth::Failed { .. } => DatumVersion::MAX,
+            JournalHealth::Healthy | JournalHealth::Slow { .. } => self.version_limit.renew_at(),
         }
     }
 
     /// Whether this version may be pushed.
-    pub(super) fn lets_through(&self, version: DatumVersion) -> bool {
-        self.gate.lets_through(version)
+    pub(super) fn may_push(&self, version: DatumVersion) -> bool {
+        self.gate.may_push(version)
     }
 
     /// Whether the changes of a turn may be sent.
@@ -204,7 +204,7 @@ impl Journal {
     }
 
     fn is_off(&self) -> bool {
-        self.gate.condition == Condition::Off
+        self.gate.health == JournalHealth::Off
     }
 
     /// Records a publisher that was added or that replaces another.
@@ -219,108 +219,114 @@ impl Journal {
         if self.is_off() {
             return;
         }
-        self.accounts.put(data_info_id, publisher, replaced);
-        self.append(&Entry::put(data_info_id, publisher, version), version);
+        self.usage.put(data_info_id, publisher, replaced);
+        self.append(
+            &JournalEntry::put(data_info_id, publisher, version),
+            version,
+        );
     }
 
     /// Counts a publisher without writing a record: it was replayed, or only its holder or
     /// application changed. The next snapshot includes it.
-    pub(super) fn put_unseen(
+    pub(super) fn count_unlogged(
         &mut self,
         data_info_id: &DataInfoId,
         publisher: &Publisher,
         replaced: Option<&Publisher>,
     ) {
         if !self.is_off() {
-            self.accounts.put(data_info_id, publisher, replaced);
+            self.usage.put(data_info_id, publisher, replaced);
         }
     }
 
     /// Records the removal of a publisher.
-    pub(super) fn removed(
+    pub(super) fn remove(
         &mut self,
         data_info_id: &DataInfoId,
         removed: &Publisher,
         version: DatumVersion,
     ) {
-        self.discount(data_info_id, removed);
-        self.gone(data_info_id, &removed.register_id, version);
+        self.uncount(data_info_id, removed);
+        self.append_removal(data_info_id, &removed.register_id, version);
     }
 
     /// Stops counting a publisher as live, without writing a record.
-    pub(super) fn discount(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
+    pub(super) fn uncount(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
         if !self.is_off() {
-            self.accounts.remove(data_info_id, publisher);
+            self.usage.remove(data_info_id, publisher);
         }
     }
 
     /// Writes the removal record of a publisher that is not counted any more.
-    pub(super) fn gone(
+    pub(super) fn append_removal(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         version: DatumVersion,
     ) {
-        self.append(&Entry::removed(data_info_id, register_id, version), version);
+        self.append(
+            &JournalEntry::removed(data_info_id, register_id, version),
+            version,
+        );
     }
 
     /// Voids all earlier records of a service. This does not mean that it is empty: other nodes
     /// have it.
-    pub(super) fn forgotten(&mut self, data_info_id: &DataInfoId) {
-        self.renewed(data_info_id, DatumVersion::NOTHING_KNOWN);
+    pub(super) fn drop_service(&mut self, data_info_id: &DataInfoId) {
+        self.append_version(data_info_id, DatumVersion::UNKNOWN);
     }
 
     /// Records a new version of a datum whose publishers are unchanged.
-    pub(super) fn renewed(&mut self, data_info_id: &DataInfoId, version: DatumVersion) {
-        self.append(&Entry::empty(data_info_id, version), version);
+    pub(super) fn append_version(&mut self, data_info_id: &DataInfoId, version: DatumVersion) {
+        self.append(&JournalEntry::empty(data_info_id, version), version);
     }
 
     #[inline]
-    fn append(&mut self, entry: &Entry<'_>, version: DatumVersion) {
-        if self.seal != Seal::Open && self.seal != Seal::Wanted {
+    fn append(&mut self, entry: &JournalEntry<'_>, version: DatumVersion) {
+        if self.seal != Seal::Open && self.seal != Seal::Requested {
             return;
         }
-        if let Some(live) = &mut self.live {
-            live.append(entry, version);
-            self.accounts.on_record();
+        if let Some(active) = &mut self.active {
+            active.append(entry, version);
+            self.usage.on_record();
         }
     }
 
     /// Reserves more versions, unless a reservation is pending.
     pub(super) fn reserve(&mut self, reservation: Reservation) {
-        if let (Some(live), false) = (&mut self.live, self.ceiling.is_rising()) {
-            self.ceiling.raise(reservation, live);
+        if let (Some(active), false) = (&mut self.active, self.version_limit.is_pending()) {
+            self.version_limit.raise(reservation, active);
         }
     }
 
     /// Emits the disk operations that are due, starting with the write that pushes wait for.
     /// Records that nothing waits for are batched a little longer.
-    pub(super) fn work(
+    pub(super) fn poll(
         &mut self,
         now: Now,
         datums: &DatumStore,
         versions: &VersionClock,
-        is_waited_for: bool,
+        has_waiters: bool,
         out: &mut Vec<Effect>,
     ) {
         if self.is_off() {
             return;
         }
-        self.accounts.check_if_few(datums);
-        self.notice_delay(now.monotonic);
-        self.write(now.monotonic, is_waited_for, out);
+        self.usage.check_if_small(datums);
+        self.check_latency(now.monotonic);
+        self.write(now.monotonic, has_waiters, out);
         self.rotate_if_due(now, versions);
-        self.write(now.monotonic, is_waited_for, out);
-        self.work_in_background(now.monotonic, datums, out);
+        self.write(now.monotonic, has_waiters, out);
+        self.poll_background(now.monotonic, datums, out);
     }
 
     /// When to call `poll`, unless an event comes first.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let write = match self.gate.turn() {
+        let write = match self.gate.in_flight() {
             Some(_) => None,
             None => self.write_due_at(),
         };
-        [self.gate.next_timeout(), write, self.next_step_at()]
+        [self.gate.next_timeout(), write, self.next_task_at()]
             .into_iter()
             .flatten()
             .min()
@@ -329,43 +335,43 @@ impl Journal {
     /// When to write pending records that nothing waits for: after a short delay, or at once if
     /// they are many or other work depends on them.
     fn write_due_at(&self) -> Option<Instant> {
-        let live = self.live.as_ref()?;
-        if self.seal == Seal::Wanted {
+        let active = self.active.as_ref()?;
+        if self.seal == Seal::Requested {
             return Some(Instant::default());
         }
-        let is_due = live.pending_bytes() >= limits::JOURNAL_GATHER_BYTES
+        let is_due = active.pending_bytes() >= limits::JOURNAL_GATHER_BYTES
             || self.seal != Seal::Open
             || self.snapshot.is_some()
-            || self.ceiling.is_rising();
-        live.has_pending().then(|| match self.write_by {
+            || self.version_limit.is_pending();
+        active.has_pending().then(|| match self.write_by {
             Some(at) if !is_due => at,
             _ => Instant::default(),
         })
     }
 
-    fn write(&mut self, now: Instant, is_waited_for: bool, out: &mut Vec<Effect>) {
-        if self.gate.turn().is_some() {
+    fn write(&mut self, now: Instant, has_waiters: bool, out: &mut Vec<Effect>) {
+        if self.gate.in_flight().is_some() {
             return;
         }
         self.write_by = self.write_by.or(Some(now + limits::JOURNAL_GATHER_MAX));
-        if !is_waited_for && self.write_due_at().is_none_or(|at| at > now) {
+        if !has_waiters && self.write_due_at().is_none_or(|at| at > now) {
             return;
         }
         self.write_by = None;
         self.append_seal();
-        let Some(live) = &mut self.live else {
+        let Some(active) = &mut self.active else {
             return;
         };
-        if let Some((at, bytes)) = live.take_pending() {
-            self.gate.begin(Turn {
-                began: now,
-                segment: live.segment(),
-                end: live.len(),
-                through: live.newest(),
-                syncs: false,
+        if let Some((at, bytes)) = active.take_pending() {
+            self.gate.begin(InFlightWrite {
+                started_at: now,
+                segment: active.segment(),
+                end: active.len(),
+                through: active.newest(),
+                is_syncing: false,
             });
-            let file = File::Segment(live.segment());
-            out.push(in_turn(Operation::Write { file, at, bytes }));
+            let file = JournalFile::Segment(active.segment());
+            out.push(foreground(DiskOperation::Write { file, at, bytes }));
         }
     }
 
@@ -373,63 +379,63 @@ impl Journal {
     pub(super) fn on_done(
         &mut self,
         now: Now,
-        lane: Lane,
-        result: Result<(), Failure>,
+        queue: DiskQueue,
+        result: Result<(), DiskFailure>,
         buffer: Vec<u8>,
         out: &mut Vec<Effect>,
     ) {
         let now = now.monotonic;
-        match lane {
-            Lane::Turn => {
-                if let Some(live) = &mut self.live {
-                    live.recycle(buffer);
+        match queue {
+            DiskQueue::Foreground => {
+                if let Some(active) = &mut self.active {
+                    active.recycle(buffer);
                 }
-                let turn = self.gate.end();
+                let write = self.gate.end();
                 match result {
-                    Ok(()) => self.on_written(now, turn, out),
+                    Ok(()) => self.on_written(now, write, out),
                     Err(failure) => self.fail(now, failure),
                 }
             }
-            Lane::Background => self.on_step_ended(now, result),
+            DiskQueue::Background => self.on_task_ended(now, result),
         }
     }
 
-    fn on_written(&mut self, now: Instant, turn: Turn, out: &mut Vec<Effect>) {
-        if self.life.durability == Durability::Always && !turn.syncs {
-            let file = File::Segment(turn.segment);
-            out.push(in_turn(Operation::Sync { file }));
-            self.gate.begin(Turn {
-                syncs: true,
-                ..turn
+    fn on_written(&mut self, now: Instant, write: InFlightWrite, out: &mut Vec<Effect>) {
+        if self.options.durability == Durability::Always && !write.is_syncing {
+            let file = JournalFile::Segment(write.segment);
+            out.push(foreground(DiskOperation::Sync { file }));
+            self.gate.begin(InFlightWrite {
+                is_syncing: true,
+                ..write
             });
             return;
         }
-        let Some(live) = &mut self.live else {
+        let Some(active) = &mut self.active else {
             return;
         };
-        if live.segment() == turn.segment {
-            self.written_bytes += live.on_written(turn.end);
+        if active.segment() == write.segment {
+            self.written_bytes += active.on_written(write.end);
         } else {
-            self.shelf.measure(turn.segment, turn.end);
+            self.segments.set_size(write.segment, write.end);
         }
-        self.gate.on_written(now, &turn);
-        if turn.syncs {
-            self.on_synced(now, turn.segment, turn.end);
+        self.gate.on_written(now, &write);
+        if write.is_syncing {
+            self.on_synced(now, write.segment, write.end);
         }
     }
 
-    fn header(&self, segment: u64) -> Header {
-        Header {
-            cluster: self.life.cluster,
-            shard: self.life.shard,
+    fn header(&self, segment: u64) -> SegmentHeader {
+        SegmentHeader {
+            cluster: self.options.cluster,
+            shard: self.options.shard,
             segment,
-            salt: self.shelf.salt(segment),
-            boot_id: self.complete_in,
+            salt: self.segments.salt(segment),
+            boot_id: self.complete_in_boot,
         }
     }
 }
 
-fn in_turn(operation: Operation) -> Effect {
-    let lane = Lane::Turn;
-    Effect::Disk { lane, operation }
+fn foreground(operation: DiskOperation) -> Effect {
+    let queue = DiskQueue::Foreground;
+    Effect::Disk { queue, operation }
 }

@@ -12,79 +12,85 @@ use super::datums::DatumStore;
 
 /// The latest changes, up to a limit. A new one overwrites the oldest.
 #[derive(Debug, Default)]
-pub(super) struct Lately {
-    changes: Vec<Change>,
+pub(super) struct RecentChanges {
+    changes: Vec<ChangeSample>,
     /// The position to overwrite next, once the buffer is full.
     oldest: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Change {
+struct ChangeSample {
     at: Instant,
     /// The index of the datum.
-    place: u32,
+    index: u32,
     /// Distinguishes the datum from a later one at the same index.
-    mark: u32,
+    fingerprint: u32,
 }
 
 /// A service that changed recently.
 #[derive(Debug)]
-pub(super) struct Busy<'a> {
+pub(super) struct BusyDatum<'a> {
     pub(super) id: &'a DataInfoId,
     pub(super) datum: &'a Datum,
     /// Changes per second.
     pub(super) rate: f64,
 }
 
-impl Lately {
+impl RecentChanges {
     /// Records a change of the datum at this index.
-    pub(super) fn note(&mut self, at: Instant, place: usize, id: &DataInfoId) {
-        let place = u32::try_from(place).expect("limits.rs bounds the services of a core");
-        let mark = mark(id);
-        let change = Change { at, place, mark };
-        if self.changes.len() < limits::CHANGES_REMEMBERED {
+    pub(super) fn record(&mut self, at: Instant, index: usize, id: &DataInfoId) {
+        let index = u32::try_from(index).expect("limits.rs bounds the services of a core");
+        let fingerprint = fingerprint_of(id);
+        let change = ChangeSample {
+            at,
+            index,
+            fingerprint,
+        };
+        if self.changes.len() < limits::RECENT_CHANGES_MAX {
             self.changes.push(change);
         } else {
             self.changes[self.oldest] = change;
-            self.oldest = (self.oldest + 1) % limits::CHANGES_REMEMBERED;
+            self.oldest = (self.oldest + 1) % limits::RECENT_CHANGES_MAX;
         }
     }
 
     /// The changed services, sorted by their number of changes in the last seconds, then by their
     /// latest change.
-    pub(super) fn busiest<'a>(&self, now: Instant, datums: &'a DatumStore) -> Vec<Busy<'a>> {
-        let span = self.span(now);
+    pub(super) fn busiest<'a>(&self, now: Instant, datums: &'a DatumStore) -> Vec<BusyDatum<'a>> {
+        let window_secs = self.window_secs(now);
         let mut found = BTreeMap::new();
         for change in &self.changes {
             let (count, last) = found
-                .entry((change.place, change.mark))
+                .entry((change.index, change.fingerprint))
                 .or_insert((0_u32, change.at));
-            *count += u32::from(now.since(change.at).as_secs_f64() <= span);
+            *count += u32::from(now.since(change.at).as_secs_f64() <= window_secs);
             *last = change.at.max(*last);
         }
         let mut found: Vec<_> = found.into_iter().collect();
         found.sort_by_key(|(_, often)| std::cmp::Reverse(*often));
-        let busy = found.into_iter().filter_map(|((place, its), (count, _))| {
-            let (id, datum) = datums.at(place as usize)?;
-            let rate = f64::from(count) / span;
-            (mark(id) == its).then_some(Busy { id, datum, rate })
-        });
+        let busy = found
+            .into_iter()
+            .filter_map(|((index, fingerprint), (count, _))| {
+                let (id, datum) = datums.get_by_index(index as usize)?;
+                let rate = f64::from(count) / window_secs;
+                (fingerprint_of(id) == fingerprint).then_some(BusyDatum { id, datum, rate })
+            });
         busy.collect()
     }
 
     /// The length in seconds of the window over which rates are computed.
-    fn span(&self, now: Instant) -> f64 {
-        let whole = limits::CHANGES_COUNTED_IN.as_secs_f64();
-        let is_full = self.changes.len() == limits::CHANGES_REMEMBERED;
+    fn window_secs(&self, now: Instant) -> f64 {
+        let full_window = limits::CHANGE_RATE_WINDOW.as_secs_f64();
+        let is_full = self.changes.len() == limits::RECENT_CHANGES_MAX;
         let oldest = self.changes.get(self.oldest).filter(|_| is_full);
         // A window shorter than one event loop turn is meaningless.
-        oldest.map_or(whole, |oldest| {
-            now.since(oldest.at).as_secs_f64().clamp(0.001, whole)
+        oldest.map_or(full_window, |oldest| {
+            now.since(oldest.at).as_secs_f64().clamp(0.001, full_window)
         })
     }
 }
 
-fn mark(id: &DataInfoId) -> u32 {
+fn fingerprint_of(id: &DataInfoId) -> u32 {
     (id.ring_hash() & u64::from(u32::MAX)) as u32
 }
 
@@ -100,33 +106,35 @@ mod tests {
     }
 
     /// A shard in which these services changed, at these milliseconds after the start.
-    fn changed(names: impl IntoIterator<Item = (&'static str, u64)>) -> (DatumStore, Lately) {
-        let (mut datums, mut lately) = (DatumStore::new(Seed(1)), Lately::default());
+    fn changed(
+        names: impl IntoIterator<Item = (&'static str, u64)>,
+    ) -> (DatumStore, RecentChanges) {
+        let (mut datums, mut recent) = (DatumStore::new(Seed(1)), RecentChanges::default());
         for (name, ms) in names {
             datums.get_or_insert(&id(name));
-            let (place, _) = datums.find_mut(&id(name)).expect("it is there");
-            lately.note(at(ms), place, &id(name));
+            let (index, _) = datums.get_indexed_mut(&id(name)).expect("it is there");
+            recent.record(at(ms), index, &id(name));
         }
-        (datums, lately)
+        (datums, recent)
     }
 
     fn at(ms: u64) -> Instant {
         Instant::default() + Duration::from_millis(ms)
     }
 
-    fn told(lately: &Lately, datums: &DatumStore, ms: u64) -> Vec<(String, f64)> {
-        let busy = lately.busiest(at(ms), datums).into_iter();
+    fn rates(recent: &RecentChanges, datums: &DatumStore, ms: u64) -> Vec<(String, f64)> {
+        let busy = recent.busiest(at(ms), datums).into_iter();
         busy.map(|it| (it.id.data_id().to_owned(), it.rate))
             .collect()
     }
 
     #[test]
-    fn what_changes_most_is_first_and_what_changed_long_ago_is_last() {
+    fn services_are_sorted_by_rate_then_by_latest_change() {
         let often = (0..20).map(|number| ("often", 30_000 + number));
         let others = [("before", 1), ("long ago", 0), ("once", 30_000)];
-        let (datums, lately) = changed(others.into_iter().chain(often));
+        let (datums, recent) = changed(others.into_iter().chain(often));
 
-        let told = told(&lately, &datums, 31_000);
+        let actual = rates(&recent, &datums, 31_000);
 
         let expected = [
             ("often", 2.0),
@@ -134,16 +142,16 @@ mod tests {
             ("before", 0.0),
             ("long ago", 0.0),
         ];
-        assert_eq!(told, expected.map(|(name, rate)| (name.to_owned(), rate)));
+        assert_eq!(actual, expected.map(|(name, rate)| (name.to_owned(), rate)));
     }
 
     #[test]
-    fn a_storm_is_told_by_as_much_of_it_as_is_remembered() {
-        let storm = (0..3 * limits::CHANGES_REMEMBERED as u64).map(|ms| ("storm", ms));
-        let (datums, lately) = changed(storm);
-        let last = 3 * limits::CHANGES_REMEMBERED as u64 - 1;
+    fn the_rate_of_a_burst_comes_from_the_buffered_changes() {
+        let storm = (0..3 * limits::RECENT_CHANGES_MAX as u64).map(|ms| ("storm", ms));
+        let (datums, recent) = changed(storm);
+        let last = 3 * limits::RECENT_CHANGES_MAX as u64 - 1;
 
-        let [(_, rate)] = &told(&lately, &datums, last)[..] else {
+        let [(_, rate)] = &rates(&recent, &datums, last)[..] else {
             panic!("one service has changed")
         };
 
@@ -151,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn whoever_takes_the_place_of_another_is_not_taken_for_it() {
-        let (mut datums, lately) = changed([("gone", 1)]);
+    fn a_datum_does_not_inherit_the_changes_of_its_index() {
+        let (mut datums, recent) = changed([("gone", 1)]);
         datums.remove(&id("gone"));
 
         datums.get_or_insert(&id("new"));
 
-        assert_eq!(told(&lately, &datums, 2), []);
+        assert_eq!(rates(&recent, &datums, 2), []);
     }
 }

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::slots::{Slot, Table};
-use crate::model::names::{DataInfoId, Member};
+use crate::cluster::slots::{Slot, SlotTable};
+use crate::model::names::{DataInfoId, NodeCore};
 use crate::model::version::DatumVersion;
 
 use super::Effect;
@@ -24,7 +24,7 @@ pub(super) struct SessionOutbox {
 /// A session's request for a list, not answered yet.
 #[derive(Debug)]
 pub(super) struct PendingInterest {
-    pub(super) session: Member,
+    pub(super) session: NodeCore,
     pub(super) data_info_id: DataInfoId,
     /// The version that the session has.
     pub(super) have: DatumVersion,
@@ -44,7 +44,7 @@ impl SessionOutbox {
     }
 
     /// Discards everything about the services of a slot.
-    pub(super) fn discard_slot(&mut self, slot: Slot, table: &Table) {
+    pub(super) fn discard_slot(&mut self, slot: Slot, table: &SlotTable) {
         let is_in_slot = |id: &DataInfoId| table.slot_of(id) == slot;
         self.changed.retain(|id| !is_in_slot(id));
         self.interests.retain(|it| !is_in_slot(&it.data_info_id));
@@ -56,7 +56,7 @@ impl SessionOutbox {
 }
 
 impl PendingInterest {
-    pub(super) fn matches(&self, session: Member, data_info_id: &DataInfoId) -> bool {
+    pub(super) fn matches(&self, session: NodeCore, data_info_id: &DataInfoId) -> bool {
         self.session == session && self.data_info_id == *data_info_id
     }
 

@@ -10,20 +10,20 @@ use crate::model::publisher::Publisher;
 
 /// The client's address and zone, and a fingerprint of the strings. If all match, the strings are
 /// compared.
-type Key = (IpAddr, Name, u32);
+type PredecessorKey = (IpAddr, Name, u32);
 
 /// The awaited publishers of one datum.
 #[derive(Debug)]
-pub(super) struct FormerLives(BTreeMap<Key, Vec<RegisterId>>);
+pub(super) struct PredecessorIndex(BTreeMap<PredecessorKey, Vec<RegisterId>>);
 
-impl FormerLives {
-    pub(super) fn of<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
-        let mut lives = BTreeMap::<_, Vec<_>>::new();
+impl PredecessorIndex {
+    pub(super) fn new<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
+        let mut index = BTreeMap::<_, Vec<_>>::new();
         for publisher in awaited {
-            let ids = lives.entry(key(publisher)).or_default();
+            let ids = index.entry(key(publisher)).or_default();
             ids.push(publisher.register_id.clone());
         }
-        Self(lives)
+        Self(index)
     }
 
     /// Finds a publisher with the same content and address that is still awaited.
@@ -34,9 +34,10 @@ impl FormerLives {
     ) -> Option<RegisterId> {
         let ids = self.0.get_mut(&key(publisher))?;
         while let Some(id) = ids.last() {
-            let is_it =
-                |held: &Arc<Publisher>| held.awaits_client() && held.shows_the_same_as(publisher);
-            if find(id).is_some_and(is_it) {
+            let matches = |listed: &Arc<Publisher>| {
+                listed.awaits_client() && listed.looks_the_same_as(publisher)
+            };
+            if find(id).is_some_and(matches) {
                 return Some(id.clone());
             }
             ids.pop();
@@ -45,7 +46,7 @@ impl FormerLives {
     }
 }
 
-fn key(publisher: &Publisher) -> Key {
+fn key(publisher: &Publisher) -> PredecessorKey {
     let ip = publisher.address.ip().to_canonical();
     (
         ip,

@@ -25,14 +25,14 @@ mod takeover;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::fence::{Fence, Verdict};
-use crate::cluster::peer_message::{Content, Parcel};
+use crate::cluster::fence::{Fence, FenceVerdict};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::ToReplica;
-use crate::cluster::resync::Shown;
-use crate::cluster::slots::{Counter, Epoch, Slot, Table};
+use crate::cluster::resync::VisibleList;
+use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Now;
-use crate::model::names::{Member, NodeId};
+use crate::model::names::{NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
 use super::event::Event;
@@ -42,8 +42,8 @@ use super::{Effect, ShardState, ShardWriter};
 use apply::ReplicaWriter;
 use cluster::ShardCluster;
 use digests::DigestChecker;
-use ownership::Said;
-use replica::{Copied, Received};
+use ownership::SessionInput;
+use replica::{ReplicaProgress, ReplicaUpdate};
 use streams::StreamSender;
 use takeover::TakeoverHandler;
 
@@ -57,9 +57,9 @@ pub(super) struct Replicator<'a> {
 struct StreamSource {
     owner: NodeId,
     slot: Slot,
-    epoch: Counter,
+    epoch: Epoch,
     /// The version of the table that the owner had.
-    table_version: Epoch,
+    table_version: TableVersion,
 }
 
 impl<'a> Replicator<'a> {
@@ -88,20 +88,17 @@ impl<'a> Replicator<'a> {
             Event::FromSession { session, message } => {
                 let slot = self.cluster.table.slot_of(message.data_info_id());
                 self.takeover()
-                    .on_input(now, slot, session, Said::Told(message), out);
+                    .on_input(now, slot, session, SessionInput::Request(message), out);
             }
-            Event::Declared {
+            Event::Resync {
                 session,
                 slot,
-                declare: resync,
+                resync,
             } => {
                 self.takeover()
-                    .on_input(now, slot, session, Said::Declared(*resync), out);
+                    .on_input(now, slot, session, SessionInput::Resync(*resync), out);
             }
-            Event::FromNode {
-                node,
-                parcel: message,
-            } => self.on_peer_message(now, node, *message, out),
+            Event::FromNode { node, message } => self.on_peer_message(now, node, *message, out),
             Event::Table(table) => self.on_table(now, table, out),
             Event::Linked(node) => {
                 // Messages in flight may be lost, so every stream to that node starts again.
@@ -125,7 +122,13 @@ impl<'a> Replicator<'a> {
         self.drop_released_slots();
     }
 
-    fn on_peer_message(&mut self, now: Now, node: NodeId, message: Parcel, out: &mut Vec<Effect>) {
+    fn on_peer_message(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        message: PeerMessage,
+        out: &mut Vec<Effect>,
+    ) {
         let cluster = &mut *self.cluster;
         if !cluster.is_local(message.slot) || !message.is_consistent(cluster.table.count()) {
             self.state.stats.dropped_stale_message += 1;
@@ -136,12 +139,12 @@ impl<'a> Replicator<'a> {
             me: cluster.identity.me.node,
             incarnation: cluster.identity.incarnation,
         };
-        match fence.judge(node, &message) {
-            Verdict::Taken => self.dispatch(now, node, message, out),
+        match fence.check(node, &message) {
+            FenceVerdict::Accepted => self.dispatch(now, node, message, out),
             // Meta sends every table to every node, so the side that is behind catches up unasked.
-            Verdict::Dropped | Verdict::Refused => {}
-            Verdict::Held => {
-                if cluster.deferred.len() < limits::HELD_PARCELS_MAX {
+            FenceVerdict::Dropped | FenceVerdict::Refused => {}
+            FenceVerdict::Held => {
+                if cluster.deferred.len() < limits::HELD_PEER_MESSAGES_MAX {
                     cluster.deferred.push_back((node, message));
                 }
             }
@@ -149,42 +152,44 @@ impl<'a> Replicator<'a> {
     }
 
     /// Handles a peer message that has passed the fence.
-    fn dispatch(&mut self, now: Now, node: NodeId, message: Parcel, out: &mut Vec<Effect>) {
+    fn dispatch(&mut self, now: Now, node: NodeId, message: PeerMessage, out: &mut Vec<Effect>) {
         let (slot, core) = (message.slot, self.cluster.identity.me.core);
-        let session = Member { node, core };
+        let session = NodeCore { node, core };
         match message.content {
-            Content::ToData(request) => {
+            PeerPayload::ToData(request) => {
                 self.takeover()
-                    .on_input(now, slot, session, Said::Told(request), out);
+                    .on_input(now, slot, session, SessionInput::Request(request), out);
             }
-            Content::Declare(resync) => {
+            PeerPayload::Resync(resync) => {
                 self.takeover()
-                    .on_input(now, slot, session, Said::Declared(resync), out);
+                    .on_input(now, slot, session, SessionInput::Resync(resync), out);
             }
-            Content::Digests(digests) if digests.are_of(slot) => {
-                let digest = Said::Summed(digests.of(slot));
+            PeerPayload::Digests(digests) if digests.is_only_for(slot) => {
+                let digest = SessionInput::Digest(digests.get(slot));
                 self.takeover().on_input(now, slot, session, digest, out);
             }
-            Content::Digests(digests) => {
+            PeerPayload::Digests(digests) => {
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
             }
-            Content::ToReplica(update) => {
+            PeerPayload::ToReplica(update) => {
                 let source = StreamSource {
                     owner: node,
                     slot,
-                    epoch: message.counter,
-                    table_version: message.epoch,
+                    epoch: message.epoch,
+                    table_version: message.table_version,
                 };
                 self.on_replication(now, source, update, out);
             }
-            Content::Has { attempt, position } => {
+            PeerPayload::ReplicaAck { attempt, position } => {
                 self.sender().on_ack(node, slot, attempt, position, out);
             }
-            Content::Lost(gap) => self.sender().on_gap(node, slot, gap, out),
-            Content::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
-            Content::KeptWanted { above } => self.on_lists_request(node, slot, above, out),
-            Content::Kept(lists) => self.takeover().on_lists(now, node, slot, lists, out),
-            Content::ToSession(_) | Content::DeclareWanted => {
+            PeerPayload::ReplicaGap(gap) => self.sender().on_gap(node, slot, gap, out),
+            PeerPayload::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
+            PeerPayload::RecoveryRequest { above } => self.on_lists_request(node, slot, above, out),
+            PeerPayload::RecoveryResponse(lists) => {
+                self.takeover().on_lists(now, node, slot, lists, out)
+            }
+            PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
                 debug_assert!(false, "{slot:?}: sessions hear what is said to them");
             }
         }
@@ -208,26 +213,28 @@ impl<'a> Replicator<'a> {
         if roles.owned.as_ref().is_some_and(|it| !it.is_following()) {
             return;
         }
-        let replica = roles.replica.take_if(|replica| replica.is_of(owner, epoch));
-        let replica = replica.unwrap_or_else(|| Copied::new(owner, epoch));
+        let replica = roles
+            .replica
+            .take_if(|replica| replica.follows(owner, epoch));
+        let replica = replica.unwrap_or_else(|| ReplicaProgress::new(owner, epoch));
         let replica = roles.replica.insert(replica);
-        replica.given_by = replica.given_by.max(table_version);
+        replica.assigned_in = replica.assigned_in.max(table_version);
         let received = replica.receive(message);
         let progress = replica.progress();
         let ack = || {
             let (attempt, position) = progress.expect("what was taken in is there up to somewhere");
-            Content::Has { attempt, position }
+            PeerPayload::ReplicaAck { attempt, position }
         };
         let response = match received {
-            Received::Nothing => return,
-            Received::Lost(gap) => Content::Lost(gap),
-            Received::Known => ack(),
-            Received::Whole(steps) => {
+            ReplicaUpdate::Nothing => return,
+            ReplicaUpdate::Gap(gap) => PeerPayload::ReplicaGap(gap),
+            ReplicaUpdate::Duplicate => ack(),
+            ReplicaUpdate::Snapshot(steps) => {
                 self.cluster.released.remove(&slot);
                 self.replica().replace_slot(now.monotonic, slot, steps);
                 ack()
             }
-            Received::Changes(steps) => {
+            ReplicaUpdate::Changes(steps) => {
                 for step in steps {
                     self.replica().apply(now.monotonic, step);
                 }
@@ -247,26 +254,29 @@ impl<'a> Replicator<'a> {
         out: &mut Vec<Effect>,
     ) {
         let datums = &self.state.datums;
-        let lists = datums.of_slot(slot).into_iter().filter_map(|data_info_id| {
-            let datum = datums
-                .get(&data_info_id)
-                .filter(|it| it.version() > above)?;
-            Some(Shown {
-                data_info_id,
-                version: datum.version(),
-                publishers: datum.publishers().iter().cloned().collect(),
-            })
-        });
-        let epoch = self.cluster.table.row(slot).counter;
-        let content = Content::Kept(lists.collect());
+        let lists = datums
+            .ids_in_slot(slot)
+            .into_iter()
+            .filter_map(|data_info_id| {
+                let datum = datums
+                    .get(&data_info_id)
+                    .filter(|it| it.version() > above)?;
+                Some(VisibleList {
+                    data_info_id,
+                    version: datum.version(),
+                    publishers: datum.publishers().iter().cloned().collect(),
+                })
+            });
+        let epoch = self.cluster.table.row(slot).epoch;
+        let content = PeerPayload::RecoveryResponse(lists.collect());
         out.push(self.cluster.to_peer(owner, slot, epoch, content));
     }
 
     /// Installs a newer table, then retries the peer messages that waited for one.
-    fn on_table(&mut self, now: Now, table: Arc<Table>, out: &mut Vec<Effect>) {
+    fn on_table(&mut self, now: Now, table: Arc<SlotTable>, out: &mut Vec<Effect>) {
         let (state, cluster) = (&mut *self.state, &mut *self.cluster);
         // The slot count is fixed when the cluster is created, and all per-slot state is sized by it.
-        if table.epoch() <= cluster.table.epoch() || table.count() != cluster.table.count() {
+        if table.version() <= cluster.table.version() || table.count() != cluster.table.count() {
             return;
         }
         let previous = std::mem::replace(&mut cluster.table, table);
@@ -284,7 +294,7 @@ impl<'a> Replicator<'a> {
     pub(super) fn apply_table(
         &mut self,
         now: Now,
-        previous: Option<&Table>,
+        previous: Option<&SlotTable>,
         out: &mut Vec<Effect>,
     ) {
         let early = std::mem::take(&mut self.cluster.replicated_early);
@@ -298,7 +308,7 @@ impl<'a> Replicator<'a> {
             None => cluster.local_slots().collect(),
         };
         changed.extend(early);
-        let previous_version = previous.map_or_else(Epoch::default, Table::epoch);
+        let previous_version = previous.map_or_else(TableVersion::default, SlotTable::version);
         for slot in changed {
             if self.cluster.released.remove(&slot) {
                 self.replica().drop_slot(slot);
@@ -306,7 +316,7 @@ impl<'a> Replicator<'a> {
             self.takeover().apply_row(now, slot, previous_version, out);
         }
         if !self.state.journal.is_complete() && self.cluster.check_recovered() {
-            self.state.journal.be_complete();
+            self.state.journal.mark_complete();
         }
     }
 

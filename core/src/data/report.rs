@@ -2,20 +2,20 @@
 
 /// A change in the shard's health that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum DataReport {
     /// Pushes have stopped waiting for the disk, for this reason.
     JournalDegraded(String),
     /// Everything is on disk again.
     JournalRecovered,
     /// The restart grace period is extended, because most publishers have not come back.
-    ReturnExtended {
+    RestartGraceExtended {
         /// The number of publishers still missing.
         missing: usize,
         /// The number of publishers awaited at the start.
         awaited: usize,
     },
     /// The restart grace period has ended.
-    ReturnOver {
+    RestartGraceEnded {
         /// The number of publishers that did not come back in time.
         removed: usize,
         /// The number of publishers awaited at the start.

@@ -9,7 +9,7 @@ pub(super) mod returning;
 
 use std::time::Duration;
 
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::publisher::Publisher;
@@ -18,15 +18,15 @@ use crate::model::version::DatumVersion;
 use super::datum::Datum;
 use super::datums::DatumStore;
 use super::journal::Journal;
-use super::room::Room;
-use awaiting::Awaiting;
+use super::room::ShardCapacity;
+use awaiting::RestartGrace;
 use graces::{GracePeriods, SessionIncarnation};
 
 /// The restart and grace period state of a shard.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// The restart grace period of a single node, while it lasts.
-    restart_grace: Option<Awaiting>,
+    restart_grace: Option<RestartGrace>,
     /// The grace periods of a cluster node.
     cluster_graces: GracePeriods,
     /// The length of the restart grace period.
@@ -48,7 +48,7 @@ impl Default for Retention {
         Self {
             restart_grace: None,
             cluster_graces: GracePeriods::default(),
-            return_grace: limits::RETURN_GRACE,
+            return_grace: limits::RESTART_GRACE,
             awaited_count: 0,
             expired_count: 0,
             is_paused: false,
@@ -68,30 +68,32 @@ impl Retention {
     }
 
     /// Counts a listed publisher that awaits its client, and reserves memory for its return.
-    pub(super) fn add_awaited(&mut self, publisher: &Publisher, capacity: &mut Room) {
+    pub(super) fn add_awaited(&mut self, publisher: &Publisher, capacity: &mut ShardCapacity) {
         self.awaited_count += 1;
-        capacity.await_back(publisher.weight());
+        capacity.reserve_for_awaited(publisher.weight());
     }
 
     /// Reverses `add_awaited`.
-    pub(super) fn remove_awaited(&mut self, publisher: &Publisher, capacity: &mut Room) {
+    pub(super) fn remove_awaited(&mut self, publisher: &Publisher, capacity: &mut ShardCapacity) {
         self.awaited_count -= 1;
-        capacity.settle(publisher.weight());
+        capacity.release_awaited(publisher.weight());
     }
 
     /// Stops counting the awaited publishers of a datum that leaves this shard.
-    pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut Room) {
-        self.awaited_count -= datum.awaiting as usize;
-        datum.awaited().for_each(|it| capacity.settle(it.weight()));
+    pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut ShardCapacity) {
+        self.awaited_count -= datum.awaited_count as usize;
+        datum
+            .awaited()
+            .for_each(|it| capacity.release_awaited(it.weight()));
     }
 
-    pub(super) fn restart_grace_mut(&mut self) -> Option<&mut Awaiting> {
+    pub(super) fn restart_grace_mut(&mut self) -> Option<&mut RestartGrace> {
         self.restart_grace.as_mut()
     }
 
     pub(super) fn start_restart_grace(&mut self, now: Instant) {
         if let Some(grace) = &mut self.restart_grace {
-            grace.begin(now);
+            grace.start(now);
         }
     }
 
@@ -99,7 +101,7 @@ impl Retention {
     pub(super) fn restart_timeout(&self) -> Option<Instant> {
         let grace = self.restart_grace.as_ref();
         let grace = grace.filter(|grace| grace.withholds_any() || !self.is_paused);
-        grace.and_then(Awaiting::next_timeout)
+        grace.and_then(RestartGrace::next_timeout)
     }
 
     /// Describes the missing publishers while the restart grace period is extended.
@@ -119,7 +121,7 @@ impl Retention {
 
     fn withholds_any(&self) -> bool {
         let grace = self.restart_grace.as_ref();
-        grace.is_some_and(Awaiting::withholds_any)
+        grace.is_some_and(RestartGrace::withholds_any)
     }
 
     /// Drops the restart state of a single node. In a cluster, grace periods start and lists get
@@ -135,8 +137,8 @@ impl Retention {
     pub(super) fn on_table(
         &mut self,
         now: Instant,
-        previous: &Table,
-        table: &Table,
+        previous: &SlotTable,
+        table: &SlotTable,
         datums: &mut DatumStore,
     ) {
         self.cluster_graces.cancel_for_live_sessions(table);
@@ -144,7 +146,7 @@ impl Retention {
         for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
             let session = (lost.node, lost.incarnation);
             self.cluster_graces.start(session, now + limits::GRACE);
-            datums.each_mut(|datum| datum.remove_interest_of(lost.node));
+            datums.for_each_mut(|datum| datum.remove_interest_of(lost.node));
         }
     }
 
@@ -153,7 +155,7 @@ impl Retention {
         &mut self,
         now: Instant,
         slot: Slot,
-        table: &Table,
+        table: &SlotTable,
         datums: &DatumStore,
     ) {
         let graces = &mut self.cluster_graces;

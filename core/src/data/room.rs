@@ -2,60 +2,61 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::Bound;
-use crate::support::budget::Budget;
+use crate::cluster::exchange::OwnerLimit;
+use crate::support::budget::MemoryBudget;
 
 /// The limits of an owner. By default there are none. They apply only to additions, so data loaded
 /// at startup is never refused.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct ShardCapacity {
     /// The maximum size of one service's list in a push.
     pub(super) list_bytes_max: usize,
-    memory: Arc<Budget>,
+    memory: Arc<MemoryBudget>,
     /// The bytes of all publishers awaited since the restart, and of those still awaited.
-    replayed: usize,
-    awaited: usize,
+    replayed_bytes: usize,
+    awaited_bytes: usize,
 }
 
-impl Default for Room {
+impl Default for ShardCapacity {
     fn default() -> Self {
-        Self::new(usize::MAX, Budget::new(usize::MAX))
+        Self::new(usize::MAX, MemoryBudget::new(usize::MAX))
     }
 }
 
-impl Room {
-    pub(super) fn new(list_bytes_max: usize, memory: Arc<Budget>) -> Self {
+impl ShardCapacity {
+    pub(super) fn new(list_bytes_max: usize, memory: Arc<MemoryBudget>) -> Self {
         Self {
             list_bytes_max,
             memory,
-            replayed: 0,
-            awaited: 0,
+            replayed_bytes: 0,
+            awaited_bytes: 0,
         }
     }
 
     /// Reserves memory for a publisher that awaits its client.
-    pub(super) fn await_back(&mut self, bytes: usize) {
-        self.replayed += bytes;
-        self.awaited += bytes;
-        self.memory.await_back(bytes);
+    pub(super) fn reserve_for_awaited(&mut self, bytes: usize) {
+        self.replayed_bytes += bytes;
+        self.awaited_bytes += bytes;
+        self.memory.add_restored(bytes);
     }
 
     /// Releases the reservation of a publisher that is not awaited any more.
-    pub(super) fn settle(&mut self, bytes: usize) {
-        self.awaited -= bytes;
-        self.memory.settle(bytes);
-        if self.awaited == 0 {
-            self.memory.end_return(std::mem::take(&mut self.replayed));
+    pub(super) fn release_awaited(&mut self, bytes: usize) {
+        self.awaited_bytes -= bytes;
+        self.memory.remove_restored(bytes);
+        if self.awaited_bytes == 0 {
+            self.memory
+                .end_restore(std::mem::take(&mut self.replayed_bytes));
         }
     }
 
     /// Whether a new publisher would take memory that is reserved for awaited ones.
-    pub(super) fn is_kept_for_others(&self) -> bool {
-        self.memory.is_kept_for_others()
+    pub(super) fn is_memory_reserved(&self) -> bool {
+        self.memory.is_reserved_for_restored()
     }
 
-    pub(super) fn no_memory(&self) -> Bound {
+    pub(super) fn memory_bound(&self) -> OwnerLimit {
         let limit = self.memory.limit();
-        Bound::Memory { limit }
+        OwnerLimit::Memory { limit }
     }
 }

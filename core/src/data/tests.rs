@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use super::journal::Journal;
 use super::{Data, Effect, Event};
-use crate::cluster::exchange::{Change, Removal, ToData, ToSession, Token};
+use crate::cluster::exchange::{DatumChange, Removal, ToData, ToSession, Token};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
 use crate::support::tables::Seed;
 
-const SESSION: Member = Member {
+const SESSION: NodeCore = NodeCore {
     node: NodeId(1),
     core: CoreId(0),
 };
-const OTHER: Member = Member {
+const OTHER: NodeCore = NodeCore {
     node: NodeId(2),
     core: CoreId(0),
 };
@@ -32,15 +32,15 @@ mod restart;
 mod seal;
 mod trouble;
 
-struct Shard {
+struct TestShard {
     data: Data,
     now: Now,
-    out: Vec<(Member, ToSession)>,
+    out: Vec<(NodeCore, ToSession)>,
 }
 
-impl Shard {
+impl TestShard {
     fn new() -> Self {
-        Self::above(DatumVersion::NOTHING_KNOWN)
+        Self::above(DatumVersion::UNKNOWN)
     }
 
     fn above(floor: DatumVersion) -> Self {
@@ -54,22 +54,22 @@ impl Shard {
         }
     }
 
-    fn tell(&mut self, session: Member, message: ToData) {
+    fn send(&mut self, session: NodeCore, message: ToData) {
         let mut out = Vec::new();
         let event = Event::FromSession { session, message };
         self.data.handle(self.now, event, &mut out);
-        self.take(out);
+        self.collect(out);
     }
 
     /// Ends the turn, and returns the messages sent in it.
-    fn turn(&mut self) -> Vec<(Member, ToSession)> {
+    fn turn(&mut self) -> Vec<(NodeCore, ToSession)> {
         let mut out = Vec::new();
         self.data.handle_timeout(self.now, &mut out);
-        self.take(out);
+        self.collect(out);
         std::mem::take(&mut self.out)
     }
 
-    fn take(&mut self, effects: Vec<Effect>) {
+    fn collect(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             let Effect::ToSession { session, message } = effect else {
                 panic!("without a journal there is nothing else to do: {effect:?}");
@@ -88,7 +88,7 @@ impl Shard {
             publisher: Arc::new(publisher),
             token: Token(1),
         };
-        self.tell(SESSION, put);
+        self.send(SESSION, put);
     }
 
     fn remove(&mut self, register_id: &str, removal: Removal) {
@@ -98,23 +98,23 @@ impl Shard {
             removal: Box::new(removal),
             token: Token(2),
         };
-        self.tell(SESSION, remove);
+        self.send(SESSION, remove);
     }
 
-    fn interest(&mut self, session: Member, have: DatumVersion) {
+    fn interest(&mut self, session: NodeCore, have: DatumVersion) {
         let data_info_id = id("s");
-        self.tell(session, ToData::Interest { data_info_id, have });
+        self.send(session, ToData::Interest { data_info_id, have });
     }
 
-    fn no_interest(&mut self, session: Member) {
+    fn no_interest(&mut self, session: NodeCore) {
         let data_info_id = id("s");
-        self.tell(session, ToData::NoInterest { data_info_id });
+        self.send(session, ToData::NoInterest { data_info_id });
     }
 
     fn version(&self) -> DatumVersion {
         self.data
             .datum(&id("s"))
-            .map_or(DatumVersion::NOTHING_KNOWN, super::Datum::version)
+            .map_or(DatumVersion::UNKNOWN, super::Datum::version)
     }
 
     fn stored(&self) -> Vec<String> {
@@ -127,7 +127,7 @@ impl Shard {
             .collect()
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now.monotonic = self.now.monotonic + time;
     }
 }
@@ -152,8 +152,8 @@ fn holder(slot: u32) -> Holder {
     }
 }
 
-fn order(version: i64, slot: u32) -> Order {
-    Order {
+fn order(version: i64, slot: u32) -> Precedence {
+    Precedence {
         version,
         stamp: u64::from(slot),
         timestamp: 0,
@@ -166,7 +166,7 @@ fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publishe
     Publisher {
         register_id: RegisterId::new(register_id),
         holder: holder(slot),
-        order: order(version, slot),
+        precedence: order(version, slot),
         zone: "z".into(),
         app: "app".into(),
         address: SocketAddr::from(([10, 0, 0, 1], 4000)).into(),
@@ -178,7 +178,7 @@ fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publishe
 fn closed(version: i64, slot: u32) -> Removal {
     Removal {
         holder: holder(slot),
-        order: order(version, slot),
+        precedence: order(version, slot),
         may_return: true,
         successor: None,
     }
@@ -192,19 +192,19 @@ fn unregistered(version: i64, slot: u32) -> Removal {
 }
 
 #[test]
-fn every_change_is_confirmed_and_told_once_to_each_interested_session() {
-    let mut shard = Shard::new();
+fn every_change_is_confirmed_and_sent_once_to_each_interested_session() {
+    let mut shard = TestShard::new();
     for session in [SESSION, OTHER, SESSION] {
-        shard.interest(session, DatumVersion::NOTHING_KNOWN);
+        shard.interest(session, DatumVersion::UNKNOWN);
     }
     shard.turn();
 
     for index in 0..400 {
         shard.put(publisher(&format!("pub-{index:03}"), 1, 1, "here"));
     }
-    let said = shard.turn();
+    let sent = shard.turn();
 
-    let done = said.iter().filter(|(_, message)| {
+    let done = sent.iter().filter(|(_, message)| {
         matches!(
             message,
             ToSession::Done {
@@ -214,7 +214,7 @@ fn every_change_is_confirmed_and_told_once_to_each_interested_session() {
         )
     });
     assert_eq!(done.count(), 400);
-    let notices: Vec<_> = said
+    let notices: Vec<_> = sent
         .iter()
         .filter_map(|(to, message)| match message {
             ToSession::Notice {
@@ -226,7 +226,7 @@ fn every_change_is_confirmed_and_told_once_to_each_interested_session() {
             _ => None,
         })
         .collect();
-    let nothing = DatumVersion::NOTHING_KNOWN;
+    let nothing = DatumVersion::UNKNOWN;
     let expected = [SESSION, OTHER].map(|session| (session, nothing, shard.version(), 400));
     assert_eq!(notices, expected);
     assert!(shard.turn().is_empty());
@@ -234,8 +234,8 @@ fn every_change_is_confirmed_and_told_once_to_each_interested_session() {
 
 #[test]
 fn a_notice_carries_what_changed_and_where_it_starts() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     shard.put(publisher("a", 1, 1, "one"));
     shard.turn();
     let before = shard.version();
@@ -243,23 +243,23 @@ fn a_notice_carries_what_changed_and_where_it_starts() {
     shard.put(publisher("b", 1, 1, "two"));
     shard.remove("a", closed(1, 1));
 
-    let said = shard.turn();
+    let sent = shard.turn();
     let expected = ToSession::Notice {
         data_info_id: id("s"),
         from: before,
         to: shard.version(),
         changes: Arc::new([
-            Change::Put(Arc::new(publisher("b", 1, 1, "two"))),
-            Change::Removed(RegisterId::new("a")),
+            DatumChange::Put(Arc::new(publisher("b", 1, 1, "two"))),
+            DatumChange::Removed(RegisterId::new("a")),
         ]),
     };
-    assert_eq!(said.last(), Some(&(SESSION, expected)));
+    assert_eq!(sent.last(), Some(&(SESSION, expected)));
 }
 
 #[test]
-fn an_equal_registration_moves_the_holder_in_silence() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+fn an_equal_registration_moves_the_holder_without_a_notice() {
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     shard.put(publisher("a", 1, 1, "same"));
     shard.turn();
     let version = shard.version();
@@ -274,7 +274,7 @@ fn an_equal_registration_moves_the_holder_in_silence() {
 
 #[test]
 fn a_tombstone_outlives_its_removal_but_not_for_ever() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 1, "here"));
     shard.remove("a", unregistered(2, 1));
 
@@ -284,7 +284,7 @@ fn a_tombstone_outlives_its_removal_but_not_for_ever() {
     assert_eq!(shard.stored(), ["a"]);
 
     shard.remove("a", unregistered(4, 1));
-    shard.pass(limits::TOMBSTONE_KEPT);
+    shard.advance(limits::TOMBSTONE_TTL);
     shard.turn();
     shard.put(publisher("a", 1, 9, "forgotten"));
     assert_eq!(shard.stored(), ["a"]);
@@ -292,7 +292,7 @@ fn a_tombstone_outlives_its_removal_but_not_for_ever() {
 
 #[test]
 fn a_close_takes_what_an_older_connection_of_its_session_left() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 1, "one"));
     let mut elsewhere = publisher("b", 1, 1, "two");
     elsewhere.holder.node = NodeId(2);
@@ -305,8 +305,8 @@ fn a_close_takes_what_an_older_connection_of_its_session_left() {
 }
 
 #[test]
-fn a_successor_takes_the_place_of_who_closed() {
-    let mut shard = Shard::new();
+fn a_successor_replaces_the_closed_publisher() {
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 2, "two"));
     let successor = Removal {
         successor: Some(Arc::new(publisher("a", 1, 1, "one"))),
@@ -323,8 +323,8 @@ fn a_successor_takes_the_place_of_who_closed() {
 }
 
 #[test]
-fn a_successor_that_shows_the_same_tells_nobody() {
-    let mut shard = Shard::new();
+fn an_equal_successor_causes_no_notice() {
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 2, "same"));
     shard.turn();
     let version = shard.version();
@@ -340,21 +340,21 @@ fn a_successor_that_shows_the_same_tells_nobody() {
 
 #[test]
 fn an_interest_is_always_answered() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     let (_, nothing) = &shard.turn()[0];
     assert!(matches!(
         nothing,
-        ToSession::Snapshot { version: DatumVersion::NOTHING_KNOWN, publishers, .. } if publishers.is_empty()
+        ToSession::Snapshot { version: DatumVersion::UNKNOWN, publishers, .. } if publishers.is_empty()
     ));
     shard.put(publisher("a", 1, 1, "here"));
     shard.turn();
 
     let version = shard.version();
     shard.interest(SESSION, version);
-    shard.interest(OTHER, DatumVersion::NOTHING_KNOWN);
+    shard.interest(OTHER, DatumVersion::UNKNOWN);
 
-    let said = shard.turn();
+    let sent = shard.turn();
     let data_info_id = id("s");
     let unchanged = ToSession::Unchanged {
         data_info_id: data_info_id.clone(),
@@ -365,26 +365,26 @@ fn an_interest_is_always_answered() {
         version,
         publishers: vec![Arc::new(publisher("a", 1, 1, "here"))],
     };
-    assert_eq!(said, [(SESSION, unchanged), (OTHER, snapshot)]);
+    assert_eq!(sent, [(SESSION, unchanged), (OTHER, snapshot)]);
 }
 
 #[test]
 fn versions_are_above_the_floor_and_above_what_sessions_hold() {
     let floor = DatumVersion::new(1 << 57);
-    let mut shard = Shard::above(floor);
+    let mut shard = TestShard::above(floor);
     shard.put(publisher("a", 1, 1, "here"));
     assert!(shard.version() > floor);
 
-    let heard = DatumVersion::new(1 << 58);
-    shard.interest(SESSION, heard);
+    let session_version = DatumVersion::new(1 << 58);
+    shard.interest(SESSION, session_version);
     shard.put(publisher("a", 2, 1, "there"));
 
-    assert!(shard.version() > heard);
+    assert!(shard.version() > session_version);
 }
 
 #[test]
-fn no_version_that_a_peer_claims_to_hold_ends_the_numbers() {
-    let mut shard = Shard::new();
+fn a_version_from_a_peer_cannot_exhaust_the_range() {
+    let mut shard = TestShard::new();
 
     shard.interest(SESSION, DatumVersion::new(u64::MAX));
     shard.put(publisher("a", 1, 1, "one"));
@@ -397,64 +397,64 @@ fn no_version_that_a_peer_claims_to_hold_ends_the_numbers() {
 
 #[test]
 fn a_datum_that_lost_its_last_publisher_keeps_its_version_for_a_day() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 1, "here"));
     shard.remove("a", closed(1, 1));
     let version = shard.version();
     shard.turn();
 
-    shard.pass(limits::EMPTY_DATUM_KEPT - Duration::from_secs(1));
+    shard.advance(limits::EMPTY_DATUM_TTL - Duration::from_secs(1));
     shard.turn();
     assert_eq!(shard.version(), version);
-    shard.pass(Duration::from_secs(1));
+    shard.advance(Duration::from_secs(1));
     shard.turn();
 
-    assert_eq!(shard.version(), DatumVersion::NOTHING_KNOWN);
+    assert_eq!(shard.version(), DatumVersion::UNKNOWN);
     shard.put(publisher("a", 1, 2, "anew"));
     assert!(shard.version() > version);
 }
 
 #[test]
 fn the_day_begins_when_a_datum_was_emptied_last() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 1, "here"));
     shard.remove("a", closed(1, 1));
-    shard.pass(limits::EMPTY_DATUM_KEPT / 2);
+    shard.advance(limits::EMPTY_DATUM_TTL / 2);
     shard.put(publisher("a", 1, 2, "here"));
     shard.remove("a", closed(1, 2));
     shard.turn();
 
-    shard.pass(limits::EMPTY_DATUM_KEPT / 2);
+    shard.advance(limits::EMPTY_DATUM_TTL / 2);
     shard.turn();
 
-    assert_ne!(shard.version(), DatumVersion::NOTHING_KNOWN);
-    shard.pass(limits::EMPTY_DATUM_KEPT / 2);
+    assert_ne!(shard.version(), DatumVersion::UNKNOWN);
+    shard.advance(limits::EMPTY_DATUM_TTL / 2);
     shard.turn();
-    assert_eq!(shard.version(), DatumVersion::NOTHING_KNOWN);
+    assert_eq!(shard.version(), DatumVersion::UNKNOWN);
 }
 
 #[test]
 fn an_empty_datum_that_was_watched_is_forgotten_after_all() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     shard.put(publisher("a", 1, 1, "here"));
     shard.remove("a", closed(1, 1));
-    shard.pass(limits::EMPTY_DATUM_KEPT * 2);
+    shard.advance(limits::EMPTY_DATUM_TTL * 2);
     shard.turn();
-    assert_ne!(shard.version(), DatumVersion::NOTHING_KNOWN);
+    assert_ne!(shard.version(), DatumVersion::UNKNOWN);
 
     shard.no_interest(SESSION);
-    shard.pass(limits::EMPTY_DATUM_KEPT);
+    shard.advance(limits::EMPTY_DATUM_TTL);
     shard.turn();
 
     assert!(shard.data.datum(&id("s")).is_none());
 }
 
 #[test]
-fn what_was_asked_for_and_never_published_leaves_with_the_last_who_asked() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
-    shard.interest(OTHER, DatumVersion::NOTHING_KNOWN);
+fn an_unpublished_datum_is_dropped_with_its_last_interest() {
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
+    shard.interest(OTHER, DatumVersion::UNKNOWN);
 
     shard.no_interest(SESSION);
     assert!(shard.data.datum(&id("s")).is_some());
@@ -464,9 +464,9 @@ fn what_was_asked_for_and_never_published_leaves_with_the_last_who_asked() {
 }
 
 #[test]
-fn who_needs_no_more_notices_gets_none() {
-    let mut shard = Shard::new();
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+fn an_unsubscribed_session_gets_no_notice() {
+    let mut shard = TestShard::new();
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     shard.no_interest(SESSION);
     shard.turn();
 
@@ -476,12 +476,12 @@ fn who_needs_no_more_notices_gets_none() {
 }
 
 #[test]
-fn services_are_told_in_the_order_in_which_they_changed_first() {
-    let mut shard = Shard::new();
+fn notices_follow_the_order_of_first_change() {
+    let mut shard = TestShard::new();
     for service in ["c", "a", "b"] {
         let data_info_id = id(service);
-        let have = DatumVersion::NOTHING_KNOWN;
-        shard.tell(OTHER, ToData::Interest { data_info_id, have });
+        let have = DatumVersion::UNKNOWN;
+        shard.send(OTHER, ToData::Interest { data_info_id, have });
     }
     shard.turn();
 
@@ -489,13 +489,13 @@ fn services_are_told_in_the_order_in_which_they_changed_first() {
         shard.put_to(service, publisher("p", 1, 1, "here"));
     }
 
-    let said = shard.turn();
-    let told: Vec<_> = said
+    let sent = shard.turn();
+    let notified: Vec<_> = sent
         .iter()
         .filter_map(|(_, message)| match message {
             ToSession::Notice { data_info_id, .. } => Some(data_info_id.data_id()),
             _ => None,
         })
         .collect();
-    assert_eq!(told, ["b", "c", "a"]);
+    assert_eq!(notified, ["b", "c", "a"]);
 }

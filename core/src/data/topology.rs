@@ -5,7 +5,7 @@
 
 use crate::cluster::exchange::ToSession;
 use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, Member, RegisterId};
+use crate::model::names::{DataInfoId, NodeCore, RegisterId};
 
 use super::Effect;
 use super::outbox::PendingInterest;
@@ -38,7 +38,7 @@ pub(super) trait Topology {
     fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest>;
 
     /// Drops a request queued by `defer_interest`.
-    fn cancel_interest(&mut self, session: Member, data_info_id: &DataInfoId);
+    fn cancel_interest(&mut self, session: NodeCore, data_info_id: &DataInfoId);
 
     /// Defers a notice while an earlier notice of its slot waits for a replica, so that later
     /// changes merge into it. Returns whether it did.
@@ -48,7 +48,7 @@ pub(super) trait Topology {
     fn send(
         &mut self,
         slot: Option<Slot>,
-        session: Member,
+        session: NodeCore,
         message: ToSession,
         out: &mut Vec<Effect>,
     );
@@ -104,7 +104,7 @@ impl Topology for Standalone {
         Some(interest)
     }
 
-    fn cancel_interest(&mut self, _: Member, _: &DataInfoId) {}
+    fn cancel_interest(&mut self, _: NodeCore, _: &DataInfoId) {}
 
     fn defer_notice(&mut self, _: &DataInfoId) -> bool {
         false
@@ -113,7 +113,7 @@ impl Topology for Standalone {
     fn send(
         &mut self,
         _: Option<Slot>,
-        session: Member,
+        session: NodeCore,
         message: ToSession,
         out: &mut Vec<Effect>,
     ) {

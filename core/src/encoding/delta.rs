@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A delta that turns the previous byte string into the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Edit<'a> {
+pub(crate) struct ByteDelta<'a> {
     /// The length of the unchanged prefix.
     pub(crate) head: u8,
     /// The length of the unchanged suffix.
@@ -17,30 +17,30 @@ pub(crate) struct Edit<'a> {
 
 /// The base of the next delta: the previous byte string, unless it was too long.
 #[derive(Debug, Default)]
-pub(crate) struct Before(Vec<u8>);
+pub(crate) struct DeltaBase(Vec<u8>);
 
 /// Longer strings are not retained as a base. They would be copied twice, and a delta can save at
 /// most half a kilobyte.
-pub(crate) const KEPT_MAX: usize = 1 << 10;
+pub(crate) const DELTA_BASE_BYTES_MAX: usize = 1 << 10;
 
-impl Before {
+impl DeltaBase {
     /// Returns the delta to `bytes`, which become the new base.
     #[inline(always)]
-    pub(crate) fn edit_to<'a>(&mut self, bytes: &'a [u8]) -> Edit<'a> {
-        let Self(before) = self;
-        let head = equal_at_head(before, bytes);
-        let tail = equal_at_tail(&before[usize::from(head)..], &bytes[usize::from(head)..]);
+    pub(crate) fn delta_to<'a>(&mut self, bytes: &'a [u8]) -> ByteDelta<'a> {
+        let Self(base) = self;
+        let head = common_prefix_len(base, bytes);
+        let tail = common_suffix_len(&base[usize::from(head)..], &bytes[usize::from(head)..]);
         let end = bytes.len() - usize::from(tail);
         let between = &bytes[usize::from(head)..end];
         let from = usize::from(head);
-        if before.len() != bytes.len() {
-            self.keep(bytes);
+        if base.len() != bytes.len() {
+            self.replace(bytes);
         } else if let Some(word) = word_of(&bytes[from..], between.len()) {
-            before[from..][..STEP].copy_from_slice(word);
+            base[from..][..STEP].copy_from_slice(word);
         } else {
-            before[from..end].copy_from_slice(between);
+            base[from..end].copy_from_slice(between);
         }
-        Edit {
+        ByteDelta {
             head,
             tail,
             between,
@@ -49,28 +49,28 @@ impl Before {
 
     /// Applies a delta and returns the result, which becomes the new base. Returns `None` if the
     /// delta refers to more bytes than the base has.
-    pub(crate) fn apply(&mut self, edit: Edit<'_>) -> Option<&[u8]> {
-        let Self(before) = self;
-        if before.len() > KEPT_MAX {
-            before.clear();
+    pub(crate) fn apply(&mut self, delta: ByteDelta<'_>) -> Option<&[u8]> {
+        let Self(base) = self;
+        if base.len() > DELTA_BASE_BYTES_MAX {
+            base.clear();
         }
-        let (head, tail_len) = (usize::from(edit.head), usize::from(edit.tail));
-        let tail_at = before.len().checked_sub(tail_len)?;
+        let (head, tail_len) = (usize::from(delta.head), usize::from(delta.tail));
+        let tail_at = base.len().checked_sub(tail_len)?;
         if head > tail_at {
             return None;
         }
         let mut tail = [0; u8::MAX as usize];
         let tail = &mut tail[..tail_len];
-        tail.copy_from_slice(&before[tail_at..]);
-        before.truncate(head);
-        before.extend_from_slice(edit.between);
-        before.extend_from_slice(tail);
-        Some(before)
+        tail.copy_from_slice(&base[tail_at..]);
+        base.truncate(head);
+        base.extend_from_slice(delta.between);
+        base.extend_from_slice(tail);
+        Some(base)
     }
 
-    fn keep(&mut self, bytes: &[u8]) {
+    fn replace(&mut self, bytes: &[u8]) {
         self.0.clear();
-        if bytes.len() <= KEPT_MAX {
+        if bytes.len() <= DELTA_BASE_BYTES_MAX {
             self.0.extend_from_slice(bytes);
         }
     }
@@ -79,20 +79,20 @@ impl Before {
 /// Returns the first word of `bytes` if it covers the needed length. Copying a whole word is much
 /// faster than a variable-length copy.
 #[inline]
-pub(crate) fn word_of(bytes: &[u8], wanted: usize) -> Option<&[u8; STEP]> {
-    bytes.first_chunk().filter(|_| wanted <= STEP)
+pub(crate) fn word_of(bytes: &[u8], needed: usize) -> Option<&[u8; STEP]> {
+    bytes.first_chunk().filter(|_| needed <= STEP)
 }
 
 /// Returns the length of the common prefix.
 #[inline]
-fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
+fn common_prefix_len(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
     let [one, other] = [one, other].map(|bytes| &bytes[..most]);
     // Compare a word at a time. The lowest differing bit identifies the byte.
     let [(ones, one_rest), (others, other_rest)] = [one, other].map(<[u8]>::as_chunks::<STEP>);
     for (step, (one, other)) in ones.iter().zip(others).enumerate() {
         if one != other {
-            return (step * STEP + differing(one, other).trailing_zeros() as usize / 8) as u8;
+            return (step * STEP + xor_words(one, other).trailing_zeros() as usize / 8) as u8;
         }
     }
     let rest = one_rest.iter().zip(other_rest);
@@ -101,13 +101,13 @@ fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
 
 /// Returns the length of the common suffix.
 #[inline]
-fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
+fn common_suffix_len(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
     let [one, other] = [one, other].map(|bytes| &bytes[bytes.len() - most..]);
     let [(one_rest, ones), (other_rest, others)] = [one, other].map(<[u8]>::as_rchunks::<STEP>);
     for (step, (one, other)) in ones.iter().zip(others).rev().enumerate() {
         if one != other {
-            return (step * STEP + differing(one, other).leading_zeros() as usize / 8) as u8;
+            return (step * STEP + xor_words(one, other).leading_zeros() as usize / 8) as u8;
         }
     }
     let rest = one_rest.iter().zip(other_rest).rev();
@@ -115,7 +115,7 @@ fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
 }
 
 /// Returns the XOR of two words, with the first byte in the lowest bits.
-fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
+fn xor_words(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
     u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other)
 }
 
@@ -127,43 +127,43 @@ mod tests {
     use crate::data::journal::record::samples::Random;
 
     #[test]
-    fn what_is_as_before_is_left_out() {
-        let mut before = Before::default();
-        let mut edit = |bytes| {
-            let Edit {
+    fn unchanged_bytes_are_omitted() {
+        let mut base = DeltaBase::default();
+        let mut delta = |bytes| {
+            let ByteDelta {
                 head,
                 tail,
                 between,
-            } = before.edit_to(bytes);
+            } = base.delta_to(bytes);
             (head, tail, between)
         };
         let long = [7; 600];
 
         assert_eq!(
-            edit(b"10.0.0.1:12200?app=a"),
+            delta(b"10.0.0.1:12200?app=a"),
             (0, 0, &b"10.0.0.1:12200?app=a"[..])
         );
-        assert_eq!(edit(b"10.0.0.1:12200?app=a"), (20, 0, &b""[..]));
-        assert_eq!(edit(b"10.0.0.7:12200?app=a"), (7, 12, &b"7"[..]));
-        assert_eq!(edit(b"10.0.0.77:12200?app=a"), (8, 12, &b"7"[..]));
-        assert_eq!(edit(b""), (0, 0, &b""[..]));
-        assert_eq!(edit(&long), (0, 0, &long[..]));
-        assert_eq!(edit(&long), (255, 255, &long[510..]));
+        assert_eq!(delta(b"10.0.0.1:12200?app=a"), (20, 0, &b""[..]));
+        assert_eq!(delta(b"10.0.0.7:12200?app=a"), (7, 12, &b"7"[..]));
+        assert_eq!(delta(b"10.0.0.77:12200?app=a"), (8, 12, &b"7"[..]));
+        assert_eq!(delta(b""), (0, 0, &b""[..]));
+        assert_eq!(delta(&long), (0, 0, &long[..]));
+        assert_eq!(delta(&long), (255, 255, &long[510..]));
         assert_eq!(
-            edit(&[7; KEPT_MAX + 1]),
-            (255, 255, &[7; KEPT_MAX + 1][510..])
+            delta(&[7; DELTA_BASE_BYTES_MAX + 1]),
+            (255, 255, &[7; DELTA_BASE_BYTES_MAX + 1][510..])
         );
-        assert_eq!(edit(&long), (0, 0, &long[..]), "behind many bytes");
+        assert_eq!(delta(&long), (0, 0, &long[..]), "behind many bytes");
     }
 
     #[test]
-    fn every_edit_is_undone() {
+    fn every_delta_round_trips() {
         let mut random = Random(1);
-        let (mut told, mut known) = (Before::default(), Before::default());
+        let (mut encoder, mut decoder) = (DeltaBase::default(), DeltaBase::default());
         let mut bytes = Vec::new();
         for _ in 0..20_000 {
             if random.below(10) == 0 {
-                let len = [20, 300, KEPT_MAX + 5][random.below(3)];
+                let len = [20, 300, DELTA_BASE_BYTES_MAX + 5][random.below(3)];
                 bytes = vec![random.next() as u8; random.below(len)];
             }
             for _ in 0..random.below(3) {
@@ -174,22 +174,22 @@ mod tests {
                 );
             }
 
-            let edit = told.edit_to(&bytes);
+            let delta = encoder.delta_to(&bytes);
 
-            assert_eq!(known.apply(edit), Some(&bytes[..]));
+            assert_eq!(decoder.apply(delta), Some(&bytes[..]));
         }
     }
 
     #[test]
-    fn an_edit_of_more_than_there_was_is_none() {
+    fn a_delta_longer_than_its_base_is_refused() {
         let made = |head, tail| {
-            let edit = Edit {
+            let delta = ByteDelta {
                 head,
                 tail,
                 between: b"-",
             };
-            let mut known = Before(b"abc".to_vec());
-            known.apply(edit).map(<[u8]>::to_vec)
+            let mut decoder = DeltaBase(b"abc".to_vec());
+            decoder.apply(delta).map(<[u8]>::to_vec)
         };
 
         assert_eq!(made(1, 2).as_deref(), Some(&b"a-bc"[..]));

@@ -4,13 +4,13 @@
 
 use std::net::SocketAddr;
 
-use crate::cluster::peer_message::Parcel;
-use crate::data::journal::{self, Operation};
-use crate::data::{self, OwnerReport, Report};
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId};
+use crate::cluster::peer_message::PeerMessage;
+use crate::data::journal::{self, DiskOperation};
+use crate::data::{self, DataReport, OwnerReport};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
 use crate::session;
-use crate::session::answer::{Answer, ReplyTo};
-use crate::session::lane::Lane;
+use crate::session::answer::{ClientResponse, ReplyTo};
+use crate::session::lane::CoreMessage;
 
 /// The effects that leave an engine. The driver drains all queues in every turn, which bounds them.
 #[derive(Debug, Default)]
@@ -18,17 +18,17 @@ pub struct Output {
     /// Effects on client connections of this core.
     pub clients: Vec<ClientEffect>,
     /// Messages to other cores of this node.
-    pub cores: Vec<(CoreId, Lane)>,
+    pub cores: Vec<(CoreId, CoreMessage)>,
     /// Changes to the subscriptions in other data centers.
     pub federation: Vec<FederationEffect>,
     /// For each admin request over Bolt, the addresses of the clients that it took offline. To be logged.
     pub taken_offline: Vec<Vec<SocketAddr>>,
     /// Messages of the session and the shard to other nodes.
-    pub peers: Vec<(NodeId, Box<Parcel>)>,
+    pub peers: Vec<(NodeId, Box<PeerMessage>)>,
     /// Journal operations. The result of each comes back as a data event.
-    pub disk: Vec<(journal::Lane, Operation)>,
+    pub disk: Vec<(journal::DiskQueue, DiskOperation)>,
     /// Conditions of the shard to report to operators.
-    pub reports: Vec<Report>,
+    pub reports: Vec<DataReport>,
     /// Progress of slot ownership to report to meta.
     pub owner_reports: Vec<OwnerReport>,
 }
@@ -43,7 +43,7 @@ pub enum ClientEffect {
         /// The framing and id of the request.
         reply_to: ReplyTo,
         /// The response.
-        answer: Answer,
+        answer: ClientResponse,
     },
     /// Send a push. [`session::Session::write_push`] produces its bytes.
     Push {
@@ -98,7 +98,7 @@ impl Output {
 
     /// Queues an effect of the session `me` for its consumer. If that is the local shard, returns the event for it instead.
     #[inline]
-    pub(super) fn route(&mut self, me: Member, effect: session::Effect) -> Option<data::Event> {
+    pub(super) fn route(&mut self, me: NodeCore, effect: session::Effect) -> Option<data::Event> {
         use session::Effect;
 
         match effect {
@@ -108,23 +108,23 @@ impl Output {
                     message,
                 });
             }
-            Effect::Declare { slot, declare } => {
-                return Some(data::Event::Declared {
+            Effect::Resync { slot, resync } => {
+                return Some(data::Event::Resync {
                     session: me,
                     slot,
-                    declare,
+                    resync,
                 });
             }
             Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
-            Effect::HoldGraces(is_on) => return Some(data::Event::HoldGraces(is_on)),
-            Effect::Answer {
+            Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
+            Effect::Response {
                 connect_id,
                 reply_to,
-                answer,
+                response,
             } => self.clients.push(ClientEffect::Answer {
                 connect_id,
                 reply_to,
-                answer,
+                answer: response,
             }),
             Effect::Push {
                 connect_id,
@@ -135,9 +135,12 @@ impl Output {
             }),
             Effect::Resume(connect_id) => self.clients.push(ClientEffect::Resume(connect_id)),
             Effect::Close(connect_id) => self.clients.push(ClientEffect::Close(connect_id)),
-            Effect::TakenOff(clients) => self.taken_offline.push(clients),
+            Effect::ClientsDropped(clients) => self.taken_offline.push(clients),
             Effect::ToCore { core, message } => self.cores.push((core, message)),
-            Effect::ToNode { node, parcel } => self.peers.push((node, parcel)),
+            Effect::ToNode {
+                node,
+                message: parcel,
+            } => self.peers.push((node, parcel)),
             Effect::Follow {
                 center,
                 data_info_id,

@@ -5,8 +5,8 @@ use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt;
 use crate::session::answer::ReplyTo;
-use crate::session::request::{Declared, Request};
-use crate::session::{Event, Place, Rules};
+use crate::session::request::{ClientRequest, RegistrationInfo};
+use crate::session::{Event, SessionIdentity, SessionOptions};
 
 use super::*;
 
@@ -19,10 +19,10 @@ const CONNECTION: ConnectId = ConnectId {
 fn engine() -> Engine {
     let node = NodeId(1);
     let core = CoreId(0);
-    let me = Member { node, core };
-    let place = Place::alone(me, 7, 1);
-    let session = Session::with_rules(place, Seed(7), Rules::default());
-    let floor = DatumVersion::NOTHING_KNOWN;
+    let me = NodeCore { node, core };
+    let place = SessionIdentity::new(me, 7, 1);
+    let session = Session::with_options(place, Seed(7), SessionOptions::default());
+    let floor = DatumVersion::UNKNOWN;
     let data = Data::new(Seed(7), floor, Journal::off());
     let options = EngineOptions {
         me,
@@ -46,8 +46,8 @@ fn opened() -> Event {
     }
 }
 
-fn declared(number: usize) -> Declared {
-    Declared {
+fn declared(number: usize) -> RegistrationInfo {
+    RegistrationInfo {
         data_info_id: DataInfoId::new("service", "", ""),
         register_id: RegisterId::new(&number.to_string()),
         version: 1,
@@ -57,8 +57,8 @@ fn declared(number: usize) -> Declared {
     }
 }
 
-fn request_event(request: Request) -> Event {
-    Event::Asked {
+fn request_event(request: ClientRequest) -> Event {
+    Event::Request {
         connect_id: CONNECTION,
         reply_to: ReplyTo {
             protocol: bolt::Protocol::V1,
@@ -71,17 +71,17 @@ fn request_event(request: Request) -> Event {
 }
 
 fn publish(number: usize) -> Event {
-    request_event(Request::Publisher {
-        declared: declared(number),
+    request_event(ClientRequest::Publisher {
+        info: declared(number),
         boxes: Some(["one"].into_iter().collect()),
     })
 }
 
 fn subscribe() -> Event {
-    request_event(Request::Subscriber {
-        declared: declared(0),
+    request_event(ClientRequest::Subscriber {
+        info: declared(0),
         scope: Scope::DataCenter,
-        takes_packed: false,
+        accepts_compressed: false,
         registers: true,
     })
 }
@@ -142,7 +142,7 @@ fn a_turn_full_of_responses_still_pushes() {
     engine.enqueue(Event::Acknowledged {
         connect_id: CONNECTION,
         request_id,
-        delivered: true,
+        is_delivered: true,
     });
 
     for number in 1..=2 * limits::FANOUT_SLICE {

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 /// How long a client's signature is valid after its timestamp. Clients sign for a five-minute
 /// window, may use the signature late in that window, and have clock skew.
-pub const SIGNATURE_LASTS_MS: u64 = 10 * 60_000;
+pub const SIGNATURE_TTL_MS: u64 = 10 * 60_000;
 /// How far a signature's timestamp may be ahead of this node's clock.
-pub const SIGNATURE_AHEAD_MS: u64 = 5 * 60_000;
+pub const SIGNATURE_SKEW_MS: u64 = 5 * 60_000;
 /// Lifetime of a token issued for a password login.
-pub const TOKEN_LASTS_MS: u64 = 5 * 60 * 60_000;
+pub const TOKEN_TTL_MS: u64 = 5 * 60 * 60_000;
 /// Maximum number of access keys.
 pub const ACCESS_KEYS_MAX: usize = 10_000;
 /// Interval between the console's metric samples. The console shows the last ten minutes.
-pub const CONSOLE_SAMPLE_EVERY: Duration = Duration::from_secs(5);
+pub const CONSOLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of console samples retained: ten minutes, plus one earlier sample.
 pub const CONSOLE_SAMPLES_MAX: usize = 121;
 /// Maximum number of cluster events, and separately of operator changes, in the console's history.
@@ -21,13 +21,13 @@ pub const CONSOLE_EVENTS_MAX: usize = 100;
 pub const CONSOLE_ROWS_MAX: usize = 50;
 /// Maximum number of publishers, and separately of subscribers, that the console shows for one
 /// service.
-pub const CONSOLE_PARTIES_MAX: usize = 200;
+pub const CONSOLE_REGISTRATIONS_MAX: usize = 200;
 /// Number of recent changes that a core records to find the most frequently changing services: 64
 /// KiB.
-pub const CHANGES_REMEMBERED: usize = 4_096;
+pub const RECENT_CHANGES_MAX: usize = 4_096;
 /// The window for a service's change rate. It is shorter if more changes occurred than are
 /// recorded.
-pub const CHANGES_COUNTED_IN: Duration = Duration::from_secs(10);
+pub const CHANGE_RATE_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of services in the list of the most frequently changing ones.
 pub const BUSIEST_MAX: usize = 100;
 /// Maximum number of rows that a core collects for one admin query before it yields.
@@ -37,12 +37,12 @@ pub const QUERY_ROWS_MAX: usize = 256;
 pub const QUERY_SLICE_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of table entries that a core scans for one query slice, whether or not they
 /// match.
-pub const QUERY_LOOKS_MAX: usize = 2_048;
+pub const QUERY_SCAN_ENTRIES_MAX: usize = 2_048;
 /// Maximum number of admin queries in flight from HTTP to the cores. A further request gets a 503.
-pub const QUESTIONS_UNDER_WAY_MAX: usize = 1_024;
+pub const QUERIES_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum number of admin queries queued at one core, which answers one per turn. Beyond it the
 /// oldest are dropped, since their callers have given up.
-pub const QUESTIONS_WAITING_MAX: usize = 2 * QUESTIONS_UNDER_WAY_MAX;
+pub const QUERIES_QUEUED_MAX: usize = 2 * QUERIES_IN_FLIGHT_MAX;
 /// Maximum number of values that operators may store for configurators.
 pub const PROVIDED_VALUES_MAX: usize = 10_000;
 /// Maximum total size of the stored values.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use super::codec::FRAME_BYTES_MAX;
 
 /// How long the version of a datum without publishers is retained.
-pub const EMPTY_DATUM_KEPT: Duration = Duration::from_secs(24 * 3600);
+pub const EMPTY_DATUM_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Maximum memory for empty datums per core. The oldest is evicted first.
 pub const EMPTY_DATUMS_BYTES_MAX: usize = 64 << 20;
 /// How long a tombstone is retained: longer than the longest half-open connection plus the grace
 /// period.
-pub const TOMBSTONE_KEPT: Duration = Duration::from_secs(300);
+pub const TOMBSTONE_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of tombstones. The oldest is evicted first.
 pub const TOMBSTONES_MAX: usize = 100_000;
 /// Maximum total size of the names in tombstones.
@@ -28,12 +28,12 @@ pub const PUBLISHER_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX - (64 << 10);
 pub const VERSIONS_RESERVED: Duration = Duration::from_secs(60);
 /// Grace period for publishers restored after a restart. Clients need up to 10 s to reconnect, and
 /// some Nacos clients register again only 30 s after that.
-pub const RETURN_GRACE: Duration = Duration::from_secs(40);
+pub const RESTART_GRACE: Duration = Duration::from_secs(40);
 /// The restart grace period is extended up to this long while most restored publishers are still
 /// missing.
-pub const RETURN_GRACE_MAX: Duration = Duration::from_secs(600);
+pub const RESTART_GRACE_MAX: Duration = Duration::from_secs(600);
 /// Minimum number of restored publishers for which the restart grace period may be extended.
-pub const RETURNING_FEW: usize = 20;
+pub const RESTART_GRACE_PUBLISHERS_MIN: usize = 20;
 /// How long a list may be withheld after a power loss, because its latest changes may be lost.
 pub const WITHHELD_AFTER_POWER_LOSS: Duration = Duration::from_secs(10);
 /// Maximum number of services per turn whose expired publishers are removed or whose withheld lists
@@ -56,7 +56,7 @@ pub const JOURNAL_REWRITE_RATIO: u64 = 4;
 /// Below this size an fsync is cheaper than writing the manifests of a snapshot.
 pub const JOURNAL_REWRITE_BYTES: u64 = 4 << 20;
 /// How long a disk must have been fast enough before pushes wait for it again.
-pub const JOURNAL_CALM: Duration = Duration::from_secs(1);
+pub const JOURNAL_RECOVERY_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum bytes of records queued behind a write that has taken a second or more. Beyond it they
 /// are dropped, and a snapshot replaces them.
 pub const JOURNAL_PENDING_BYTES_MAX: usize = 32 << 20;
@@ -68,7 +68,7 @@ pub const JOURNAL_STALLED_BYTES_MAX: usize = 8 * JOURNAL_RECORD_BYTES_MAX;
 /// A record buffer that grew beyond this size is freed. A busy core fills a megabyte or more before
 /// the kernel worker on the same CPU runs, and allocating fresh memory each time costs more than
 /// copying into it.
-pub const JOURNAL_BUFFER_KEPT_MAX: usize = 8 << 20;
+pub const JOURNAL_BUFFER_REUSE_BYTES_MAX: usize = 8 << 20;
 /// Initial delay before a snapshot is retried after a disk failure. It doubles up to the maximum.
 pub const JOURNAL_RETRY_MIN: Duration = Duration::from_secs(1);
 /// Maximum delay between snapshot retries.
@@ -84,6 +84,6 @@ pub const JOURNAL_SLACK_BYTES: u64 = 40 << 20;
 pub const JOURNAL_SLACK_RECORDS: u64 = 512 << 10;
 /// Disk space preallocated for the logs of all shards of a node. It is part of the 64 MiB in
 /// [`JOURNAL_SLACK_BYTES`].
-pub const JOURNAL_AHEAD_BYTES: u64 = 8 << 20;
+pub const JOURNAL_PREALLOCATE_BYTES: u64 = 8 << 20;
 /// Maximum number of journal segments per shard. Each start adds one.
 pub const JOURNAL_SEGMENTS_MAX: usize = 64;

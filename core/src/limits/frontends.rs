@@ -7,13 +7,13 @@ use super::admin::PROVIDED_BYTES_MAX;
 /// Maximum size of a gRPC message from a client: a batch of 10,000 instances with their metadata.
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of a message on a client's stream, which carries only its responses.
-pub const GRPC_ANSWER_BYTES_MAX: usize = 64 << 10;
+pub const GRPC_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Maximum total size of the partial gRPC messages on one core. The connection that would exceed it
 /// is refused. The first [`GRPC_RESPONSE_BYTES_MAX`] bytes of each connection are not counted, so
 /// large messages cannot block other clients' small ones.
 pub const GRPC_PARTIAL_BYTES_MAX: usize = 64 << 20;
 /// Time allowed for a client to send a gRPC call, and again to read the response.
-pub const GRPC_CALL_MAX: Duration = Duration::from_secs(30);
+pub const GRPC_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of concurrent gRPC calls per connection.
 pub const GRPC_CALLS_MAX: u32 = 128;
 /// Maximum size of the headers of a gRPC call.
@@ -23,16 +23,16 @@ pub const GRPC_HEAD_BYTES_MAX: u32 = 16 << 10;
 pub const GRPC_WINDOW_BYTES: u32 = 64 << 10;
 /// A Nacos client that has been silent for this long is probed. Clients normally send something
 /// every 5 s.
-pub const NACOS_SILENCE_MAX: Duration = Duration::from_secs(20);
+pub const NACOS_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A probed Nacos client is considered gone if it does not respond within this time.
-pub const NACOS_PROBE_MAX: Duration = Duration::from_secs(3);
+pub const NACOS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between checks for silent Nacos connections.
-pub const NACOS_LOOK_EVERY: Duration = Duration::from_secs(1);
+pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent requests per core for the list of all services. Each scans every
 /// service.
-pub const NACOS_LISTS_MAX: usize = 16;
+pub const NACOS_SERVICE_SCANS_MAX: usize = 16;
 /// Maximum number of pending requests from one core's Nacos clients to the control executor.
-pub const NACOS_ASKS_MAX: usize = 1_024;
+pub const NACOS_CONTROL_REQUESTS_MAX: usize = 1_024;
 /// Minimum grace period for the instances of a Nacos client whose connection we closed. Some
 /// clients register again only 30 s after reconnecting.
 pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
@@ -42,53 +42,53 @@ pub const NACOS_PERSISTENT_MAX: usize = 9_000;
 /// Maximum total size of the persistent instances in a cluster.
 pub const NACOS_PERSISTENT_BYTES_MAX: usize = PROVIDED_BYTES_MAX / 2;
 /// Maximum size of one persistent instance, including its metadata.
-pub const NACOS_PERSISTENT_ONE_BYTES_MAX: usize = 8 << 10;
+pub const NACOS_PERSISTENT_INSTANCE_BYTES_MAX: usize = 8 << 10;
 /// Maximum number of concurrent persistent writes per core, so that operators' commands do not
 /// queue long behind them.
-pub const NACOS_STORES_MAX: usize = 16;
+pub const NACOS_PERSISTENT_WRITES_MAX: usize = 16;
 /// Maximum number of a Nacos client's labels that are stored for operators to see.
 pub const NACOS_LABELS_MAX: usize = 16;
 /// Maximum size of one stored label of a Nacos client.
 pub const NACOS_LABEL_BYTES_MAX: usize = 256;
 /// Delay before clients are notified of changed service settings. By then all nodes have the
 /// change.
-pub const NACOS_SETTINGS_KNOWN_AFTER: Duration = Duration::from_secs(1);
+pub const NACOS_SETTINGS_PUSH_DELAY: Duration = Duration::from_secs(1);
 /// Interval between health checks of one persistent instance.
-pub const NACOS_LOOK_AT_EACH: Duration = Duration::from_secs(5);
+pub const NACOS_HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of one health check.
-pub const NACOS_LOOK_MAX: Duration = Duration::from_secs(3);
+pub const NACOS_HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of consecutive health checks that must agree before an instance's health changes.
-pub const NACOS_LOOKS_AGREE: u32 = 3;
+pub const NACOS_HEALTH_CHECK_THRESHOLD: u32 = 3;
 /// Maximum number of concurrent health checks per node. Each uses a file descriptor.
-pub const NACOS_LOOKS_MAX: usize = 256;
+pub const NACOS_HEALTH_CHECKS_MAX: usize = 256;
 /// Maximum number of health checks per host and second, so that the registry cannot be made to
 /// flood a host.
-pub const NACOS_LOOKS_PER_HOST_MAX: usize = 20;
+pub const NACOS_HEALTH_CHECKS_PER_HOST_MAX: usize = 20;
 /// An instance kept alive by HTTP heartbeats becomes unhealthy after this long without one.
-pub const NACOS_BEAT_MAX: Duration = Duration::from_secs(15);
+pub const NACOS_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Such an instance is removed after this long without a heartbeat. Its metadata can override this.
-pub const NACOS_BEAT_GONE: Duration = Duration::from_secs(30);
+pub const NACOS_HEARTBEAT_EXPIRY: Duration = Duration::from_secs(30);
 /// Upper bound for the heartbeat expiry that an instance's metadata may set.
-pub const NACOS_BEAT_GONE_MAX: Duration = Duration::from_secs(3_600);
+pub const NACOS_HEARTBEAT_EXPIRY_MAX: Duration = Duration::from_secs(3_600);
 /// Timeout for a request forwarded to the node responsible for an HTTP client. After it, the
 /// forwarding node handles the request itself.
-pub const NACOS_VISIT_MAX: Duration = Duration::from_millis(1_000);
+pub const NACOS_FORWARD_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Maximum number of HTTP client connections. Clients open one per request, keep one alive, or
 /// long-poll on one. One address may use half of them.
 pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;
 /// Maximum number of connectionless clients per address that one core's session tracks.
-pub const NACOS_VISITORS_PER_ADDRESS_MAX: usize = 10_000;
+pub const NACOS_CONNECTIONLESS_PER_ADDRESS_MAX: usize = 10_000;
 /// Maximum number of clients per address that receive changes by UDP push, which uses file
 /// descriptors. Other clients only poll.
-pub const NACOS_TOLD_PER_ADDRESS_MAX: usize = 64;
+pub const NACOS_UDP_CLIENTS_PER_ADDRESS_MAX: usize = 64;
 /// Maximum total number of clients that receive changes by UDP push.
-pub const NACOS_TOLD_MAX: usize = 4_096;
+pub const NACOS_UDP_CLIENTS_MAX: usize = 4_096;
 /// How long an HTTP client stays subscribed to a service after its last request for it. Clients
 /// poll every 10 s.
-pub const NACOS_ASKED_MAX: Duration = Duration::from_secs(30);
+pub const NACOS_HTTP_SUBSCRIPTION_TTL: Duration = Duration::from_secs(30);
 /// How long a Nacos subscription or query waits for the instance list. The client itself gives up
 /// after 3 s.
-pub const NACOS_LIST_MAX: Duration = Duration::from_millis(2_500);
+pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Maximum size of a DNS query over UDP, and the EDNS payload size that we advertise. Leaves room
 /// for unknown options.
 pub const DNS_QUESTION_BYTES_MAX: u16 = 1_232;
@@ -107,19 +107,19 @@ pub const DNS_NAMES_MAX: usize = 4_096;
 /// the service's home core.
 pub const DNS_NEW_NAMES_PER_SECOND: u32 = 1_000;
 /// How long a DNS name stays subscribed after its last query.
-pub const DNS_ASKED_MAX: Duration = Duration::from_secs(300);
+pub const DNS_NAME_TTL: Duration = Duration::from_secs(300);
 /// Maximum number of DNS queries per core that wait for the first list of their name.
 pub const DNS_WAITING_MAX: usize = 1_024;
 /// How long a DNS query waits for that list. Resolvers retry after 5 s.
-pub const DNS_WAIT_MAX: Duration = Duration::from_secs(2);
+pub const DNS_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of DNS names without an exact service match that are searched for together. A
 /// search scans every service.
-pub const DNS_SOUGHT_MAX: usize = 64;
+pub const DNS_SEARCH_NAMES_MAX: usize = 64;
 /// Delay before searching again for a DNS name that matched no service.
-pub const DNS_SOUGHT_AGAIN: Duration = Duration::from_secs(5);
+pub const DNS_SEARCH_RETRY: Duration = Duration::from_secs(5);
 /// Number of hash buckets for per-address DNS response rate limiting. Addresses rarely share a
 /// bucket.
-pub const DNS_RATES: usize = 4_096;
+pub const DNS_RATE_LIMIT_BUCKETS: usize = 4_096;
 /// Maximum number of DNS TCP connections per core.
 pub const DNS_STREAMS_MAX: usize = 256;
 /// Idle timeout of a DNS TCP connection.
@@ -144,9 +144,9 @@ pub const HTTP_ORDINARY_MAX: usize = 192;
 pub const HTTP_ORDINARY_PER_ADDRESS_MAX: usize = 96;
 /// Maximum number of HTTP connections being handed from one server of a node to the other. A
 /// further one is closed.
-pub const HTTP_MOVING_MAX: usize = 1_024;
+pub const HTTP_HANDOFFS_MAX: usize = 1_024;
 /// Time allowed to receive an HTTP request's head, and again its body, from the first byte.
-pub const HTTP_RECEIVE_MAX: Duration = Duration::from_secs(10);
+pub const HTTP_RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An HTTP connection is closed after this long without a request.
 pub const HTTP_IDLE_CLOSE: Duration = Duration::from_secs(60);
 /// Time allowed for a peer to read another [`HTTP_PROGRESS_BYTES_MIN`] of an HTTP response.
@@ -167,7 +167,7 @@ pub const HTTP_DIGEST_BYTES_MAX: usize = 8 << 20;
 pub const HTTP_ROW_BYTES: usize = 1 << 20;
 /// Time allowed for a streamed HTTP response, including the client's reading time. A million
 /// publishers are 700 MB of JSON.
-pub const HTTP_ANSWER_MAX: Duration = Duration::from_secs(300);
+pub const HTTP_RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum bytes of publishers buffered to order them by requested connection. The excess needs
 /// another scan.
 pub const HTTP_GROUPED_BYTES_MAX: usize = 8 << 20;

@@ -12,11 +12,11 @@ pub const LINK_FRAME_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX;
 /// Maximum body size of a handshake frame: a few names of `NAME_BYTES_MAX`, and some numbers.
 pub const LINK_HELLO_BYTES_MAX: usize = 8 << 10;
 /// Time allowed for a new link to complete its handshake.
-pub const LINK_HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+pub const LINK_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed to connect to a node before another node is asked to relay. Tolerates one lost SYN.
-pub const LINK_CONNECT_MAX: Duration = Duration::from_secs(2);
+pub const LINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of nodes asked to relay to an unreachable node before it is dialed again.
-pub const LINK_RELAYS_ASKED_MAX: usize = 2;
+pub const LINK_RELAY_ATTEMPTS_MAX: usize = 2;
 /// Interval at which a node that is reached through a relay is dialed directly.
 pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent incoming handshakes. A further connection is refused.
@@ -26,22 +26,22 @@ pub const LINK_HANDSHAKES_MAX: usize = 64;
 pub const LINKS_MAX: usize = 16 << 10;
 /// Interval between link checks: heartbeats, silent peers and full queues. A peer that is silent
 /// for three intervals is considered gone.
-pub const LINK_LOOK_EVERY: Duration = Duration::from_secs(1);
+pub const LINK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A peer is considered gone when its kernel accepts nothing for this long, or when its data core
 /// is silent for this long. A core that is processing a list of the maximum size sends nothing for
 /// seconds.
-pub const LINK_STUCK_MAX: Duration = Duration::from_secs(10);
+pub const LINK_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the send queue for one peer. Beyond it, sends fail.
 pub const LINK_QUEUE_BYTES_MAX: usize = 2 * LINK_FRAME_BYTES_MAX;
 /// A link is closed when its send queue stays full for this long. Its users resynchronize
 /// afterwards.
-pub const LINK_FULL_MAX: Duration = Duration::from_secs(5);
+pub const LINK_QUEUE_FULL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of unanswered requests per link.
 pub const LINK_REQUESTS_MAX: usize = 16 << 10;
 /// Maximum number of one peer's requests being handled at a time. Beyond it, the link is not read.
-pub const LINK_ANSWERING_MAX: usize = 1 << 10;
+pub const LINK_INBOUND_REQUESTS_MAX: usize = 1 << 10;
 /// Maximum number of accepted links that wait for their executor to take them over.
-pub const LINKS_ARRIVED_MAX: usize = 1 << 10;
+pub const LINK_HANDOFFS_MAX: usize = 1 << 10;
 /// Size of a batch of peer messages in one frame; a larger message is sent alone. Small enough for
 /// a pooled buffer, and large enough to amortize a header and a write.
 pub const LINK_BATCH_BYTES: usize = POOLED_BUFFER_BYTES_MAX / 2;
@@ -52,23 +52,23 @@ pub const LINK_STREAM_FRAME_BYTES_MAX: usize = u32::MAX as usize;
 /// Maximum number of peer messages queued for one node. Beyond it, the link is closed and
 /// everything is resynchronized. A resync sends a few messages per service on the core, and must
 /// fit.
-pub const OUTBOX_PARCELS_MAX: usize = 4 * SERVICES_PER_CORE_MAX;
+pub const PEER_OUTBOX_MESSAGES_MAX: usize = 4 * SERVICES_PER_CORE_MAX;
 /// Maximum bytes of received peer messages that a core has not processed yet. Beyond it, no link is
 /// read.
-pub const PARCELS_ARRIVED_BYTES_MAX: usize = 16 << 20;
+pub const PEER_INBOX_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of received peer messages that a core has not processed yet.
-pub const PARCELS_ARRIVED_MAX: usize = 64 << 10;
+pub const PEER_INBOX_MESSAGES_MAX: usize = 64 << 10;
 /// Initial delay before a node is dialed again. It doubles up to the maximum.
 pub const LINK_RETRY_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay before a node is dialed again.
 pub const LINK_RETRY_MAX: Duration = Duration::from_secs(5);
 /// A link that stayed up for this long was healthy, and resets the retry delay.
-pub const LINK_SOUND_AFTER: Duration = Duration::from_secs(1);
+pub const LINK_HEALTHY_AFTER: Duration = Duration::from_secs(1);
 /// Nodes refuse to link if their clocks differ by more than this, because one node's stamps would
 /// outrank the others' for too long.
-pub const LINK_CLOCKS_APART_MAX: Duration = Duration::from_secs(600);
+pub const LINK_CLOCK_SKEW_MAX: Duration = Duration::from_secs(600);
 /// A clock difference between nodes above this is logged.
-pub const LINK_CLOCKS_APART_TOLD: Duration = Duration::from_secs(1);
+pub const LINK_CLOCK_SKEW_WARN: Duration = Duration::from_secs(1);
 /// Minimum length of the cluster secret. Sixteen random characters cannot be guessed.
 pub const LINK_SECRET_BYTES_MIN: usize = 16;
 /// Maximum length of the cluster secret.

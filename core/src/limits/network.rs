@@ -8,7 +8,7 @@ use super::codec::FRAME_BYTES_MAX;
 pub const IDLE_CLOSE: Duration = Duration::from_secs(90);
 /// A gap this long between two turns is a stall, since even an idle core runs one turn per second.
 /// Time spent in a stall does not count toward any peer's timeout.
-pub const STOOD_STILL_MIN: Duration = Duration::from_secs(2);
+pub const STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// After a stall, closed connections are not processed until no client has connected for this long.
 pub const CATCH_UP_QUIET: Duration = Duration::from_millis(500);
 /// Maximum time that closed connections stay unprocessed after a stall.
@@ -27,18 +27,18 @@ pub const RECEIVE_BYTES_PER_TURN_MAX: usize = 64 << 10;
 /// deadline are closed, the largest of a few candidates first.
 pub const PARTIAL_BYTES_PER_CORE_MAX: usize = 64 << 20;
 /// Maximum bytes queued for a slow reader, in addition to the frame being sent.
-pub const OWED_BYTES_MAX: usize = 256 << 10;
+pub const SEND_QUEUE_BYTES_MAX: usize = 256 << 10;
 /// A connection is closed when its send queue reaches this size. The largest queued list is not
 /// counted: it was queued while there was room, and a list of any allowed size must reach a client
 /// that keeps reading.
-pub const OWED_BYTES_CUT: usize = OWED_BYTES_MAX + 2 * FRAME_BYTES_MAX;
+pub const SEND_QUEUE_CLOSE_BYTES: usize = SEND_QUEUE_BYTES_MAX + 2 * FRAME_BYTES_MAX;
 /// Maximum total size of the send queues on one core; a list shared by many connections counts
 /// once. Above it, the connections that have gone longest without reading are closed, the largest
 /// of a few candidates first.
-pub const OWED_BYTES_PER_CORE_MAX: usize = 512 << 20;
+pub const SEND_QUEUE_BYTES_PER_CORE_MAX: usize = 512 << 20;
 /// When memory is short, this many of the slowest connections are compared and the largest is
 /// closed.
-pub const LEAST_COMPARED: usize = 16;
+pub const EVICTION_CANDIDATES: usize = 16;
 /// Maximum time for a closing connection to flush its send queue.
 pub const CLOSE_FLUSH_MAX: Duration = Duration::from_secs(5);
 /// How long to wait for the peer to close after we shut down a connection, so that a reset does not
@@ -49,7 +49,7 @@ pub const LINGER_MAX: Duration = Duration::from_secs(2);
 pub const LINGER_BYTES_MAX: usize = 1 << 20;
 /// Maximum time for the kernel to finish the pending operations of a closing socket. After that,
 /// its slot is freed anyway.
-pub const RELEASE_MAX: Duration = Duration::from_secs(5);
+pub const SOCKET_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before accepting again after the process ran out of file descriptors.
 pub const ACCEPT_RETRY: Duration = Duration::from_secs(1);
 /// Maximum number of connections per core. A completion carries the connection's slot in 24 bits.
@@ -73,14 +73,14 @@ pub const SEND_PARTS_MAX: usize = 32;
 /// megabytes of a long list in one call.
 pub const SEND_BYTES_MAX: usize = 256 << 10;
 /// Byte budget per turn for long sends. The excess waits for the next turn, behind any short sends.
-pub const LONG_SENDS_PER_TURN: usize = 2 << 20;
+pub const LONG_SEND_BYTES_PER_TURN: usize = 2 << 20;
 /// A send of up to this size is short, and is never deferred.
 pub const SHORT_SEND_BYTES: usize = 64 << 10;
 /// Maximum plaintext encrypted for one send. Each slow reader holds its own copy of this much,
 /// because TLS records cannot be shared.
 pub const TLS_SEND_BYTES: usize = 64 << 10;
 /// Maximum number of TLS key exchanges per core and turn. Each blocks the core for about 0.2 ms.
-pub const TLS_GREETINGS_PER_TURN: usize = 8;
+pub const TLS_HANDSHAKES_PER_TURN: usize = 8;
 /// A shared body below this size is copied after its prefix instead of being sent as a separate
 /// buffer. On loopback both cost the same up to 4 KiB; a separate buffer saves 8 % of a send at 8
 /// KiB and 40 % at 64 KiB. A copy also needs no entry in the vectored send.

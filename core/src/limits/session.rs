@@ -3,27 +3,27 @@
 use std::time::Duration;
 
 /// Capacity of the channel between two cores, in batches.
-pub const LANE_SLOTS: usize = 4;
+pub const CORE_CHANNEL_SLOTS: usize = 4;
 /// Maximum number of registrations of all kinds per connection.
 pub const REGISTRATIONS_PER_CONNECTION_MAX: usize = 100_000;
 /// Maximum number of connections that claim one registration id at a time. A client that reconnects
 /// every second leaves half-open connections behind.
 pub const CLAIMS_PER_REGISTRATION_MAX: usize = 128;
 /// Default limit on the encoded size of one service's list in a push.
-pub const LIST_BYTES: usize = 64 << 20;
+pub const LIST_BYTES_DEFAULT: usize = 64 << 20;
 /// The highest list size limit that the configuration may set.
-pub const LIST_BYTES_MOST: usize = 1 << 30;
+pub const LIST_BYTES_CONFIGURABLE_MAX: usize = 1 << 30;
 /// Maximum number of lists from other data centers that are queued for a core.
-pub const CENTER_LISTS_WAITING_MAX: usize = 1 << 10;
+pub const CENTER_QUEUE_LISTS_MAX: usize = 1 << 10;
 /// Maximum total size of those queued lists.
-pub const CENTER_BYTES_WAITING_MAX: usize = 64 << 20;
+pub const CENTER_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Another data center is sent a heartbeat after this long without a message.
-pub const CENTER_SILENCE_MAX: Duration = Duration::from_secs(5);
+pub const CENTER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of other data centers.
 pub const CENTERS_MAX: usize = 64;
 /// How long the publishers of closed connections are retained when a list would lose most of its
 /// publishers. Disconnected clients reconnect within this time.
-pub const PROTECT: Duration = Duration::from_millis(1500);
+pub const LIST_PROTECTION_PERIOD: Duration = Duration::from_millis(1500);
 /// Maximum number of application names by which operators can find one connection. Clients normally
 /// have one.
 pub const APPS_PER_CONNECTION_MAX: usize = 64;
@@ -35,17 +35,17 @@ pub const GROUPS_PER_SERVICE_MAX: usize = 256;
 /// subscribes.
 pub const SERVICES_PER_CORE_MAX: usize = 4_000_000;
 /// The unit in which a core reserves memory from its node's budget for client registrations.
-pub const BUDGET_PIECE_BYTES: usize = 256 << 10;
+pub const BUDGET_CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of zones in which one service has publishers.
 pub const ZONES_PER_DATUM_MAX: usize = 256;
 /// Number of subscriber groups visited in one slice of pushes, before requests are served again.
 pub const FANOUT_SLICE: usize = 256;
 /// Number of one service's groups visited before the next service's. Enough to keep its list and
 /// counters in the nearest CPU cache.
-pub const TOPIC_TURN: usize = 64;
+pub const FANOUT_GROUPS_PER_SERVICE: usize = 64;
 /// A push counts as one more visited group per this many bytes, so that a long list uses up its
 /// service's share of a slice.
-pub const PUSH_LOOK_BYTES: usize = 16 << 10;
+pub const FANOUT_BYTES_PER_GROUP: usize = 16 << 10;
 /// Maximum number of unacknowledged pushes per core: as many as request ids can distinguish.
 pub const PUSHES_IN_FLIGHT_MAX: usize = (1 << 22) - 1;
 /// Time allowed for a client to acknowledge a push once the kernel has it. Also sent as the frame's
@@ -60,27 +60,27 @@ pub const PUSH_RETRY_MIN: Duration = Duration::from_millis(500);
 pub const PUSH_RETRY_MAX: Duration = Duration::from_secs(30);
 /// A registration is answered after this long even if its owner has not responded. Clients give up
 /// after 1,000 ms.
-pub const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+pub const REGISTRATION_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay before an unconfirmed change or an unanswered interest is resent to the owner.
 pub const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// After this many resend intervals, a change is resent even while owners are confirming other
 /// changes.
-pub const OVERDUE_MAX: u32 = 16;
+pub const RESEND_DEFERRALS_MAX: u32 = 16;
 /// How long a service without subscribers stays watched, so that a reconnecting client finds its
 /// list cached.
-pub const INTEREST_KEPT: Duration = Duration::from_secs(60);
+pub const IDLE_INTEREST_TTL: Duration = Duration::from_secs(60);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
 pub const IDLE_INTERESTS_MAX: usize = 16 << 10;
 /// Interval at which a session sends digests of its publishers to their owners.
-pub const DIGESTS_EVERY: Duration = Duration::from_secs(10);
+pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of claims that a session adds to digests in one turn. The rest are compared the
 /// next time.
-pub const COMPARED_CLAIMS_MAX: usize = 20_000;
+pub const DIGEST_CLAIMS_PER_TURN_MAX: usize = 20_000;
 /// Lists smaller than this are not compressed, even for clients that accept compression.
-pub const LIST_PACKED_BYTES_MIN: usize = 4 << 10;
+pub const LIST_COMPRESS_BYTES_MIN: usize = 4 << 10;
 /// Lists larger than this are not compressed. At this size, compression blocks a core for 11 ms,
 /// and decompression takes as long.
-pub const LIST_PACKED_BYTES_MAX: usize = 8 << 20;
+pub const LIST_COMPRESS_BYTES_MAX: usize = 8 << 20;
 /// Changes to a long list are coalesced for one millisecond per this many encoded bytes, the time
 /// that a core and its peers need to deliver them. A list that has not changed recently is pushed
 /// at once, whatever its size.
@@ -92,14 +92,14 @@ pub const BODY_CACHE_BYTES_MAX: usize = 64 << 20;
 pub const BODY_CACHE_ENTRIES_MAX: usize = 100_000;
 /// Number of closed connections that may remain in a core's queue of parked requests before the
 /// queue is swept.
-pub const PARKED_GONE_MAX: usize = 4096;
+pub const PARKED_CLOSED_MAX: usize = 4096;
 /// Maximum number of unanswered requests from one core to another.
 pub const CREDITS_PER_CORE: u32 = 4096;
 /// A registration takes one extra credit per this many bytes of strings. Unanswered registrations
 /// then total at most 64 MiB, plus the last one.
 pub const CREDIT_BYTES: usize = 16 << 10;
 /// An inter-core batch that grew beyond this many messages is not reused.
-pub const LANE_BATCH_KEPT_MAX: usize = 4096;
+pub const CORE_BATCH_REUSE_MAX: usize = 4096;
 /// Maximum number of messages queued for one other core. Beyond it, admin queries are not sent, and
 /// the core stops reading its clients' requests and disconnects from the kernel.
 pub const OUTBOX_MESSAGES_MAX: usize = 64 << 10;

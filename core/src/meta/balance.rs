@@ -13,74 +13,74 @@ use crate::model::names::{Incarnation, NodeId};
 
 /// The maximum interval between rounds. Rounds that fail to even out the load back off, because
 /// some clients know only one address.
-const ROUNDS_APART_MAX: Duration = Duration::from_secs(24 * 3600);
+const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The incarnation and client count of each session node that serves the same clients.
-pub type Census = BTreeMap<NodeId, (Incarnation, u64)>;
+pub type SessionLoads = BTreeMap<NodeId, (Incarnation, u64)>;
 
 /// The balancing state of one session node.
 #[derive(Clone, Debug)]
-pub struct Balance {
+pub struct ClientBalancer {
     me: NodeId,
     /// How long the load must be uneven before clients are shed. By then all have refreshed their
     /// server list.
-    patience: Duration,
+    delay: Duration,
     /// The nodes at the last check, to detect membership changes.
     nodes: Vec<(NodeId, Incarnation)>,
-    wanting: BTreeSet<NodeId>,
+    underloaded: BTreeSet<NodeId>,
     /// When the load became uneven, or when the last round started.
     since: Option<Instant>,
     rounds: u32,
 }
 
-impl Balance {
+impl ClientBalancer {
     /// Creates the state for this node, which sheds clients once the load has been uneven for the
     /// given time.
-    pub fn new(me: NodeId, patience: Duration) -> Self {
+    pub fn new(me: NodeId, delay: Duration) -> Self {
         Self {
             me,
-            patience,
+            delay,
             nodes: Vec::new(),
-            wanting: BTreeSet::new(),
+            underloaded: BTreeSet::new(),
             since: None,
             rounds: 0,
         }
     }
 
     /// Returns the underloaded nodes, which should be advertised first. Empty if the load is even.
-    pub fn wanting(&self) -> &BTreeSet<NodeId> {
-        &self.wanting
+    pub fn underloaded(&self) -> &BTreeSet<NodeId> {
+        &self.underloaded
     }
 
     /// Checks the current load. Returns a round if this node should shed clients that connected
     /// before the load became uneven.
-    pub fn look(&mut self, now: Instant, census: &Census) -> Option<Round> {
+    pub fn check(&mut self, now: Instant, loads: &SessionLoads) -> Option<ShedRound> {
         // Peers report the counts. The cap keeps the sums below from overflowing.
-        let capped = census
+        let capped = loads.iter().map(|(&id, &(incarnation, clients))| {
+            (id, (incarnation, clients.min(u32::MAX.into())))
+        });
+        let loads: &SessionLoads = &capped.collect();
+        let nodes = loads
             .iter()
-            .map(|(&id, &(life, clients))| (id, (life, clients.min(u32::MAX.into()))));
-        let census: &Census = &capped.collect();
-        let nodes = census.iter().map(|(&id, &(life, _))| (id, life));
+            .map(|(&id, &(incarnation, _))| (id, incarnation));
         let nodes: Vec<_> = nodes.collect();
         if nodes != self.nodes {
             (self.nodes, self.since, self.rounds) = (nodes, None, 0);
         }
-        self.wanting = wanting(census);
-        if self.wanting.is_empty() {
+        self.underloaded = underloaded(loads);
+        if self.underloaded.is_empty() {
             (self.since, self.rounds) = (None, 0);
             return None;
         }
         let since = *self.since.get_or_insert(now);
-        let patience = self
-            .patience
-            .saturating_mul(4_u32.saturating_pow(self.rounds));
-        if now.since(since) < patience.min(ROUNDS_APART_MAX.max(self.patience)) {
+        let delay = self.delay.saturating_mul(4_u32.saturating_pow(self.rounds));
+        if now.since(since) < delay.min(ROUND_INTERVAL_MAX.max(self.delay)) {
             return None;
         }
         self.since = Some(now);
         self.rounds = self.rounds.saturating_add(1);
-        Some(Round {
-            part: surplus(census, &self.wanting, self.me)?,
+        Some(ShedRound {
+            fraction: surplus(loads, &self.underloaded, self.me)?,
             uneven_for: now.since(since),
         })
     }
@@ -88,9 +88,9 @@ impl Balance {
 
 /// A round of shedding clients.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Round {
+pub struct ShedRound {
     /// The fraction of this node's clients to shed, above 0 and at most 1.
-    pub part: f64,
+    pub fraction: f64,
     /// How long the load has been uneven. Clients that connected since have already moved.
     pub uneven_for: Duration,
 }
@@ -98,8 +98,8 @@ pub struct Round {
 /// Returns the least loaded nodes, if any node deviates from the average by more than chance
 /// explains. It returns as few as possible, since each receives as many clients as the least loaded
 /// one lacks.
-fn wanting(census: &Census) -> BTreeSet<NodeId> {
-    let mut nodes: Vec<_> = census.iter().map(|(&id, &(_, it))| (it, id)).collect();
+fn underloaded(loads: &SessionLoads) -> BTreeSet<NodeId> {
+    let mut nodes: Vec<_> = loads.iter().map(|(&id, &(_, it))| (it, id)).collect();
     nodes.sort_unstable();
     let all: u64 = nodes.iter().map(|&(clients, _)| clients).sum();
     let average = all / (nodes.len() as u64).max(1);
@@ -108,12 +108,12 @@ fn wanting(census: &Census) -> BTreeSet<NodeId> {
     if nodes.iter().all(is_near) {
         return BTreeSet::new();
     }
-    let lacks = |place: usize| average.saturating_sub(nodes[place].0);
+    let lacks = |index: usize| average.saturating_sub(nodes[index].0);
     let are_enough = |&few: &usize| {
         // The other nodes share the same number among them. Whatever they lack beyond that, these
         // nodes receive in excess.
         let share = lacks(0) / (nodes.len() - few) as u64;
-        let unserved = |place| lacks(place).saturating_sub(share);
+        let unserved = |index| lacks(index).saturating_sub(share);
         let too_much = (few..nodes.len()).map(unserved).sum::<u64>() / (few as u64 + 1);
         // Random variation adds to this error, and the sum must not trigger another round.
         unserved(few).max(too_much) <= by_chance / 8
@@ -124,26 +124,26 @@ fn wanting(census: &Census) -> BTreeSet<NodeId> {
 
 /// Returns the fraction of its clients that a node sheds. A client goes to each underloaded node,
 /// or to the other nodes as a group, with equal probability.
-fn surplus(census: &Census, wanting: &BTreeSet<NodeId>, me: NodeId) -> Option<f64> {
-    let clients = || census.values().map(|&(_, clients)| clients);
-    let (mine, fewest) = (census.get(&me)?.1 as f64, clients().min()? as f64);
-    let average = clients().sum::<u64>() as f64 / census.len() as f64;
-    let given = if wanting.contains(&me) {
+fn surplus(loads: &SessionLoads, underloaded: &BTreeSet<NodeId>, me: NodeId) -> Option<f64> {
+    let clients = || loads.values().map(|&(_, clients)| clients);
+    let (mine, fewest) = (loads.get(&me)?.1 as f64, clients().min()? as f64);
+    let average = clients().sum::<u64>() as f64 / loads.len() as f64;
+    let shed = if underloaded.contains(&me) {
         // This node receives as many clients as the least loaded one.
         mine - fewest
     } else {
-        mine - average + (average - fewest) / (census.len() - wanting.len()) as f64
+        mine - average + (average - fewest) / (loads.len() - underloaded.len()) as f64
     };
-    (given > 0.0).then(|| (given / mine).min(1.0))
+    (shed > 0.0).then(|| (shed / mine).min(1.0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const DELAY: Duration = Duration::from_secs(30);
 
-    fn census(clients: &[u64]) -> Census {
+    fn loads_of(clients: &[u64]) -> SessionLoads {
         let node = |(id, &clients): (usize, &u64)| (NodeId(id as u64), (Incarnation(7), clients));
         clients.iter().enumerate().map(node).collect()
     }
@@ -154,27 +154,31 @@ mod tests {
 
     /// Returns each node's expected client count after one round.
     fn after_a_round(clients: &[u64]) -> Vec<u64> {
-        let before = census(clients);
-        let wanting = wanting(&before);
-        let gives = |me: usize| surplus(&before, &wanting, NodeId(me as u64)).unwrap_or(0.0);
-        let given: Vec<_> = (0..clients.len())
+        let before = loads_of(clients);
+        let underloaded_nodes = underloaded(&before);
+        let gives =
+            |me: usize| surplus(&before, &underloaded_nodes, NodeId(me as u64)).unwrap_or(0.0);
+        let shed: Vec<_> = (0..clients.len())
             .map(|me| gives(me) * clients[me] as f64)
             .collect();
-        let all: f64 = given.iter().sum();
-        let (few, others) = (wanting.len(), clients.len() - wanting.len());
+        let all: f64 = shed.iter().sum();
+        let (few, others) = (
+            underloaded_nodes.len(),
+            clients.len() - underloaded_nodes.len(),
+        );
         let gets = |me: usize| {
-            if wanting.contains(&NodeId(me as u64)) {
+            if underloaded_nodes.contains(&NodeId(me as u64)) {
                 all / (few + 1) as f64
             } else {
                 all / (few + 1) as f64 / others as f64
             }
         };
-        let after = |me: usize| (clients[me] as f64 - given[me] + gets(me)).round() as u64;
+        let after = |me: usize| (clients[me] as f64 - shed[me] + gets(me)).round() as u64;
         (0..clients.len()).map(after).collect()
     }
 
     #[test]
-    fn one_round_makes_it_even() {
+    fn one_round_evens_out_the_load() {
         for clients in [
             &[3_000, 3_000, 0][..],
             &[2_250, 3_750, 0],
@@ -214,57 +218,60 @@ mod tests {
     }
 
     #[test]
-    fn who_is_below_the_average_by_chance_is_not_named_first() {
+    fn a_node_below_average_by_chance_is_not_underloaded() {
         let clients = [1_200, 1_200, 1_150, 1_000, 990, 980, 980, 500];
 
-        assert_eq!(wanting(&census(&clients)), BTreeSet::from([NodeId(7)]));
+        assert_eq!(
+            underloaded(&loads_of(&clients)),
+            BTreeSet::from([NodeId(7)])
+        );
     }
 
     #[test]
-    fn what_chance_does_moves_nobody() {
-        let mut balance = Balance::new(NodeId(0), PATIENCE);
+    fn random_variation_moves_no_client() {
+        let mut balance = ClientBalancer::new(NodeId(0), DELAY);
         for clients in [&[0, 0, 0][..], &[2, 0, 1], &[2_100, 2_000, 1_900], &[500]] {
-            assert_eq!(balance.look(at(0), &census(clients)), None);
-            assert_eq!(balance.look(at(100), &census(clients)), None);
-            assert!(balance.wanting().is_empty());
+            assert_eq!(balance.check(at(0), &loads_of(clients)), None);
+            assert_eq!(balance.check(at(100), &loads_of(clients)), None);
+            assert!(balance.underloaded().is_empty());
         }
     }
 
     #[test]
-    fn clients_move_when_all_know_where_to_and_no_more_than_once_for_each_node_that_comes() {
-        let mut balance = Balance::new(NodeId(0), PATIENCE);
-        let uneven = census(&[3_000, 3_000, 0]);
+    fn clients_move_after_the_delay_and_rounds_back_off() {
+        let mut balance = ClientBalancer::new(NodeId(0), DELAY);
+        let uneven = loads_of(&[3_000, 3_000, 0]);
 
-        assert_eq!(balance.look(at(0), &uneven), None);
-        assert_eq!(balance.wanting(), &BTreeSet::from([NodeId(2)]));
-        assert_eq!(balance.look(at(29), &uneven), None);
-        let round = balance.look(at(30), &uneven).expect("it was long enough");
-        assert_eq!(round.uneven_for, PATIENCE);
-        assert!((0.6..0.7).contains(&round.part), "{round:?}");
+        assert_eq!(balance.check(at(0), &uneven), None);
+        assert_eq!(balance.underloaded(), &BTreeSet::from([NodeId(2)]));
+        assert_eq!(balance.check(at(29), &uneven), None);
+        let round = balance.check(at(30), &uneven).expect("it was long enough");
+        assert_eq!(round.uneven_for, DELAY);
+        assert!((0.6..0.7).contains(&round.fraction), "{round:?}");
 
         // Behave as if no client could move.
-        assert_eq!(balance.look(at(149), &uneven), None);
-        assert!(balance.look(at(150), &uneven).is_some());
-        assert_eq!(balance.look(at(150 + 479), &uneven), None);
-        assert!(balance.look(at(150 + 480), &uneven).is_some());
+        assert_eq!(balance.check(at(149), &uneven), None);
+        assert!(balance.check(at(150), &uneven).is_some());
+        assert_eq!(balance.check(at(150 + 479), &uneven), None);
+        assert!(balance.check(at(150 + 480), &uneven).is_some());
     }
 
     #[test]
-    fn whoever_has_fewest_gives_none() {
-        let mut balance = Balance::new(NodeId(2), PATIENCE);
-        let uneven = census(&[3_000, 3_000, 0]);
+    fn the_least_loaded_node_sheds_nothing() {
+        let mut balance = ClientBalancer::new(NodeId(2), DELAY);
+        let uneven = loads_of(&[3_000, 3_000, 0]);
 
-        assert_eq!(balance.look(at(0), &uneven), None);
-        assert_eq!(balance.look(at(30), &uneven), None);
-        assert_eq!(balance.wanting().len(), 1);
+        assert_eq!(balance.check(at(0), &uneven), None);
+        assert_eq!(balance.check(at(30), &uneven), None);
+        assert_eq!(balance.underloaded().len(), 1);
     }
 
     #[test]
     fn absurd_client_counts_do_not_overflow() {
-        let mut balance = Balance::new(NodeId(0), PATIENCE);
+        let mut balance = ClientBalancer::new(NodeId(0), DELAY);
 
-        balance.look(at(0), &census(&[u64::MAX, u64::MAX, 0]));
+        balance.check(at(0), &loads_of(&[u64::MAX, u64::MAX, 0]));
 
-        assert_eq!(*balance.wanting(), BTreeSet::from([NodeId(2)]));
+        assert_eq!(*balance.underloaded(), BTreeSet::from([NodeId(2)]));
     }
 }

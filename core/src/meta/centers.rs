@@ -17,7 +17,7 @@ use crate::meta::MetaState;
 use crate::model::names::{DataInfoId, Name};
 
 /// The group under which data centers are stored in the admin settings.
-const STORED: &str = "DATA_CENTER";
+const STORE_GROUP: &str = "DATA_CENTER";
 /// The URL prefixes of a discovery address. With `https://`, both the discovery node and the
 /// servers that it lists are reached over TLS.
 pub const DISCOVERY: [&str; 2] = ["http://", "https://"];
@@ -38,19 +38,19 @@ pub fn is_discovery(server: &str) -> bool {
 }
 
 /// Returns whether a discovery address, and the servers that it lists, use TLS.
-pub fn speaks_tls(server: &str) -> bool {
+pub fn uses_tls(server: &str) -> bool {
     server.starts_with(DISCOVERY[1])
 }
 
 impl Center {
     /// Returns the id under which the data center with this name is stored.
     pub fn id(name: &str) -> DataInfoId {
-        DataInfoId::new(name, "", STORED)
+        DataInfoId::new(name, "", STORE_GROUP)
     }
 
     /// Returns whether a stored value's id is that of a data center.
-    pub fn is_stored_as(id: &DataInfoId) -> bool {
-        id.group() == STORED
+    pub fn is_center_id(id: &DataInfoId) -> bool {
+        id.group() == STORE_GROUP
     }
 
     /// Returns the data center as a stored value.
@@ -60,9 +60,9 @@ impl Center {
 
     /// Returns all configured data centers, sorted by name so that clients always receive them in
     /// the same order.
-    pub fn all(operators: &MetaState) -> Vec<Self> {
-        let stored = operators.all_provided();
-        let stored = stored.filter(|(id, _)| Self::is_stored_as(id));
+    pub fn all(settings: &MetaState) -> Vec<Self> {
+        let stored = settings.all_provided();
+        let stored = stored.filter(|(id, _)| Self::is_center_id(id));
         let centers = stored.filter_map(|(id, provided)| {
             let servers = provided.value.as_deref()?.split(',');
             Some(Self {
@@ -91,23 +91,23 @@ mod tests {
             center("west", &["10.1.0.1:9600", "10.1.0.2:9600"]),
             center("east", &["registry.east:9600"]),
         ];
-        let mut operators = MetaState::default();
+        let mut settings = MetaState::default();
         for center in [&west, &east] {
             let put = MetaCommand::Put {
                 data_info_id: Center::id(&center.name),
                 version: 1,
                 value: center.value(),
             };
-            operators.apply(put).expect("there is room");
+            settings.apply(put).expect("there is room");
         }
 
-        assert_eq!(Center::all(&operators), [east.clone(), west]);
+        assert_eq!(Center::all(&settings), [east.clone(), west]);
 
         let remove = MetaCommand::Remove {
             data_info_id: Center::id("west"),
             version: 2,
         };
-        operators.apply(remove).expect("it is there");
-        assert_eq!(Center::all(&operators), [east]);
+        settings.apply(remove).expect("it is there");
+        assert_eq!(Center::all(&settings), [east]);
     }
 }

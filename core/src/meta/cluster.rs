@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Applied, MetaCommand, MetaState, Refusal};
+use super::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use crate::cluster::link::{Advertised, Roles};
-use crate::cluster::slots::{self, Change, Epoch, NodeState, SlotCount, Table};
+use crate::cluster::slots::{self, NodeState, SlotCount, SlotTable, TableChange, TableVersion};
 use crate::limits;
 use crate::model::names::{Incarnation, Name, NodeId};
 
@@ -23,14 +23,15 @@ pub struct ClusterId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterCommand {
     /// Bootstraps the cluster. Only the first such command takes effect.
-    Founded {
+    #[serde(rename = "Founded")]
+    Bootstrap {
         /// The cluster id.
         cluster: ClusterId,
         /// The number of slots, which never changes.
         slots: SlotCount,
     },
     /// Adds a node, or replaces its previous incarnation.
-    NodeJoined(Node),
+    NodeJoined(NodeRecord),
     /// Removes an incarnation that is down.
     NodeLeft {
         /// The node.
@@ -39,16 +40,18 @@ pub enum ClusterCommand {
         incarnation: u64,
     },
     /// Changes the owners or replicas of slots.
-    Slots(Change),
+    Slots(TableChange),
     /// Changes the admin settings.
-    Operators(MetaCommand),
+    #[serde(rename = "Operators")]
+    Admin(MetaCommand),
     /// Imports the admin settings of a standalone node. Accepted only if the cluster has none yet.
     Adopt(Box<MetaState>),
 }
 
 /// A cluster node, as its current incarnation described itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Node {
+#[serde(rename = "Node")]
+pub struct NodeRecord {
     /// The node id.
     pub id: NodeId,
     /// The random number that the process chose at startup.
@@ -67,35 +70,39 @@ pub struct Node {
     pub version: Name,
     /// Whether this incarnation has the previous one's data, restored from the journal or retained
     /// in memory.
-    pub remembers: bool,
+    #[serde(rename = "remembers")]
+    pub has_previous_data: bool,
 }
 
-impl Node {
+impl NodeRecord {
     /// Returns the node's entry for the slot table.
-    fn member(&self) -> slots::Node {
-        slots::Node {
+    fn to_table_node(&self) -> slots::SlotTableNode {
+        slots::SlotTableNode {
             id: self.id,
             incarnation: Incarnation(self.incarnation),
             roles: self.roles,
             weight: self.weight,
             state: NodeState::Join,
-            remembers: self.remembers,
+            has_previous_data: self.has_previous_data,
         }
     }
 }
 
 /// The result of an accepted cluster command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Done {
+#[serde(rename = "Done")]
+pub enum ClusterApplied {
     /// The cluster was bootstrapped, or its nodes or slots changed.
     Changed {
         /// The new state version, which increases by one with each such change.
-        epoch: u64,
+        #[serde(rename = "epoch")]
+        version: u64,
     },
     /// The command had no effect.
     Unchanged,
     /// The admin settings changed.
-    Operators(Applied),
+    #[serde(rename = "Operators")]
+    Admin(AppliedCommand),
     /// A standalone node's admin settings were imported.
     Adopted,
 }
@@ -105,7 +112,8 @@ pub enum Done {
 pub enum ClusterRefusal {
     /// The cluster was already bootstrapped with another id.
     #[error("the cluster already exists, with id {:016x}", (.0).0)]
-    Founded(ClusterId),
+    #[serde(rename = "Founded")]
+    AlreadyBootstrapped(ClusterId),
     /// The incarnation was declared down, or a later one has joined.
     #[error("incarnation {incarnation:016x} of this node was already marked as down")]
     Ended {
@@ -120,31 +128,35 @@ pub enum ClusterRefusal {
     },
     /// The change to the admin settings was refused.
     #[error(transparent)]
-    Operators(Refusal),
+    #[serde(rename = "Operators")]
+    Admin(MetaRefusal),
     /// The cluster already has admin settings, which take precedence.
     #[error("the cluster already has admin settings")]
     NotEmpty,
 }
 
 /// The result of a command, which is the same on every node.
-pub type Outcome = Result<Done, ClusterRefusal>;
+pub type CommandResult = Result<ClusterApplied, ClusterRefusal>;
 
 /// The complete replicated state of the meta nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
-    founded: Option<Founding>,
-    epoch: u64,
-    nodes: BTreeMap<NodeId, Node>,
+    #[serde(rename = "founded")]
+    parameters: Option<ClusterParameters>,
+    #[serde(rename = "epoch")]
+    version: u64,
+    nodes: BTreeMap<NodeId, NodeRecord>,
     /// The slot table, once the first data node has joined.
-    slots: Option<Table>,
+    slots: Option<SlotTable>,
     /// Ended incarnations, oldest first, so that a delayed join cannot revive one.
     ended: VecDeque<u64>,
-    operators: MetaState,
+    #[serde(rename = "operators")]
+    settings: MetaState,
 }
 
 /// The parameters fixed when the cluster was bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founding {
+pub struct ClusterParameters {
     /// The cluster id.
     pub cluster: ClusterId,
     /// The number of slots.
@@ -153,96 +165,98 @@ pub struct Founding {
 
 impl ClusterState {
     /// Applies a command, or returns why it is refused.
-    pub fn apply(&mut self, command: ClusterCommand) -> Outcome {
+    pub fn apply(&mut self, command: ClusterCommand) -> CommandResult {
         match command {
-            ClusterCommand::Founded { cluster, slots } => self.found(Founding { cluster, slots }),
+            ClusterCommand::Bootstrap { cluster, slots } => {
+                self.bootstrap(ClusterParameters { cluster, slots })
+            }
             ClusterCommand::NodeJoined(node) => self.join(node),
             ClusterCommand::NodeLeft { id, incarnation } => Ok(self.leave(id, incarnation)),
             ClusterCommand::Slots(change) => Ok(self.change_slots(&change)),
-            ClusterCommand::Operators(command) => {
-                let applied = self.operators.apply(command);
+            ClusterCommand::Admin(command) => {
+                let applied = self.settings.apply(command);
                 applied
-                    .map(Done::Operators)
-                    .map_err(ClusterRefusal::Operators)
+                    .map(ClusterApplied::Admin)
+                    .map_err(ClusterRefusal::Admin)
             }
             ClusterCommand::Adopt(state) => self.adopt(*state),
         }
     }
 
     /// Returns the bootstrap parameters, or `None` before the cluster is bootstrapped.
-    pub fn founding(&self) -> Option<Founding> {
-        self.founded
+    pub fn parameters(&self) -> Option<ClusterParameters> {
+        self.parameters
     }
 
     /// Returns the slot table, or `None` before a data node has joined.
-    pub fn slots(&self) -> Option<&Table> {
+    pub fn slots(&self) -> Option<&SlotTable> {
         self.slots.as_ref()
     }
 
     /// Returns the state version, which increases whenever nodes or slots change.
-    pub fn epoch(&self) -> u64 {
-        self.epoch
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// Returns how often the cluster has been recovered after losing its meta nodes.
     pub fn generation(&self) -> u32 {
-        epoch(self.epoch).generation
+        table_version(self.version).generation
     }
 
     /// Starts a new generation from this state. Its versions exceed any that the lost meta nodes
     /// may have issued.
-    pub fn begin_anew(&mut self) {
-        self.epoch = next_generation(self.epoch);
+    pub fn start_generation(&mut self) {
+        self.version = next_generation(self.version);
         if let Some(table) = &mut self.slots {
-            table.begin_anew(epoch(self.epoch));
+            table.start_generation(table_version(self.version));
         }
     }
 
     /// Iterates over the nodes in id order.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values()
     }
 
     /// Returns the node with this id.
-    pub fn node(&self, id: NodeId) -> Option<&Node> {
+    pub fn node(&self, id: NodeId) -> Option<&NodeRecord> {
         self.nodes.get(&id)
     }
 
     /// Returns the admin settings.
-    pub fn operators(&self) -> &MetaState {
-        &self.operators
+    pub fn settings(&self) -> &MetaState {
+        &self.settings
     }
 
-    fn adopt(&mut self, state: MetaState) -> Outcome {
-        match self.operators {
-            ref held if *held == state => Ok(Done::Unchanged),
-            ref held if *held != MetaState::default() => Err(ClusterRefusal::NotEmpty),
+    fn adopt(&mut self, state: MetaState) -> CommandResult {
+        match self.settings {
+            ref current if *current == state => Ok(ClusterApplied::Unchanged),
+            ref current if *current != MetaState::default() => Err(ClusterRefusal::NotEmpty),
             _ => {
-                self.operators = state;
-                Ok(Done::Adopted)
+                self.settings = state;
+                Ok(ClusterApplied::Adopted)
             }
         }
     }
 
-    fn found(&mut self, founding: Founding) -> Outcome {
-        match self.founded {
+    fn bootstrap(&mut self, parameters: ClusterParameters) -> CommandResult {
+        match self.parameters {
             None => {
-                self.founded = Some(founding);
+                self.parameters = Some(parameters);
                 Ok(self.changed())
             }
-            Some(held) if held == founding => Ok(Done::Unchanged),
-            Some(held) => Err(ClusterRefusal::Founded(held.cluster)),
+            Some(current) if current == parameters => Ok(ClusterApplied::Unchanged),
+            Some(current) => Err(ClusterRefusal::AlreadyBootstrapped(current.cluster)),
         }
     }
 
-    fn join(&mut self, node: Node) -> Outcome {
+    fn join(&mut self, node: NodeRecord) -> CommandResult {
         let incarnation = node.incarnation;
         if self.ended.contains(&incarnation) {
             return Err(ClusterRefusal::Ended { incarnation });
         }
         match self.nodes.get(&node.id) {
-            Some(held) if *held == node => return Ok(Done::Unchanged),
-            Some(held) if held.incarnation != incarnation => self.end(held.incarnation),
+            Some(current) if *current == node => return Ok(ClusterApplied::Unchanged),
+            Some(current) if current.incarnation != incarnation => self.end(current.incarnation),
             Some(_) => {}
             None if self.nodes.len() >= limits::NODES_MAX => {
                 let limit = limits::NODES_MAX;
@@ -251,51 +265,51 @@ impl ClusterState {
             None => {}
         }
         self.nodes.insert(node.id, node.clone());
-        self.give_slots(&node);
+        self.join_slot_table(&node);
         Ok(self.changed())
     }
 
     /// Adds a node to the slot table. The first data node creates the table and owns all slots.
-    fn give_slots(&mut self, node: &Node) {
-        let epoch = self.next_epoch();
+    fn join_slot_table(&mut self, node: &NodeRecord) {
+        let version = self.next_table_version();
         if let Some(table) = &mut self.slots {
-            table.join(node.member(), epoch);
+            table.join(node.to_table_node(), version);
             return;
         }
-        let Some(founding) = self.founded.filter(|_| node.roles.data) else {
+        let Some(parameters) = self.parameters.filter(|_| node.roles.data) else {
             return;
         };
-        let mut table = Table::first(epoch, founding.slots, node.member());
+        let mut table = SlotTable::first(version, parameters.slots, node.to_table_node());
         for other in self.nodes.values() {
-            table.join(other.member(), epoch);
+            table.join(other.to_table_node(), version);
         }
         self.slots = Some(table);
     }
 
-    fn change_slots(&mut self, change: &Change) -> Done {
-        let epoch = self.next_epoch();
+    fn change_slots(&mut self, change: &TableChange) -> ClusterApplied {
+        let version = self.next_table_version();
         let table = self.slots.as_mut();
-        if table.is_some_and(|table| table.apply(change, epoch)) {
+        if table.is_some_and(|table| table.apply(change, version)) {
             self.changed()
         } else {
-            Done::Unchanged
+            ClusterApplied::Unchanged
         }
     }
 
-    fn next_epoch(&self) -> Epoch {
-        epoch(self.epoch.saturating_add(1))
+    fn next_table_version(&self) -> TableVersion {
+        table_version(self.version.saturating_add(1))
     }
 
-    fn leave(&mut self, id: NodeId, incarnation: u64) -> Done {
-        let is_present = |node: &Node| node.incarnation == incarnation;
+    fn leave(&mut self, id: NodeId, incarnation: u64) -> ClusterApplied {
+        let is_present = |node: &NodeRecord| node.incarnation == incarnation;
         if !self.nodes.get(&id).is_some_and(is_present) {
-            return Done::Unchanged;
+            return ClusterApplied::Unchanged;
         }
         self.nodes.remove(&id);
         self.end(incarnation);
-        let epoch = self.next_epoch();
+        let version = self.next_table_version();
         if let Some(table) = &mut self.slots {
-            table.lose(id, Incarnation(incarnation), epoch);
+            table.mark_down(id, Incarnation(incarnation), version);
         }
         self.changed()
     }
@@ -307,9 +321,11 @@ impl ClusterState {
         self.ended.push_back(incarnation);
     }
 
-    fn changed(&mut self) -> Done {
-        self.epoch = self.epoch.saturating_add(1);
-        Done::Changed { epoch: self.epoch }
+    fn changed(&mut self) -> ClusterApplied {
+        self.version = self.version.saturating_add(1);
+        ClusterApplied::Changed {
+            version: self.version,
+        }
     }
 }
 
@@ -320,9 +336,9 @@ pub fn next_generation(number: u64) -> u64 {
 }
 
 /// Converts a state version to a table version. The upper 32 bits are the generation.
-fn epoch(number: u64) -> Epoch {
+fn table_version(number: u64) -> TableVersion {
     let generation = u32::try_from(number >> u32::BITS);
-    Epoch {
+    TableVersion {
         generation: generation.expect("half of 64 bits"),
         number: number & u64::from(u32::MAX),
     }
@@ -333,8 +349,8 @@ mod tests {
     use super::*;
     use crate::meta::Switch;
 
-    fn node(id: u64, incarnation: u64) -> Node {
-        Node {
+    fn node(id: u64, incarnation: u64) -> NodeRecord {
+        NodeRecord {
             id: NodeId(id),
             incarnation,
             name: format!("n{id}").into(),
@@ -346,7 +362,7 @@ mod tests {
             zone: "DEFAULT_ZONE".into(),
             weight: 2,
             version: "0.1.0".into(),
-            remembers: true,
+            has_previous_data: true,
         }
     }
 
@@ -361,44 +377,44 @@ mod tests {
         }
     }
 
-    fn changed(epoch: u64) -> Outcome {
-        Ok(Done::Changed { epoch })
+    fn changed(version: u64) -> CommandResult {
+        Ok(ClusterApplied::Changed { version })
     }
 
     #[test]
-    fn a_cluster_begins_once() {
-        let begin = |id| ClusterCommand::Founded {
+    fn a_cluster_is_bootstrapped_once() {
+        let begin = |id| ClusterCommand::Bootstrap {
             cluster: ClusterId(id),
             slots: SlotCount::DEFAULT,
         };
         let mut state = ClusterState::default();
 
         assert_eq!(state.apply(begin(7)), changed(1));
-        assert_eq!(state.apply(begin(7)), Ok(Done::Unchanged));
-        let refused = Err(ClusterRefusal::Founded(ClusterId(7)));
+        assert_eq!(state.apply(begin(7)), Ok(ClusterApplied::Unchanged));
+        let refused = Err(ClusterRefusal::AlreadyBootstrapped(ClusterId(7)));
         assert_eq!(state.apply(begin(8)), refused);
 
         assert_eq!(
-            state.founding().map(|held| held.cluster),
+            state.parameters().map(|current| current.cluster),
             Some(ClusterId(7))
         );
     }
 
     #[test]
-    fn each_change_of_the_nodes_has_a_number_of_its_own_and_a_repetition_has_none() {
+    fn each_node_change_has_a_new_version_and_a_repetition_none() {
         let mut state = ClusterState::default();
 
         assert_eq!(state.apply(joined(1, 10)), changed(1));
         assert_eq!(state.apply(joined(2, 20)), changed(2));
-        assert_eq!(state.apply(joined(1, 10)), Ok(Done::Unchanged));
+        assert_eq!(state.apply(joined(1, 10)), Ok(ClusterApplied::Unchanged));
         assert_eq!(state.apply(left(2, 20)), changed(3));
-        assert_eq!(state.apply(left(2, 20)), Ok(Done::Unchanged));
+        assert_eq!(state.apply(left(2, 20)), Ok(ClusterApplied::Unchanged));
 
         assert_eq!(state.nodes().count(), 1);
     }
 
     #[test]
-    fn a_later_process_of_a_node_ends_the_former_whose_late_word_counts_for_nothing() {
+    fn a_new_incarnation_ends_the_previous_one_and_its_late_commands() {
         let mut state = ClusterState::default();
         state.apply(joined(1, 10)).expect("room");
         state.apply(joined(1, 11)).expect("room");
@@ -407,13 +423,13 @@ mod tests {
         let late_end = state.apply(left(1, 10));
 
         assert_eq!(late, Err(ClusterRefusal::Ended { incarnation: 10 }));
-        assert_eq!(late_end, Ok(Done::Unchanged));
+        assert_eq!(late_end, Ok(ClusterApplied::Unchanged));
         let present = state.node(NodeId(1)).map(|node| node.incarnation);
         assert_eq!(present, Some(11));
     }
 
     #[test]
-    fn who_was_declared_gone_joins_only_as_a_new_process() {
+    fn a_node_declared_down_rejoins_only_as_a_new_incarnation() {
         let mut state = ClusterState::default();
         state.apply(joined(1, 10)).expect("room");
         state.apply(left(1, 10)).expect("it was there");
@@ -426,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_and_what_is_remembered_of_them_have_their_bounds() {
+    fn nodes_and_ended_incarnations_are_bounded() {
         let mut state = ClusterState::default();
         for id in 0..limits::NODES_MAX as u64 {
             state.apply(joined(id, id)).expect("room");
@@ -444,9 +460,9 @@ mod tests {
     }
 
     #[test]
-    fn operators_commands_are_taken_and_refused_as_on_a_node_alone() {
+    fn admin_commands_behave_as_on_a_standalone_node() {
         let mut state = ClusterState::default();
-        let turn = MetaCommand::Turn {
+        let turn = MetaCommand::SetSwitch {
             switch: Switch::StopPush,
             on: true,
             version: 5,
@@ -456,22 +472,22 @@ mod tests {
             version: 6,
         };
 
-        let taken = state.apply(ClusterCommand::Operators(turn));
-        let refused = state.apply(ClusterCommand::Operators(reserved));
+        let taken = state.apply(ClusterCommand::Admin(turn));
+        let refused = state.apply(ClusterCommand::Admin(reserved));
 
-        assert!(matches!(taken, Ok(Done::Operators(_))), "{taken:?}");
+        assert!(matches!(taken, Ok(ClusterApplied::Admin(_))), "{taken:?}");
         assert!(
-            matches!(refused, Err(ClusterRefusal::Operators(_))),
+            matches!(refused, Err(ClusterRefusal::Admin(_))),
             "{refused:?}"
         );
-        assert!(state.operators().is_push_stopped());
+        assert!(state.settings().is_push_stopped());
     }
 
     #[test]
-    fn what_a_node_alone_held_is_adopted_once_and_never_over_something() {
+    fn standalone_settings_are_adopted_only_by_an_empty_cluster() {
         let turned = |version| {
             let mut alone = MetaState::default();
-            let turn = MetaCommand::Turn {
+            let turn = MetaCommand::SetSwitch {
                 switch: Switch::StopPush,
                 on: true,
                 version,
@@ -485,16 +501,16 @@ mod tests {
         let again = state.apply(ClusterCommand::Adopt(turned(5)));
         let other = state.apply(ClusterCommand::Adopt(turned(6)));
 
-        assert_eq!(first, Ok(Done::Adopted));
-        assert_eq!(again, Ok(Done::Unchanged));
+        assert_eq!(first, Ok(ClusterApplied::Adopted));
+        assert_eq!(again, Ok(ClusterApplied::Unchanged));
         assert_eq!(other, Err(ClusterRefusal::NotEmpty));
-        assert_eq!(*state.operators(), *turned(5));
+        assert_eq!(*state.settings(), *turned(5));
     }
 
     /// Returns a bootstrapped cluster.
-    fn founded() -> ClusterState {
+    fn bootstrapped() -> ClusterState {
         let mut state = ClusterState::default();
-        let founded = state.apply(ClusterCommand::Founded {
+        let founded = state.apply(ClusterCommand::Bootstrap {
             cluster: ClusterId(7),
             slots: SlotCount::new(8),
         });
@@ -504,7 +520,7 @@ mod tests {
 
     #[test]
     fn the_first_data_node_gets_all_slots_and_its_successor_what_it_leaves() {
-        let mut state = founded();
+        let mut state = bootstrapped();
         let mut session = node(1, 10);
         session.roles.data = false;
         state
@@ -516,7 +532,7 @@ mod tests {
         state.apply(joined(3, 30)).expect("room");
         let owner = |state: &ClusterState| {
             let table = state.slots().expect("a data node is there");
-            assert_eq!(table.epoch().number, state.epoch());
+            assert_eq!(table.version().number, state.version());
             assert_eq!(table.nodes().len(), state.nodes().count());
             table.row(slots::Slot(3)).owner
         };
@@ -528,48 +544,48 @@ mod tests {
     }
 
     #[test]
-    fn begun_anew_all_numbers_are_above_those_of_the_lost_and_everything_else_stays() {
-        let mut state = founded();
+    fn a_new_generation_raises_all_versions_and_retains_the_rest() {
+        let mut state = bootstrapped();
         state.apply(joined(1, 10)).expect("room");
         let mut lost = state.clone();
         lost.apply(joined(2, 20)).expect("room");
 
-        state.begin_anew();
+        state.start_generation();
 
-        let table = |state: &ClusterState| state.slots().expect("a data node is there").epoch();
+        let table = |state: &ClusterState| state.slots().expect("a data node is there").version();
         assert_eq!((lost.generation(), state.generation()), (0, 1));
         assert!(table(&state) > table(&lost));
         assert_eq!(state.nodes().count(), 1);
         assert_eq!(state.apply(joined(3, 30)), changed((1 << 32) + 1));
         assert_eq!(table(&state).next().number, 2);
-        state.begin_anew();
+        state.start_generation();
         assert_eq!(state.generation(), 2);
     }
 
     #[test]
-    fn slots_change_by_commands_with_numbers_of_the_same_row() {
-        let mut state = founded();
+    fn slot_changes_share_the_version_sequence() {
+        let mut state = bootstrapped();
         state.apply(joined(1, 10)).expect("room");
         state.apply(joined(2, 20)).expect("room");
         let learn = || {
-            ClusterCommand::Slots(Change::Learn {
+            ClusterCommand::Slots(TableChange::Learn {
                 node: NodeId(2),
                 slots: vec![slots::Slot(3)],
             })
         };
 
         assert_eq!(state.apply(learn()), changed(4));
-        assert_eq!(state.apply(learn()), Ok(Done::Unchanged));
+        assert_eq!(state.apply(learn()), Ok(ClusterApplied::Unchanged));
 
         let table = state.slots().expect("a data node is there");
         let learner = table.row(slots::Slot(3)).learner().expect("it learns");
-        assert_eq!(learner.since, table.epoch());
+        assert_eq!(learner.since, table.version());
     }
 
     #[test]
-    fn the_largest_epoch_of_a_snapshot_does_not_wrap_around() {
+    fn the_largest_version_of_a_snapshot_does_not_wrap_around() {
         let mut state = ClusterState {
-            epoch: u64::MAX,
+            version: u64::MAX,
             ..ClusterState::default()
         };
 

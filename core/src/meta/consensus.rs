@@ -7,40 +7,40 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{ClusterCommand, ClusterState, Outcome};
+use super::cluster::{ClusterCommand, ClusterState, CommandResult};
 use crate::model::names::NodeId;
 
 /// An index in the command log. Some indexes hold entries that the state machine never sees.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Place(pub u64);
+pub struct LogIndex(pub u64);
 
 /// The id of one of this process's proposals, returned with its result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Proposal(pub u64);
+pub struct ProposalId(pub u64);
 
 /// Puts commands in a single order.
 pub trait Consensus {
     /// Proposes a command, whichever node is leader. Answered once, by
     /// [`ConsensusEvent::ProposalResult`].
-    fn propose(&mut self, proposal: Proposal, command: ClusterCommand);
+    fn propose(&mut self, proposal: ProposalId, command: ClusterCommand);
 
     /// Returns the next event, if any. Call it until it returns `None`.
-    fn next(&mut self) -> Option<Told>;
+    fn next(&mut self) -> Option<ConsensusEvent>;
 }
 
 /// An event from the consensus layer. Events must be handled in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum ConsensusEvent {
     /// A command is committed at this index. Indexes only increase.
-    Committed(Place, ClusterCommand),
+    Committed(LogIndex, ClusterCommand),
     /// The state after all commands up to this index, which are not delivered individually.
-    Jumped(Place, Box<ClusterState>),
+    Snapshot(LogIndex, Box<ClusterState>),
     /// The leader changed, or this node gained or lost leadership.
     Leadership(Leadership),
     /// The result of a proposal. If it was committed, its command has already been delivered.
-    Answered(Proposal, Result<Outcome, NotCommitted>),
+    ProposalResult(ProposalId, Result<CommandResult, NotCommitted>),
 }
 
 /// The leader, as far as this node knows.
@@ -49,12 +49,12 @@ pub enum Leadership {
     /// There is no leader, or none that a majority has heard from recently. That includes this node
     /// if it was leader.
     #[default]
-    Nobody,
+    NoLeader,
     /// Another node is leader.
-    Follows(NodeId),
+    Follower(NodeId),
     /// This node is leader, and a majority has acknowledged it within the last election timeout. It
     /// has applied everything committed before its term.
-    Leads {
+    Leader {
         /// The Raft term, which increases with each new leader.
         term: u64,
     },
@@ -74,5 +74,6 @@ pub enum NotCommitted {
     Unknown,
     /// This node cannot write its log. The proposal will never be committed.
     #[error("this meta node cannot write its Raft log")]
-    Broken,
+    #[serde(rename = "Broken")]
+    LogFailed,
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{Effect, MetaState, OffApp, OffClient};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
 
 /// What sessions must do to move from one state of the admin settings to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
+pub struct SettingsDifference {
     /// The values whose configurators must be notified.
     pub provided: Vec<DataInfoId>,
     /// The other effects.
@@ -19,7 +19,7 @@ pub struct Difference {
 
 impl MetaState {
     /// Returns the difference from this state to `after`.
-    pub fn difference(&self, after: &Self) -> Difference {
+    pub fn difference(&self, after: &Self) -> SettingsDifference {
         let mut effects = Vec::new();
         match (self.is_push_stopped(), after.is_push_stopped()) {
             (false, true) => effects.push(Effect::PushStopped),
@@ -30,21 +30,21 @@ impl MetaState {
             effects.push(Effect::BlacklistChanged);
         }
         let (publishers, subscribers) = (
-            newly(self, after, |it| it.publishers),
-            newly(self, after, |it| it.subscribers),
+            newly_disabled(self, after, |it| it.publishers),
+            newly_disabled(self, after, |it| it.subscribers),
         );
-        if !publishers.are_none() || !subscribers.are_none() {
+        if !publishers.is_empty() || !subscribers.is_empty() {
             effects.push(Effect::ClientsOff {
                 publishers,
                 subscribers,
             });
         }
-        let mut opened = newly(after, self, |it| it.publishers);
-        opened.add(newly(after, self, |it| it.subscribers));
-        if !opened.are_none() {
+        let mut opened = newly_disabled(after, self, |it| it.publishers);
+        opened.add(newly_disabled(after, self, |it| it.subscribers));
+        if !opened.is_empty() {
             effects.push(Effect::ClientsOpened(opened));
         }
-        Difference {
+        SettingsDifference {
             provided: provided(self, after),
             effects,
         }
@@ -71,16 +71,20 @@ fn off(state: &MetaState) -> Off<'_> {
 }
 
 /// Returns the clients that have this kind of registration disabled in `after` but not in `before`.
-fn newly(before: &MetaState, after: &MetaState, side: fn(&OffClient) -> bool) -> Clients {
-    let was = off(before);
-    let is = off(after);
-    let new = is
+fn newly_disabled(
+    before: &MetaState,
+    after: &MetaState,
+    side: fn(&OffClient) -> bool,
+) -> ClientSelector {
+    let old = off(before);
+    let current = off(after);
+    let new = current
         .iter()
-        .filter(|(whom, client)| side(client) && !was.get(whom).is_some_and(side));
+        .filter(|(key, client)| side(client) && !old.get(key).is_some_and(side));
     let named = new.map(|((_, app), client)| {
         let app = app.cloned();
         let client = *client;
-        OffApp { app, client }.named()
+        OffApp { app, client }.selector_entry()
     });
     named.collect()
 }
@@ -118,11 +122,14 @@ mod tests {
     fn equal_states_differ_in_nothing() {
         let state = after(vec![put("a", 1), MetaCommand::ClientsOff(vec![client(1)])]);
 
-        assert_eq!(state.difference(&state.clone()), Difference::default());
+        assert_eq!(
+            state.difference(&state.clone()),
+            SettingsDifference::default()
+        );
     }
 
     #[test]
-    fn what_came_and_what_went_is_told() {
+    fn additions_and_removals_are_reported() {
         let before = after(vec![
             put("same", 1),
             put("newer", 1),
@@ -135,7 +142,7 @@ mod tests {
         let later = after(vec![
             put("same", 1),
             put("newer", 2),
-            MetaCommand::Turn {
+            MetaCommand::SetSwitch {
                 switch: Switch::StopPush,
                 on: true,
                 version: 1,
@@ -148,17 +155,17 @@ mod tests {
             MetaCommand::ClientsOff(vec![client(2), client(3)]),
         ]);
 
-        let Difference { provided, effects } = before.difference(&later);
+        let SettingsDifference { provided, effects } = before.difference(&later);
 
         let newer = DataInfoId::new("newer", "", "");
         assert!(provided.contains(&newer), "{provided:?}");
         assert!(!provided.contains(&DataInfoId::new("same", "", "")));
         assert!(effects.contains(&Effect::PushStopped));
         assert!(effects.contains(&Effect::BlacklistChanged));
-        let at = |last| Clients::at([IpAddr::from([10, 0, 0, last])]);
+        let at = |last| ClientSelector::by_addresses([IpAddr::from([10, 0, 0, last])]);
         assert!(effects.contains(&Effect::ClientsOff {
             publishers: at(3),
-            subscribers: Clients::default()
+            subscribers: ClientSelector::default()
         }));
         assert!(effects.contains(&Effect::ClientsOpened(at(1))));
     }

@@ -6,30 +6,30 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::cluster::Node;
-use crate::limits::{LEASE, LEASE_LATE, LEASE_RENEW_EVERY};
+use super::cluster::NodeRecord;
+use crate::limits::{LEASE_CHECK_DELAY_MAX, LEASE_RENEW_INTERVAL, LEASE_TTL};
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
 /// The leases of all nodes, tracked by the leader.
 #[derive(Debug, Default)]
-pub struct Leases {
+pub struct NodeLeases {
     /// The term in which this node is leader.
     term: Option<u64>,
     /// Each node's incarnation and last renewal.
-    heard: BTreeMap<NodeId, (u64, Instant)>,
-    looked_at: Instant,
+    renewals: BTreeMap<NodeId, (u64, Instant)>,
+    checked_at: Instant,
     /// Incarnations whose address refuses connections. Tracked even while this node is not leader.
     suspected: BTreeMap<NodeId, u64>,
     /// When nodes were declared down, within the last lease period.
-    said: VecDeque<Instant>,
+    declared_down: VecDeque<Instant>,
 }
 
-impl Leases {
+impl NodeLeases {
     /// Records a lease renewal.
     pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64) {
-        if let Some(held) = self.heard.get_mut(&node) {
-            *held = (incarnation, now);
+        if let Some(lease) = self.renewals.get_mut(&node) {
+            *lease = (incarnation, now);
         }
         self.trust(node);
     }
@@ -46,7 +46,7 @@ impl Leases {
     }
 
     /// Resets the leases because this node is not leader.
-    pub fn follow(&mut self) {
+    pub fn step_down(&mut self) {
         *self = Self {
             suspected: std::mem::take(&mut self.suspected),
             ..Self::default()
@@ -56,53 +56,56 @@ impl Leases {
     /// Returns the incarnations that the leader of this term may declare down. It returns at most a
     /// third of the nodes, but at least one, per lease period. If more are missing, this node is
     /// more likely to be partitioned.
-    pub fn judge<'a>(
+    pub fn expired<'a>(
         &mut self,
         now: Instant,
         term: u64,
-        nodes: impl Iterator<Item = &'a Node>,
+        nodes: impl Iterator<Item = &'a NodeRecord>,
     ) -> Vec<(NodeId, u64)> {
         if self.term.replace(term) != Some(term) {
-            self.heard.clear();
-            self.looked_at = now;
+            self.renewals.clear();
+            self.checked_at = now;
         }
-        let late = now.since(self.looked_at).saturating_sub(LEASE_RENEW_EVERY);
-        self.looked_at = now;
-        if late > LEASE_LATE {
+        let late = now
+            .since(self.checked_at)
+            .saturating_sub(LEASE_RENEW_INTERVAL);
+        self.checked_at = now;
+        if late > LEASE_CHECK_DELAY_MAX {
             // Renewals sent during the delay may still arrive.
-            self.heard
+            self.renewals
                 .values_mut()
-                .for_each(|(_, heard)| *heard = *heard + late);
+                .for_each(|(_, renewed_at)| *renewed_at = *renewed_at + late);
         }
         let nodes: BTreeMap<_, _> = nodes.map(|node| (node.id, node.incarnation)).collect();
-        self.heard.retain(|id, _| nodes.contains_key(id));
+        self.renewals.retain(|id, _| nodes.contains_key(id));
         self.suspected
             .retain(|id, incarnation| nodes.get(id) == Some(incarnation));
         for (&id, &incarnation) in &nodes {
-            let held = self.heard.entry(id).or_insert((incarnation, now));
-            if held.0 != incarnation {
-                *held = (incarnation, now);
+            let lease = self.renewals.entry(id).or_insert((incarnation, now));
+            if lease.0 != incarnation {
+                *lease = (incarnation, now);
             }
         }
         while self
-            .said
+            .declared_down
             .front()
-            .is_some_and(|said| now.since(*said) > LEASE)
+            .is_some_and(|declared_at| now.since(*declared_at) > LEASE_TTL)
         {
-            self.said.pop_front();
+            self.declared_down.pop_front();
         }
-        let may_say = (nodes.len() / 3).max(1).saturating_sub(self.said.len());
+        let allowed = (nodes.len() / 3)
+            .max(1)
+            .saturating_sub(self.declared_down.len());
         let suspected = &self.suspected;
-        let silent = self
-            .heard
-            .iter()
-            .filter(|(id, (_, heard))| now.since(*heard) > LEASE || suspected.contains_key(id));
+        let silent = self.renewals.iter().filter(|(id, (_, renewed_at))| {
+            now.since(*renewed_at) > LEASE_TTL || suspected.contains_key(id)
+        });
         let gone: Vec<_> = silent
             .map(|(&id, &(incarnation, _))| (id, incarnation))
-            .take(may_say)
+            .take(allowed)
             .collect();
         // Bounded by a third of the nodes.
-        self.said.extend(gone.iter().map(|_| now));
+        self.declared_down.extend(gone.iter().map(|_| now));
         gone
     }
 }
@@ -114,8 +117,8 @@ mod tests {
     use super::*;
     use crate::cluster::link::{Advertised, Roles};
 
-    fn nodes(count: u64) -> Vec<Node> {
-        let node = |id| Node {
+    fn nodes(count: u64) -> Vec<NodeRecord> {
+        let node = |id| NodeRecord {
             id: NodeId(id),
             incarnation: id * 10,
             name: "n".into(),
@@ -124,7 +127,7 @@ mod tests {
             zone: "z".into(),
             weight: 1,
             version: "v".into(),
-            remembers: true,
+            has_previous_data: true,
         };
         (1..=count).map(node).collect()
     }
@@ -134,54 +137,64 @@ mod tests {
     }
 
     /// Checks every 300 ms, more often than required, with these nodes renewing each time.
-    fn run(leases: &mut Leases, all: &[Node], ms: std::ops::Range<u64>, renew: &[u64]) -> Vec<u64> {
+    fn run(
+        leases: &mut NodeLeases,
+        all: &[NodeRecord],
+        ms: std::ops::Range<u64>,
+        renew: &[u64],
+    ) -> Vec<u64> {
         let mut gone = Vec::new();
         for now in ms.step_by(300).map(at) {
             for &id in renew {
                 leases.renew(now, NodeId(id), id * 10);
             }
-            gone.extend(leases.judge(now, 1, all.iter()).iter().map(|(id, _)| id.0));
+            gone.extend(
+                leases
+                    .expired(now, 1, all.iter())
+                    .iter()
+                    .map(|(id, _)| id.0),
+            );
         }
         gone
     }
 
     #[test]
-    fn who_does_not_renew_is_gone_after_a_lease_and_who_does_stays() {
-        let (all, mut leases) = (nodes(3), Leases::default());
+    fn only_a_node_that_does_not_renew_expires() {
+        let (all, mut leases) = (nodes(3), NodeLeases::default());
 
         assert!(run(&mut leases, &all, 0..1_800, &[1, 2]).is_empty());
         assert_eq!(run(&mut leases, &all, 1_800..2_100, &[1, 2]), [3]);
     }
 
     #[test]
-    fn where_nobody_listens_any_more_a_node_is_gone_at_once_unless_it_is_back() {
-        let (all, mut leases) = (nodes(3), Leases::default());
+    fn a_suspected_node_expires_at_once_unless_it_is_back() {
+        let (all, mut leases) = (nodes(3), NodeLeases::default());
         run(&mut leases, &all, 0..600, &[1, 2, 3]);
 
-        leases.follow();
+        leases.step_down();
         leases.suspect(NodeId(1), 9);
         leases.suspect(NodeId(2), 20);
         leases.suspect(NodeId(3), 30);
         leases.trust(NodeId(2));
 
-        assert_eq!(leases.judge(at(700), 2, all.iter()), [(NodeId(3), 30)]);
+        assert_eq!(leases.expired(at(700), 2, all.iter()), [(NodeId(3), 30)]);
     }
 
     #[test]
-    fn a_new_leader_and_one_that_was_late_give_everybody_time() {
-        let (all, mut leases) = (nodes(3), Leases::default());
+    fn a_new_or_delayed_leader_extends_all_leases() {
+        let (all, mut leases) = (nodes(3), NodeLeases::default());
         run(&mut leases, &all, 0..1_500, &[]);
 
-        let new = leases.judge(at(1_800), 2, all.iter());
-        let late = leases.judge(at(9_000), 2, all.iter());
+        let new = leases.expired(at(1_800), 2, all.iter());
+        let late = leases.expired(at(9_000), 2, all.iter());
 
         assert_eq!((new, late), (Vec::new(), Vec::new()));
-        assert_eq!(leases.judge(at(9_300), 2, all.iter()), []);
+        assert_eq!(leases.expired(at(9_300), 2, all.iter()), []);
     }
 
     #[test]
-    fn at_most_a_third_is_gone_in_the_time_of_a_lease() {
-        let (all, mut leases) = (nodes(6), Leases::default());
+    fn at_most_a_third_expires_per_lease_period() {
+        let (all, mut leases) = (nodes(6), NodeLeases::default());
 
         let gone = run(&mut leases, &all, 0..3_000, &[1]);
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::slots::plan::{self, Refill};
-use crate::cluster::slots::{Change, Epoch, Table};
+use crate::cluster::slots::{SlotTable, TableChange, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
@@ -20,23 +20,23 @@ pub struct Planner {
     /// When that set last changed.
     same_since: Instant,
     lost: BTreeMap<NodeId, Instant>,
-    last: Option<Plan>,
+    last: Option<LastPlan>,
 }
 
 /// The inputs and result of the last plan.
 #[derive(Clone, Copy, Debug)]
-struct Plan {
-    epoch: Epoch,
+struct LastPlan {
+    table_version: TableVersion,
     refill: Refill,
-    copies: usize,
-    is_calm: bool,
+    replicas: usize,
+    is_stable: bool,
     at: Instant,
     is_empty: bool,
 }
 
 impl Planner {
     /// Records a newer slot table.
-    pub fn follow(&mut self, now: Instant, table: &Table) {
+    pub fn on_table(&mut self, now: Instant, table: &SlotTable) {
         let data = table.nodes().iter().filter(|node| node.roles.data);
         let nodes: Vec<_> = data.map(|node| (node.id, node.incarnation)).collect();
         let is_there = |node: NodeId| nodes.iter().any(|&(id, _)| id == node);
@@ -57,33 +57,34 @@ impl Planner {
     pub fn next(
         &mut self,
         now: Instant,
-        table: &Table,
-        copies: usize,
-        is_kept: bool,
-    ) -> Vec<Change> {
-        let refill = if is_kept {
+        table: &SlotTable,
+        replicas: usize,
+        is_paused: bool,
+    ) -> Vec<TableChange> {
+        let refill = if is_paused {
             Refill::LastOnly
         } else {
             self.refill(now)
         };
-        let is_calm = now.since(self.same_since) >= limits::NODES_CALM;
+        let is_stable = now.since(self.same_since) >= limits::MEMBERSHIP_STABLE_AFTER;
         let is_planned = self.last.is_some_and(|last| {
-            let is_lost = now.since(last.at) >= limits::PLANNED_AGAIN_AFTER && !last.is_empty;
-            let is_same = (last.epoch, last.refill, last.copies) == (table.epoch(), refill, copies);
-            is_same && last.is_calm == is_calm && !is_lost
+            let is_lost = now.since(last.at) >= limits::PLAN_RETRY && !last.is_empty;
+            let is_same = (last.table_version, last.refill, last.replicas)
+                == (table.version(), refill, replicas);
+            is_same && last.is_stable == is_stable && !is_lost
         });
         if is_planned {
             return Vec::new();
         }
-        let mut changes = plan::next(table, copies, refill);
-        if changes.is_empty() && is_calm {
+        let mut changes = plan::next(table, replicas, refill);
+        if changes.is_empty() && is_stable {
             changes.extend(plan::settled(table));
         }
-        self.last = Some(Plan {
-            epoch: table.epoch(),
+        self.last = Some(LastPlan {
+            table_version: table.version(),
             refill,
-            copies,
-            is_calm,
+            replicas,
+            is_stable,
             at: now,
             is_empty: changes.is_empty(),
         });
@@ -107,57 +108,60 @@ mod tests {
 
     use super::*;
     use crate::cluster::link::Roles;
-    use crate::cluster::slots::{Node, NodeState, SlotCount};
+    use crate::cluster::slots::{NodeState, SlotCount, SlotTableNode};
     use crate::model::names::Incarnation;
 
     const START: Instant = Instant(1_000_000_000);
     const SOON: Duration = Duration::from_millis(1);
 
-    fn node(id: u64) -> Node {
-        Node {
+    fn node(id: u64) -> SlotTableNode {
+        SlotTableNode {
             id: NodeId(id),
             incarnation: Incarnation(id),
             roles: Roles::ALL,
             weight: 1,
             state: NodeState::Working,
-            remembers: true,
+            has_previous_data: true,
         }
     }
 
     /// Returns a table in which each slot has an owner and two replicas.
-    fn table() -> Table {
+    fn table() -> SlotTable {
         let nodes: Vec<_> = (1..=4).map(node).collect();
-        let wanted = crate::cluster::slots::assigner::found(&nodes, SlotCount::new(16), 3);
-        let mut table = Table::founded(nodes, Vec::new(), &wanted);
-        let rows = table.rows().map(|(slot, row)| (slot, row.counter));
-        let complete =
-            rows.map(|(slot, counter)| crate::cluster::slots::Complete { slot, counter });
-        let complete = Change::Complete(complete.collect());
-        let epoch = table.epoch().next();
-        table.apply(&complete, epoch);
+        let targets =
+            crate::cluster::slots::assigner::assign_initial(&nodes, SlotCount::new(16), 3);
+        let mut table = SlotTable::from_targets(nodes, Vec::new(), &targets);
+        let rows = table.rows().map(|(slot, row)| (slot, row.epoch));
+        let complete = rows.map(|(slot, slot_epoch)| crate::cluster::slots::TakeoverReport {
+            slot,
+            epoch: slot_epoch,
+        });
+        let complete = TableChange::Complete(complete.collect());
+        let version = table.version().next();
+        table.apply(&complete, version);
         table
     }
 
-    fn without(table: &Table, id: u64) -> Table {
+    fn without(table: &SlotTable, id: u64) -> SlotTable {
         let mut table = table.clone();
-        let epoch = table.epoch().next();
-        assert!(table.lose(NodeId(id), Incarnation(id), epoch));
+        let version = table.version().next();
+        assert!(table.mark_down(NodeId(id), Incarnation(id), version));
         table
     }
 
-    fn refills(changes: &[Change]) -> bool {
+    fn refills(changes: &[TableChange]) -> bool {
         let mut changes = changes.iter();
-        changes.any(|it| matches!(it, Change::Follow { .. }))
+        changes.any(|it| matches!(it, TableChange::Follow { .. }))
     }
 
     #[test]
-    fn a_table_is_planned_for_once_and_again_where_that_came_to_nothing() {
+    fn a_table_is_planned_once_and_again_if_the_plan_was_lost() {
         let (mut planner, table) = (Planner::default(), without(&table(), 4));
-        planner.follow(START, &table);
+        planner.on_table(START, &table);
 
         let planned = planner.next(START, &table, 3, false);
         let at_once = planner.next(START + SOON, &table, 3, false);
-        let later = planner.next(START + limits::PLANNED_AGAIN_AFTER, &table, 3, false);
+        let later = planner.next(START + limits::PLAN_RETRY, &table, 3, false);
 
         assert!(!planned.is_empty());
         assert!(at_once.is_empty());
@@ -165,11 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_lost_may_come_back_before_others_get_all_its_copies() {
+    fn replicas_of_a_lost_node_are_rebuilt_only_after_a_delay() {
         let (mut planner, table) = (Planner::default(), table());
-        planner.follow(START, &table);
+        planner.on_table(START, &table);
         let fewer = without(&table, 4);
-        planner.follow(START, &fewer);
+        planner.on_table(START, &fewer);
 
         let at_once = planner.next(START, &fewer, 3, false);
         let after = planner.next(START + limits::REFILL_AFTER, &fewer, 3, false);
@@ -179,42 +183,50 @@ mod tests {
     }
 
     #[test]
-    fn what_keepers_had_is_given_up_once_the_nodes_have_been_the_same_for_long() {
+    fn previous_replicas_are_forgotten_once_membership_is_stable() {
         let (mut planner, table) = (Planner::default(), table());
-        planner.follow(START, &table);
+        planner.on_table(START, &table);
         let mut back = without(&table, 4);
-        let epoch = back.epoch().next();
-        back.join(node(4), epoch);
-        planner.follow(START, &back);
+        let version = back.version().next();
+        back.join(node(4), version);
+        planner.on_table(START, &back);
         // Only forgetting the previous replicas remains.
-        let is_settled = |(_, row): (_, &crate::cluster::slots::Row)| row.is_settled();
+        let is_settled = |(_, row): (_, &crate::cluster::slots::SlotRow)| row.is_settled();
         assert!(back.rows().any(is_settled) && plan::settled(&back).is_some());
 
         let mut planned = Vec::new();
-        let (mut now, end) = (START, START + limits::NODES_CALM);
+        let (mut now, end) = (START, START + limits::MEMBERSHIP_STABLE_AFTER);
         while now <= end {
             planned = planner.next(now, &back, 1, false);
             for change in &planned {
-                let epoch = back.epoch().next();
-                back.apply(change, epoch);
+                let version = back.version().next();
+                back.apply(change, version);
             }
-            assert!(now == end || back.rows().any(|(_, row)| !row.keepers.is_empty()));
+            assert!(
+                now == end
+                    || back
+                        .rows()
+                        .any(|(_, row)| !row.previous_replicas.is_empty())
+            );
             now = now + Duration::from_secs(1);
         }
 
-        assert!(matches!(planned[..], [Change::Settled(_)]), "{planned:?}");
+        assert!(
+            matches!(planned[..], [TableChange::Settled(_)]),
+            "{planned:?}"
+        );
     }
 
     #[test]
     fn a_node_that_is_back_is_not_waited_for() {
         let (mut planner, table) = (Planner::default(), table());
-        planner.follow(START, &table);
+        planner.on_table(START, &table);
         let fewer = without(&table, 4);
-        planner.follow(START, &fewer);
+        planner.on_table(START, &fewer);
         let mut back = fewer.clone();
-        let epoch = back.epoch().next();
-        back.join(node(4), epoch);
-        planner.follow(START + SOON, &back);
+        let version = back.version().next();
+        back.join(node(4), version);
+        planner.on_table(START + SOON, &back);
 
         assert_eq!(planner.refill(START + SOON), Refill::All);
     }

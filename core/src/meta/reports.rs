@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::slots::OwnerReport;
-use crate::cluster::slots::{Change, Complete, Level, Slot, Table};
+use crate::cluster::slots::{InSyncReport, Slot, SlotTable, TableChange, TakeoverReport};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
@@ -14,63 +14,61 @@ use crate::model::names::NodeId;
 /// The reports that no table reflects yet. Bounded by the slots, since only the latest report for
 /// each is stored.
 #[derive(Debug, Default)]
-pub struct Reports {
-    complete: BTreeMap<Slot, Complete>,
-    level: BTreeMap<Slot, Level>,
+pub struct PendingReports {
+    complete: BTreeMap<Slot, TakeoverReport>,
+    in_sync: BTreeMap<Slot, InSyncReport>,
     /// When all reports were last proposed, or `None` if some never were.
-    said: Option<Instant>,
+    proposed_at: Option<Instant>,
 }
 
-impl Reports {
+impl PendingReports {
     /// Adds an owner's report.
     pub fn add(&mut self, report: OwnerReport) {
         match report {
             OwnerReport::Complete(complete) => {
                 self.complete.insert(complete.slot, complete);
             }
-            OwnerReport::Level(level) => {
-                self.level.insert(level.slot, level);
+            OwnerReport::InSync(in_sync) => {
+                self.in_sync.insert(in_sync.slot, in_sync);
             }
         }
-        self.said = None;
+        self.proposed_at = None;
     }
 
     /// Discards the reports that this table reflects or makes obsolete.
-    pub fn follow(&mut self, table: &Table, me: NodeId) {
+    pub fn on_table(&mut self, table: &SlotTable, me: NodeId) {
         self.complete.retain(|&slot, report| {
             let row = table.find_row(slot);
-            row.is_some_and(|row| {
-                row.owner == me && row.counter == report.counter && !row.is_complete
-            })
+            row.is_some_and(|row| row.owner == me && row.epoch == report.epoch && !row.is_complete)
         });
-        self.level.retain(|&slot, report| {
+        self.in_sync.retain(|&slot, report| {
             let Some(row) = table.find_row(slot) else {
                 return false;
             };
             let learner = row.learner();
             let is_there = learner.is_some_and(|it| {
-                let life = table.node(it.node).map(|node| node.incarnation);
+                let incarnation = table.node(it.node).map(|node| node.incarnation);
                 (it.node, it.since) == (report.learner, report.since)
-                    && life == Some(report.incarnation)
+                    && incarnation == Some(report.incarnation)
             });
-            row.owner == me && row.counter == report.counter && is_there
+            row.owner == me && row.epoch == report.epoch && is_there
         });
     }
 
     /// Returns the changes to propose, if any are due.
-    pub fn due(&mut self, now: Instant) -> Vec<Change> {
-        let is_said = |at: Instant| now.since(at) < limits::REPORTED_AGAIN_AFTER;
-        if self.said.is_some_and(is_said) {
+    pub fn due(&mut self, now: Instant) -> Vec<TableChange> {
+        let is_proposed = |at: Instant| now.since(at) < limits::REPORT_RETRY;
+        if self.proposed_at.is_some_and(is_proposed) {
             return Vec::new();
         }
-        self.said = Some(now);
+        self.proposed_at = Some(now);
         let complete: Vec<_> = self.complete.values().copied().collect();
-        let level: Vec<_> = self.level.values().copied().collect();
+        let in_sync: Vec<_> = self.in_sync.values().copied().collect();
         let complete = complete.chunks(limits::REPORTS_PER_CHANGE_MAX);
-        let level = level.chunks(limits::REPORTS_PER_CHANGE_MAX);
-        let complete = complete.map(|some| Change::Complete(some.into()));
+        let in_sync = in_sync.chunks(limits::REPORTS_PER_CHANGE_MAX);
+        let complete = complete.map(|some| TableChange::Complete(some.into()));
         complete
-            .chain(level.map(|some| Change::Level(some.into())))
+            .chain(in_sync.map(|some| TableChange::InSync(some.into())))
             .collect()
     }
 }
@@ -81,120 +79,120 @@ mod tests {
 
     use super::*;
     use crate::cluster::link::Roles;
-    use crate::cluster::slots::{Epoch, Follower, Node, NodeState, Row};
+    use crate::cluster::slots::{NodeState, SlotFollower, SlotRow, SlotTableNode, TableVersion};
     use crate::model::names::Incarnation;
 
     const ME: NodeId = NodeId(1);
     const LEARNER: NodeId = NodeId(2);
     const START: Instant = Instant(1_000_000_000);
 
-    fn table(row: Row) -> Table {
-        let nodes = [ME, LEARNER].map(|id| Node {
+    fn table(row: SlotRow) -> SlotTable {
+        let nodes = [ME, LEARNER].map(|id| SlotTableNode {
             id,
             incarnation: Incarnation(id.0),
             roles: Roles::ALL,
             weight: 1,
             state: NodeState::Working,
-            remembers: true,
+            has_previous_data: true,
         });
         let rows = vec![row; 2];
-        Table::new(Epoch::default(), nodes.into(), Vec::new(), rows)
+        SlotTable::new(TableVersion::default(), nodes.into(), Vec::new(), rows)
     }
 
-    fn incomplete() -> Row {
-        Row {
+    fn incomplete() -> SlotRow {
+        SlotRow {
             is_complete: false,
-            ..Row::of(ME)
+            ..SlotRow::owned_by(ME)
         }
     }
 
-    fn learning() -> Row {
-        let mut row = Row::of(ME);
-        row.followers.push(Follower {
+    fn learning() -> SlotRow {
+        let mut row = SlotRow::owned_by(ME);
+        row.followers.push(SlotFollower {
             node: LEARNER,
-            since: Epoch::default(),
+            since: TableVersion::default(),
             is_learner: true,
         });
         row
     }
 
-    fn complete() -> Complete {
-        Complete {
+    fn complete() -> TakeoverReport {
+        TakeoverReport {
             slot: Slot(1),
-            counter: Row::of(ME).counter,
+            epoch: SlotRow::owned_by(ME).epoch,
         }
     }
 
-    fn level(incarnation: u64) -> Level {
-        Level {
+    fn in_sync(incarnation: u64) -> InSyncReport {
+        InSyncReport {
             slot: Slot(1),
-            counter: Row::of(ME).counter,
+            epoch: SlotRow::owned_by(ME).epoch,
             learner: LEARNER,
             incarnation: Incarnation(incarnation),
-            since: Epoch::default(),
+            since: TableVersion::default(),
         }
     }
 
     #[test]
-    fn a_report_is_said_at_once_and_again_until_a_table_shows_it() {
-        let mut reports = Reports::default();
+    fn a_report_is_proposed_until_a_table_reflects_it() {
+        let mut reports = PendingReports::default();
         reports.add(OwnerReport::Complete(complete()));
-        let wanted = [Change::Complete(vec![complete()])];
+        let expected = [TableChange::Complete(vec![complete()])];
 
-        assert_eq!(reports.due(START), wanted);
-        reports.follow(&table(incomplete()), ME);
+        assert_eq!(reports.due(START), expected);
+        reports.on_table(&table(incomplete()), ME);
         assert_eq!(reports.due(START + Duration::from_millis(1)), []);
-        assert_eq!(reports.due(START + limits::REPORTED_AGAIN_AFTER), wanted);
+        assert_eq!(reports.due(START + limits::REPORT_RETRY), expected);
 
-        reports.follow(&table(Row::of(ME)), ME);
-        assert_eq!(reports.due(START + 2 * limits::REPORTED_AGAIN_AFTER), []);
+        reports.on_table(&table(SlotRow::owned_by(ME)), ME);
+        assert_eq!(reports.due(START + 2 * limits::REPORT_RETRY), []);
     }
 
     #[test]
-    fn what_another_owner_or_ownership_would_report_is_said_no_more() {
+    fn a_report_for_another_owner_or_epoch_is_discarded() {
         let rows = [
-            Row {
+            SlotRow {
                 owner: LEARNER,
                 ..incomplete()
             },
-            Row {
-                counter: Row::of(ME).counter.next(),
+            SlotRow {
+                epoch: SlotRow::owned_by(ME).epoch.next(),
                 ..incomplete()
             },
         ];
         for row in rows {
-            let mut reports = Reports::default();
+            let mut reports = PendingReports::default();
             reports.add(OwnerReport::Complete(complete()));
 
-            reports.follow(&table(row), ME);
+            reports.on_table(&table(row), ME);
 
             assert_eq!(reports.due(START), []);
         }
     }
 
     #[test]
-    fn a_learner_is_level_in_the_life_that_the_table_has() {
-        for (life, is_said) in [(LEARNER.0, true), (7, false)] {
-            let mut reports = Reports::default();
-            reports.add(OwnerReport::Level(level(life)));
+    fn an_in_sync_report_needs_the_learners_current_incarnation() {
+        for (incarnation, is_proposed) in [(LEARNER.0, true), (7, false)] {
+            let mut reports = PendingReports::default();
+            reports.add(OwnerReport::InSync(in_sync(incarnation)));
 
-            reports.follow(&table(learning()), ME);
+            reports.on_table(&table(learning()), ME);
 
-            assert_eq!(!reports.due(START).is_empty(), is_said);
+            assert_eq!(!reports.due(START).is_empty(), is_proposed);
         }
     }
 
     #[test]
     fn many_reports_go_in_changes_of_a_bounded_length() {
-        let mut reports = Reports::default();
+        let mut reports = PendingReports::default();
         let most = u16::try_from(limits::REPORTS_PER_CHANGE_MAX).expect("few");
         for slot in 0..=most {
             let slot = Slot(slot);
-            reports.add(OwnerReport::Complete(Complete { slot, ..complete() }));
+            reports.add(OwnerReport::Complete(TakeoverReport { slot, ..complete() }));
         }
 
         let lengths = reports.due(START).into_iter().map(|change| match change {
-            Change::Complete(some) => some.len(),
+            TableChange::Complete(some) => some.len(),
             other => panic!("{other:?}"),
         });
 
@@ -204,11 +202,11 @@ mod tests {
     #[test]
     fn reports_about_slots_outside_the_table_are_discarded() {
         let slot = Slot(2);
-        let mut reports = Reports::default();
-        reports.add(OwnerReport::Complete(Complete { slot, ..complete() }));
-        reports.add(OwnerReport::Level(Level { slot, ..level(2) }));
+        let mut reports = PendingReports::default();
+        reports.add(OwnerReport::Complete(TakeoverReport { slot, ..complete() }));
+        reports.add(OwnerReport::InSync(InSyncReport { slot, ..in_sync(2) }));
 
-        reports.follow(&table(incomplete()), ME);
+        reports.on_table(&table(incomplete()), ME);
 
         assert_eq!(reports.due(START), []);
     }

@@ -3,13 +3,13 @@
 //! The lookup is here because `protocol`, which defines the settings, may not import `meta`.
 
 use crate::model::names::DataInfoId;
-use crate::protocol::nacos::Settings;
+use crate::protocol::nacos::ServiceSettings;
 
 use super::state::MetaState;
 
-impl Settings {
+impl ServiceSettings {
     /// The stored settings of `service`, or the defaults if there are none.
-    pub fn of(service: &DataInfoId, operators: &MetaState) -> Self {
+    pub fn load(service: &DataInfoId, operators: &MetaState) -> Self {
         let stored = operators.provided(&Self::id(service));
         let stored = stored.and_then(|stored| stored.value.as_deref());
         let settings = stored.and_then(|stored| serde_json::from_str(stored).ok());
@@ -23,34 +23,37 @@ mod tests {
 
     use super::*;
     use crate::meta::MetaCommand;
-    use crate::protocol::nacos::settings::Check;
+    use crate::protocol::nacos::settings::InstanceCheck;
 
     #[test]
-    fn settings_come_back_as_they_were_stored_and_know_their_service() {
+    fn settings_round_trip_and_their_id_names_the_service() {
         let service = DataInfoId::new("a@@b", "dev", "G");
-        let settings = Settings {
+        let settings = ServiceSettings {
             protect_threshold: 0.5,
             metadata: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
             checks: BTreeMap::from([(
                 "EAST".to_owned(),
-                Check::Http {
+                InstanceCheck::Http {
                     path: "/health".to_owned(),
                 },
             )]),
         };
         let mut operators = MetaState::default();
-        assert_eq!(Settings::of(&service, &operators), Settings::default());
+        assert_eq!(
+            ServiceSettings::load(&service, &operators),
+            ServiceSettings::default()
+        );
 
         let put = MetaCommand::Put {
-            data_info_id: Settings::id(&service),
+            data_info_id: ServiceSettings::id(&service),
             version: 1,
             value: settings.value(),
         };
         operators.apply(put).expect("there is room");
 
-        assert_eq!(Settings::of(&service, &operators), settings);
-        let id = Settings::id(&service);
-        assert_eq!(Settings::service(&id), Some(service.clone()));
-        assert_eq!(Settings::service(&service), None);
+        assert_eq!(ServiceSettings::load(&service, &operators), settings);
+        let id = ServiceSettings::id(&service);
+        assert_eq!(ServiceSettings::service(&id), Some(service.clone()));
+        assert_eq!(ServiceSettings::service(&service), None);
     }
 }

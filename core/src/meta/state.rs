@@ -9,10 +9,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Applied, Blacklist, Effect, MetaCommand, OffApp, OffClient, Refusal, Side, Switch, copies_id,
+    AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
+    RegistrationSide, Switch, replicas_id,
 };
 use crate::limits;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
 
 /// All admin settings.
@@ -51,7 +52,7 @@ pub struct OffSince {
 impl MetaState {
     /// Applies a command, or returns why it is refused. The proposer needs the result, and every
     /// node acts on the effect.
-    pub fn apply(&mut self, command: MetaCommand) -> Result<Applied, Refusal> {
+    pub fn apply(&mut self, command: MetaCommand) -> Result<AppliedCommand, MetaRefusal> {
         match command {
             MetaCommand::Put {
                 data_info_id,
@@ -62,11 +63,11 @@ impl MetaState {
                 data_info_id,
                 version,
             } => self.remove(data_info_id, version),
-            MetaCommand::Turn {
+            MetaCommand::SetSwitch {
                 switch,
                 on,
                 version,
-            } => self.turn(switch, on, version),
+            } => self.set_switch(switch, on, version),
             MetaCommand::Blacklist {
                 blacklist,
                 text,
@@ -76,15 +77,15 @@ impl MetaState {
                 let whole = clients
                     .into_iter()
                     .map(|client| OffApp { app: None, client });
-                self.take_off(whole.collect())
+                self.disable_clients(whole.collect())
             }
-            MetaCommand::ClientsOpen(ips) => Ok(self.take_on(ips)),
-            MetaCommand::AppsOff(clients) => self.take_off(clients),
-            MetaCommand::AppsOpen(apps) => Ok(self.take_apps_on(apps)),
+            MetaCommand::ClientsOpen(ips) => Ok(self.enable_addresses(ips)),
+            MetaCommand::AppsOff(clients) => self.disable_clients(clients),
+            MetaCommand::AppsOpen(apps) => Ok(self.enable_apps(apps)),
             MetaCommand::Shutdown { requested } => self.set_shutdown(requested),
-            MetaCommand::Copies { copies, version } => {
+            MetaCommand::SetReplicas { copies, version } => {
                 let value = copies.max(1).to_string().into();
-                Ok(self.store_setting(copies_id(), version, value, Effect::Nothing))
+                Ok(self.store_setting(replicas_id(), version, value, Effect::Nothing))
             }
         }
     }
@@ -96,32 +97,32 @@ impl MetaState {
 
     /// Returns whether operators have paused the expiry of publishers whose sessions or clients are
     /// gone.
-    pub fn holds_graces(&self) -> bool {
+    pub fn is_expiry_paused(&self) -> bool {
         self.switch(Switch::DatumExpire) == Some(false)
     }
 
     /// Returns whether operators have paused rebalancing.
-    pub fn are_slots_kept(&self) -> bool {
+    pub fn is_rebalancing_paused(&self) -> bool {
         self.switch(Switch::SlotMoves) == Some(false)
     }
 
     /// Returns the number of nodes that store each service, if operators set it at runtime.
-    pub fn copies(&self) -> Option<u8> {
-        let held = self.provided.get(&copies_id())?;
-        held.value.as_deref()?.parse().ok()
+    pub fn replicas(&self) -> Option<u8> {
+        let stored = self.provided.get(&replicas_id())?;
+        stored.value.as_deref()?.parse().ok()
     }
 
     /// Returns whether a client's publishers, or subscribers, are refused.
-    pub fn is_blacklisted(&self, side: Side, ip: IpAddr) -> bool {
+    pub fn is_blacklisted(&self, side: RegistrationSide, ip: IpAddr) -> bool {
         let list = match side {
-            Side::Publisher => &self.blacklist.publishers,
-            Side::Subscriber => &self.blacklist.subscribers,
+            RegistrationSide::Publisher => &self.blacklist.publishers,
+            RegistrationSide::Subscriber => &self.blacklist.subscribers,
         };
         !list.is_empty() && list.contains(&ip.to_canonical())
     }
 
     /// Returns whether this kind of registration is disabled for a client of this application.
-    pub fn is_client_off(&self, side: Side, ip: IpAddr, app: &str) -> bool {
+    pub fn is_client_off(&self, side: RegistrationSide, ip: IpAddr, app: &str) -> bool {
         if self.off.is_empty() && self.apps_off.is_empty() {
             return false;
         }
@@ -130,8 +131,8 @@ impl MetaState {
         let of_app = self.apps_off.get(&ip).and_then(|apps| apps.get(app));
         let mut entries = whole.into_iter().chain(of_app);
         entries.any(|off| match side {
-            Side::Publisher => off.client.publishers,
-            Side::Subscriber => off.client.subscribers,
+            RegistrationSide::Publisher => off.client.publishers,
+            RegistrationSide::Subscriber => off.client.subscribers,
         })
     }
 
@@ -164,11 +165,11 @@ impl MetaState {
     /// Returns whether exactly this entry is disabled.
     pub fn is_off(&self, off: &OffApp) -> bool {
         let ip = off.client.ip.to_canonical();
-        let held = match &off.app {
+        let stored = match &off.app {
             None => self.off.get(&ip),
             Some(app) => self.apps_off.get(&ip).and_then(|apps| apps.get(app)),
         };
-        held.is_some_and(|held| held.client == OffClient { ip, ..off.client })
+        stored.is_some_and(|stored| stored.client == OffClient { ip, ..off.client })
     }
 
     /// Iterates over the disabled applications, in address order.
@@ -191,16 +192,16 @@ impl MetaState {
         data_info_id: DataInfoId,
         version: i64,
         value: Arc<str>,
-    ) -> Result<Applied, Refusal> {
+    ) -> Result<AppliedCommand, MetaRefusal> {
         check_not_reserved(&data_info_id)?;
-        let held = self.provided.get(&data_info_id);
-        match held {
-            Some(held) if held.version == version && held.value.as_ref() == Some(&value) => {
+        let stored = self.provided.get(&data_info_id);
+        match stored {
+            Some(stored) if stored.version == version && stored.value.as_ref() == Some(&value) => {
                 return Ok(unchanged(version));
             }
-            Some(held) if held.version >= version => {
-                return Err(Refusal::NotNewer {
-                    held: held.version,
+            Some(stored) if stored.version >= version => {
+                return Err(MetaRefusal::NotNewer {
+                    held: stored.version,
                     given: version,
                 });
             }
@@ -210,27 +211,36 @@ impl MetaState {
         Ok(self.store(data_info_id, version, Some(value), Effect::Nothing))
     }
 
-    fn remove(&mut self, data_info_id: DataInfoId, version: i64) -> Result<Applied, Refusal> {
+    fn remove(
+        &mut self,
+        data_info_id: DataInfoId,
+        version: i64,
+    ) -> Result<AppliedCommand, MetaRefusal> {
         check_not_reserved(&data_info_id)?;
-        let Some(held) = self.provided.get(&data_info_id) else {
+        let Some(stored) = self.provided.get(&data_info_id) else {
             return Ok(unchanged(version));
         };
-        if held.value.is_none() {
-            return Ok(unchanged(held.version));
+        if stored.value.is_none() {
+            return Ok(unchanged(stored.version));
         }
-        if held.version > version {
-            return Err(Refusal::NotNewer {
-                held: held.version,
+        if stored.version > version {
+            return Err(MetaRefusal::NotNewer {
+                held: stored.version,
                 given: version,
             });
         }
         // A client drops a value only for a newer version, but operators often pass the version
         // that they are removing.
-        let version = version.max(held.version.saturating_add(1));
+        let version = version.max(stored.version.saturating_add(1));
         Ok(self.store(data_info_id, version, None, Effect::Nothing))
     }
 
-    fn turn(&mut self, switch: Switch, on: bool, version: i64) -> Result<Applied, Refusal> {
+    fn set_switch(
+        &mut self,
+        switch: Switch,
+        on: bool,
+        version: i64,
+    ) -> Result<AppliedCommand, MetaRefusal> {
         let was_stopped = self.push_stopped;
         let effect = match switch {
             Switch::StopPush if on && !was_stopped => Effect::PushStopped,
@@ -249,10 +259,10 @@ impl MetaState {
         blacklist: Blacklist,
         text: Arc<str>,
         version: i64,
-    ) -> Result<Applied, Refusal> {
+    ) -> Result<AppliedCommand, MetaRefusal> {
         let limit = limits::BLACKLIST_ADDRESSES_MAX;
         if blacklist.publishers.len().max(blacklist.subscribers.len()) > limit {
-            return Err(Refusal::TooManyAddresses { limit });
+            return Err(MetaRefusal::TooManyAddresses { limit });
         }
         let id = Blacklist::data_info_id();
         self.check_room(&id, text.len())?;
@@ -260,15 +270,15 @@ impl MetaState {
         Ok(self.store_setting(id, version, text, Effect::BlacklistChanged))
     }
 
-    fn take_off(&mut self, clients: Vec<OffApp>) -> Result<Applied, Refusal> {
+    fn disable_clients(&mut self, clients: Vec<OffApp>) -> Result<AppliedCommand, MetaRefusal> {
         let limit = limits::CLIENTS_OFF_MAX;
-        let held = self.off.len() + self.apps_off().count();
-        if held.saturating_add(clients.len()) > limit {
-            return Err(Refusal::TooManyAddresses { limit });
+        let stored = self.off.len() + self.apps_off().count();
+        if stored.saturating_add(clients.len()) > limit {
+            return Err(MetaRefusal::TooManyAddresses { limit });
         }
-        let of = |is_meant: fn(&OffClient) -> bool| -> Clients {
-            let meant = clients.iter().filter(|it| is_meant(&it.client));
-            meant.map(OffApp::named).collect()
+        let of = |is_selected: fn(&OffClient) -> bool| -> ClientSelector {
+            let selected = clients.iter().filter(|it| is_selected(&it.client));
+            selected.map(OffApp::selector_entry).collect()
         };
         let effect = Effect::ClientsOff {
             publishers: of(|client| client.publishers),
@@ -288,16 +298,16 @@ impl MetaState {
         Ok(self.changed_clients(effect))
     }
 
-    fn take_on(&mut self, ips: Vec<IpAddr>) -> Applied {
+    fn enable_addresses(&mut self, ips: Vec<IpAddr>) -> AppliedCommand {
         for ip in &ips {
             self.off.remove(&ip.to_canonical());
         }
-        self.changed_clients(Effect::ClientsOpened(Clients::at(ips)))
+        self.changed_clients(Effect::ClientsOpened(ClientSelector::by_addresses(ips)))
     }
 
     /// An address that was disabled as a whole stays disabled. Enabling must use the same
     /// parameters as disabling.
-    fn take_apps_on(&mut self, apps: Vec<(IpAddr, Name)>) -> Applied {
+    fn enable_apps(&mut self, apps: Vec<(IpAddr, Name)>) -> AppliedCommand {
         for (ip, app) in &apps {
             if let Entry::Occupied(mut entry) = self.apps_off.entry(ip.to_canonical()) {
                 entry.get_mut().remove(app);
@@ -306,21 +316,21 @@ impl MetaState {
                 }
             }
         }
-        self.changed_clients(Effect::ClientsOpened(Clients::of_apps(apps)))
+        self.changed_clients(Effect::ClientsOpened(ClientSelector::by_apps(apps)))
     }
 
-    fn changed_clients(&mut self, effect: Effect) -> Applied {
+    fn changed_clients(&mut self, effect: Effect) -> AppliedCommand {
         self.off_version = self.off_version.saturating_add(1);
-        Applied {
+        AppliedCommand {
             version: self.off_version,
             provided: None,
             effect,
         }
     }
 
-    fn set_shutdown(&mut self, requested: bool) -> Result<Applied, Refusal> {
+    fn set_shutdown(&mut self, requested: bool) -> Result<AppliedCommand, MetaRefusal> {
         if requested && !self.push_stopped {
-            return Err(Refusal::NotStopped);
+            return Err(MetaRefusal::NotStopped);
         }
         self.shutdown = requested;
         let effect = if requested {
@@ -328,7 +338,7 @@ impl MetaState {
         } else {
             Effect::Nothing
         };
-        Ok(Applied {
+        Ok(AppliedCommand {
             version: 0,
             provided: None,
             effect,
@@ -343,11 +353,11 @@ impl MetaState {
         version: i64,
         value: Arc<str>,
         effect: Effect,
-    ) -> Applied {
+    ) -> AppliedCommand {
         let least = self
             .provided
             .get(&id)
-            .map_or(i64::MIN, |held| held.version.saturating_add(1));
+            .map_or(i64::MIN, |stored| stored.version.saturating_add(1));
         self.store(id, version.max(least), Some(value), effect)
     }
 
@@ -357,7 +367,7 @@ impl MetaState {
         version: i64,
         value: Option<Arc<str>>,
         effect: Effect,
-    ) -> Applied {
+    ) -> AppliedCommand {
         let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
         // The total is read from files and snapshots, so it may disagree with the values.
         self.provided_bytes = self.provided_bytes.saturating_add(length(&value));
@@ -367,7 +377,7 @@ impl MetaState {
         {
             self.provided_bytes = self.provided_bytes.saturating_sub(length(&before.value));
         }
-        Applied {
+        AppliedCommand {
             version,
             provided: Some(id),
             effect,
@@ -375,9 +385,9 @@ impl MetaState {
     }
 
     /// Checks that `bytes` more fit. The oldest removal is evicted to make room for a new value.
-    fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), Refusal> {
+    fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), MetaRefusal> {
         if self.provided_bytes.saturating_add(bytes) > limits::PROVIDED_BYTES_MAX {
-            return Err(Refusal::TooManyBytes {
+            return Err(MetaRefusal::TooManyBytes {
                 limit: limits::PROVIDED_BYTES_MAX,
             });
         }
@@ -391,7 +401,7 @@ impl MetaState {
         let oldest = removed
             .min_by_key(|(_, provided)| provided.version)
             .map(|(id, _)| id.clone());
-        let oldest = oldest.ok_or(Refusal::TooManyValues {
+        let oldest = oldest.ok_or(MetaRefusal::TooManyValues {
             limit: limits::PROVIDED_VALUES_MAX,
         })?;
         self.provided.remove(&oldest);
@@ -403,20 +413,20 @@ impl MetaState {
 const ON: &str = "true";
 const OFF: &str = "false";
 
-fn unchanged(version: i64) -> Applied {
-    Applied {
+fn unchanged(version: i64) -> AppliedCommand {
+    AppliedCommand {
         version,
         provided: None,
         effect: Effect::Nothing,
     }
 }
 
-fn check_not_reserved(id: &DataInfoId) -> Result<(), Refusal> {
+fn check_not_reserved(id: &DataInfoId) -> Result<(), MetaRefusal> {
     let is_switch = Switch::ALL
         .iter()
         .any(|switch| switch.data_info_id() == *id);
-    if is_switch || [Blacklist::data_info_id(), copies_id()].contains(id) {
-        Err(Refusal::Reserved {
+    if is_switch || [Blacklist::data_info_id(), replicas_id()].contains(id) {
+        Err(MetaRefusal::Reserved {
             data_info_id: id.clone(),
         })
     } else {

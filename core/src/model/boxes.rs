@@ -92,14 +92,14 @@ impl Boxes {
     }
 
     /// Returns whether `bytes` are exactly `count` encoded boxes.
-    pub(crate) fn are_whole(count: u32, bytes: &[u8]) -> bool {
+    pub(crate) fn is_valid_encoding(count: u32, bytes: &[u8]) -> bool {
         let mut rest = bytes;
         (0..count).all(|_| split_box(&mut rest).is_some()) && rest.is_empty()
     }
 
     /// Creates boxes from bytes that passed [`Self::is_valid_encoding`].
-    pub(crate) fn from_whole(count: u32, bytes: &[u8]) -> Self {
-        debug_assert!(Self::are_whole(count, bytes), "{count} boxes");
+    pub(crate) fn from_encoded(count: u32, bytes: &[u8]) -> Self {
+        debug_assert!(Self::is_valid_encoding(count, bytes), "{count} boxes");
         Self::new(count, bytes)
     }
 
@@ -111,10 +111,13 @@ impl Boxes {
 
     /// Creates boxes from strings of arbitrary UTF-16 units, including lone surrogates.
     pub fn from_utf16<'a>(texts: impl IntoIterator<Item = &'a [u16]>) -> Self {
-        Self::written(texts, |writer, text| writer.utf16(text))
+        Self::encode_all(texts, |writer, text| writer.utf16(text))
     }
 
-    fn written<T>(texts: impl IntoIterator<Item = T>, write: impl Fn(&mut Writer<'_>, T)) -> Self {
+    fn encode_all<T>(
+        texts: impl IntoIterator<Item = T>,
+        write: impl Fn(&mut Writer<'_>, T),
+    ) -> Self {
         let mut bytes = Vec::new();
         let mut count = 0;
         for text in texts {
@@ -129,17 +132,17 @@ impl Boxes {
 /// Splits off the first box, and returns its string if it has one.
 fn split_box<'a>(rest: &mut &'a [u8]) -> Option<Option<Text<'a>>> {
     let data = rest.strip_prefix(&OBJECT)?;
-    let (text, behind) = match data.strip_prefix(b"N") {
-        Some(behind) => (None, behind),
-        None => Text::split_first(data).map(|(text, behind)| (Some(text), behind))?,
+    let (text, remainder) = match data.strip_prefix(b"N") {
+        Some(remainder) => (None, remainder),
+        None => Text::split_first(data).map(|(text, remainder)| (Some(text), remainder))?,
     };
-    *rest = behind;
+    *rest = remainder;
     Some(text)
 }
 
 impl<'a> FromIterator<&'a str> for Boxes {
     fn from_iter<I: IntoIterator<Item = &'a str>>(texts: I) -> Self {
-        Self::written(texts, |writer, text| writer.text(text))
+        Self::encode_all(texts, |writer, text| writer.text(text))
     }
 }
 
@@ -148,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_that_are_no_boxes_show_nothing() {
+    fn malformed_boxes_yield_no_strings() {
         let broken = Boxes::new(3, b"o\x91\x05ab");
 
         assert_eq!(broken.texts().count(), 0);

@@ -10,7 +10,7 @@ use crate::model::names::Name;
 /// A set of clients, selected by address, application or connection. A client matches if any entry
 /// matches it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Clients {
+pub struct ClientSelector {
     /// Selects every client at these addresses.
     ips: BTreeSet<IpAddr>,
     /// Selects the clients of these applications at each address.
@@ -19,21 +19,21 @@ pub struct Clients {
     peers: BTreeSet<SocketAddr>,
 }
 
-impl Clients {
+impl ClientSelector {
     /// Selects every client at these addresses. IPv4-mapped addresses are normalized.
-    pub fn at(ips: impl IntoIterator<Item = IpAddr>) -> Self {
+    pub fn by_addresses(ips: impl IntoIterator<Item = IpAddr>) -> Self {
         ips.into_iter().map(|ip| (ip, None)).collect()
     }
 
     /// Selects the clients of each application at its address. Several applications may share an
     /// address.
-    pub fn of_apps(apps: impl IntoIterator<Item = (IpAddr, Name)>) -> Self {
+    pub fn by_apps(apps: impl IntoIterator<Item = (IpAddr, Name)>) -> Self {
         let apps = apps.into_iter();
         apps.map(|(ip, app)| (ip, Some(app))).collect()
     }
 
     /// Selects the connections with these remote addresses. IPv4-mapped addresses are normalized.
-    pub fn with(peers: impl IntoIterator<Item = SocketAddr>) -> Self {
+    pub fn by_connections(peers: impl IntoIterator<Item = SocketAddr>) -> Self {
         Self {
             peers: peers.into_iter().map(canonical).collect(),
             ..Self::default()
@@ -50,7 +50,7 @@ impl Clients {
     }
 
     /// Returns whether the client with this connection and application is selected.
-    pub fn have(&self, peer: SocketAddr, app: &str) -> bool {
+    pub fn matches(&self, peer: SocketAddr, app: &str) -> bool {
         let peer = canonical(peer);
         let of_app = || {
             let apps = self.apps.get(&peer.ip());
@@ -60,14 +60,14 @@ impl Clients {
     }
 
     /// Returns whether the client with this connection could be selected, for some application.
-    pub fn have_some_of(&self, peer: SocketAddr) -> bool {
+    pub fn may_match(&self, peer: SocketAddr) -> bool {
         let peer = canonical(peer);
         let ip = peer.ip();
         self.ips.contains(&ip) || self.apps.contains_key(&ip) || self.peers.contains(&peer)
     }
 
     /// Returns whether no client is selected.
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.ips.is_empty() && self.apps.is_empty() && self.peers.is_empty()
     }
 
@@ -79,10 +79,10 @@ impl Clients {
 }
 
 /// Selects, for each address, all its clients or those of one application.
-impl FromIterator<(IpAddr, Option<Name>)> for Clients {
-    fn from_iter<I: IntoIterator<Item = (IpAddr, Option<Name>)>>(named: I) -> Self {
+impl FromIterator<(IpAddr, Option<Name>)> for ClientSelector {
+    fn from_iter<I: IntoIterator<Item = (IpAddr, Option<Name>)>>(entries: I) -> Self {
         let mut clients = Self::default();
-        for (ip, app) in named {
+        for (ip, app) in entries {
             let ip = ip.to_canonical();
             match app {
                 None => clients.ips.insert(ip),
@@ -112,31 +112,33 @@ mod tests {
 
     #[test]
     fn an_address_is_the_same_however_it_is_written() {
-        let at = Clients::at([ip("::ffff:10.0.0.1")]);
-        let with = Clients::with([peer("10.0.0.1:7")]);
-        let of_app = Clients::of_apps([(ip("::ffff:10.0.0.1"), "pay".into())]);
+        let at = ClientSelector::by_addresses([ip("::ffff:10.0.0.1")]);
+        let with = ClientSelector::by_connections([peer("10.0.0.1:7")]);
+        let of_app = ClientSelector::by_apps([(ip("::ffff:10.0.0.1"), "pay".into())]);
 
-        assert!(at.have(peer("10.0.0.1:1"), "") && !at.have(peer("10.0.0.2:1"), ""));
-        assert!(with.have(peer("[::ffff:10.0.0.1]:7"), "") && !with.have(peer("10.0.0.1:8"), ""));
-        assert!(of_app.have(peer("10.0.0.1:1"), "pay"));
+        assert!(at.matches(peer("10.0.0.1:1"), "") && !at.matches(peer("10.0.0.2:1"), ""));
+        assert!(
+            with.matches(peer("[::ffff:10.0.0.1]:7"), "") && !with.matches(peer("10.0.0.1:8"), "")
+        );
+        assert!(of_app.matches(peer("10.0.0.1:1"), "pay"));
     }
 
     #[test]
-    fn an_application_is_meant_at_its_address_only() {
-        let pay = Clients::of_apps([(ip("10.0.0.1"), "pay".into())]);
+    fn an_application_matches_only_at_its_address() {
+        let pay = ClientSelector::by_apps([(ip("10.0.0.1"), "pay".into())]);
 
-        assert!(!pay.are_none());
-        assert!(pay.have(peer("10.0.0.1:1"), "pay"));
-        assert!(!pay.have(peer("10.0.0.1:1"), "shop") && !pay.have(peer("10.0.0.1:1"), ""));
-        assert!(!pay.have(peer("10.0.0.2:1"), "pay"));
+        assert!(!pay.is_empty());
+        assert!(pay.matches(peer("10.0.0.1:1"), "pay"));
+        assert!(!pay.matches(peer("10.0.0.1:1"), "shop") && !pay.matches(peer("10.0.0.1:1"), ""));
+        assert!(!pay.matches(peer("10.0.0.2:1"), "pay"));
     }
 
     #[test]
-    fn whoever_fits_any_of_it_is_meant() {
-        let mut clients = Clients::at([ip("10.0.0.1")]);
-        clients.add(Clients::of_apps([(ip("10.0.0.2"), "pay".into())]));
-        clients.add(Clients::of_apps([(ip("10.0.0.2"), "shop".into())]));
-        clients.add(Clients::with([peer("10.0.0.3:7")]));
+    fn a_client_matches_if_any_entry_does() {
+        let mut clients = ClientSelector::by_addresses([ip("10.0.0.1")]);
+        clients.add(ClientSelector::by_apps([(ip("10.0.0.2"), "pay".into())]));
+        clients.add(ClientSelector::by_apps([(ip("10.0.0.2"), "shop".into())]));
+        clients.add(ClientSelector::by_connections([peer("10.0.0.3:7")]));
 
         let fits = [
             ("10.0.0.1:1", ""),
@@ -146,9 +148,11 @@ mod tests {
         ];
         assert!(
             fits.iter()
-                .all(|(address, app)| clients.have(peer(address), app))
+                .all(|(address, app)| clients.matches(peer(address), app))
         );
-        assert!(!clients.have(peer("10.0.0.2:1"), "") && !clients.have(peer("10.0.0.3:8"), ""));
+        assert!(
+            !clients.matches(peer("10.0.0.2:1"), "") && !clients.matches(peer("10.0.0.3:8"), "")
+        );
         assert_eq!(clients.count(), 4);
     }
 }

@@ -8,9 +8,9 @@ use crate::model::publisher::{Publisher, Publishers};
 /// A publisher record, its two reference counts, and the allocator's rounding of its strings.
 const RECORD_BYTES: usize = size_of::<Publisher>() + 16 + 8;
 /// A publisher's entry in a list.
-const LISTED_BYTES: usize = 18;
+const LIST_ENTRY_BYTES: usize = 18;
 /// A publisher's entries in its session: one per service and one per connection.
-pub(crate) const DECLARED_BYTES: usize = 76;
+pub(crate) const SESSION_ENTRY_BYTES: usize = 76;
 /// A tombstone's entries in a table that is two-thirds full and in the expiry queue.
 pub(crate) const REMOVAL_BYTES: usize = 160;
 /// A subscriber, its group, and the group's entries per service and per connection.
@@ -24,18 +24,18 @@ pub(crate) const WATCHED_BYTES: usize = 2_000;
 
 /// Running totals of the publishers in lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stock {
+pub(crate) struct PublisherTotals {
     pub(crate) count: usize,
     text_bytes: usize,
 }
 
-impl Stock {
+impl PublisherTotals {
     /// Accounts for one publisher replacing another. Either may be absent.
-    pub(crate) fn replace(&mut self, was: Option<&Publisher>, is: Option<&Publisher>) {
-        self.count += usize::from(is.is_some());
-        self.count -= usize::from(was.is_some());
-        self.text_bytes += is.map_or(0, Publisher::pushed_bytes);
-        self.text_bytes -= was.map_or(0, Publisher::pushed_bytes);
+    pub(crate) fn replace(&mut self, old: Option<&Publisher>, new: Option<&Publisher>) {
+        self.count += usize::from(new.is_some());
+        self.count -= usize::from(old.is_some());
+        self.text_bytes += new.map_or(0, Publisher::pushed_bytes);
+        self.text_bytes -= old.map_or(0, Publisher::pushed_bytes);
     }
 
     pub(crate) fn add(&mut self, list: &Publishers) {
@@ -43,14 +43,14 @@ impl Stock {
         self.text_bytes += list.pushed_bytes();
     }
 
-    pub(crate) fn take(&mut self, list: &Publishers) {
+    pub(crate) fn subtract(&mut self, list: &Publishers) {
         self.count -= list.len();
         self.text_bytes -= list.pushed_bytes();
     }
 
     /// Returns the memory of the publishers' list entries.
-    pub(crate) fn listed_bytes(self) -> usize {
-        self.count * LISTED_BYTES
+    pub(crate) fn list_entry_bytes(self) -> usize {
+        self.count * LIST_ENTRY_BYTES
     }
 
     /// Returns the memory of the publisher records.

@@ -11,7 +11,7 @@ pub(crate) mod brief;
 mod interner;
 mod uuid;
 
-pub use address::Address;
+pub use address::CompactAddress;
 pub use interner::Interner;
 pub use uuid::Uuid;
 
@@ -91,8 +91,8 @@ impl DataInfoId {
         let instance_id = or_default(instance_id, DEFAULT_INSTANCE_ID);
         let group = or_default(group, DEFAULT_GROUP);
         let len = |part: &str| u32::try_from(part.len()).expect("no name has 4 GiB");
-        let own_instance_id = unless(instance_id, DEFAULT_INSTANCE_ID);
-        let own_group = unless(group, DEFAULT_GROUP);
+        let own_instance_id = omit_default(instance_id, DEFAULT_INSTANCE_ID);
+        let own_group = omit_default(group, DEFAULT_GROUP);
         Self(Arc::new(DataInfoIdParts {
             ring_hash: ring_hash(data_id, instance_id, group),
             table_hash: TABLE_KEY.hash_one([data_id, instance_id, group]),
@@ -109,8 +109,8 @@ impl DataInfoId {
 
     /// Returns the instance id (tenant).
     pub fn instance_id(&self) -> &str {
-        let behind = &self.0.text[self.0.data_id_len as usize..];
-        match &behind[..self.0.instance_id_len as usize] {
+        let rest = &self.0.text[self.0.data_id_len as usize..];
+        match &rest[..self.0.instance_id_len as usize] {
             "" => DEFAULT_INSTANCE_ID,
             own => own,
         }
@@ -213,7 +213,7 @@ pub(crate) fn or_default<'a>(text: &'a str, default: &'a str) -> &'a str {
 }
 
 /// Returns the text, or an empty string if the text equals the default.
-fn unless<'a>(text: &'a str, default: &str) -> &'a str {
+fn omit_default<'a>(text: &'a str, default: &str) -> &'a str {
     if text == default { "" } else { text }
 }
 
@@ -277,7 +277,7 @@ impl RegisterId {
     #[must_use]
     pub fn owned_by(&self, owner: Owner) -> Self {
         match self {
-            Self::Uuid(uuid) => Self::Uuid(uuid.mixed_with(owner.0)),
+            Self::Uuid(uuid) => Self::Uuid(uuid.xor(owner.0)),
             Self::Text(text) => Self::Text(format!("{:032x}{text}", owner.0).into()),
         }
     }
@@ -286,7 +286,7 @@ impl RegisterId {
     #[must_use]
     pub fn as_called_by(&self, owner: Owner) -> Self {
         match self {
-            Self::Uuid(uuid) => Self::Uuid(uuid.mixed_with(owner.0)),
+            Self::Uuid(uuid) => Self::Uuid(uuid.xor(owner.0)),
             Self::Text(text) => Self::Text(text.get(32..).unwrap_or_default().into()),
         }
     }
@@ -304,9 +304,9 @@ impl RegisterId {
     }
 
     /// Returns a sort prefix: ids with different prefixes are ordered as their prefixes are.
-    pub(crate) fn head(&self) -> u64 {
+    pub(crate) fn sort_prefix(&self) -> u64 {
         match self {
-            Self::Uuid(uuid) => uuid.head(),
+            Self::Uuid(uuid) => uuid.sort_prefix(),
             Self::Text(_) => u64::MAX,
         }
     }
@@ -389,7 +389,7 @@ pub struct Incarnation(pub u64);
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Member {
+pub struct NodeCore {
     /// The node.
     pub node: NodeId,
     /// The core on that node.
@@ -411,11 +411,11 @@ pub struct ConnectId {
 impl ConnectId {
     /// The first slot of gateway connections: those of other protocols, which do not use the core's
     /// own network ring.
-    pub const FOREIGN_SLOTS: u32 = 1 << 31;
+    pub const FIRST_GATEWAY_SLOT: u32 = 1 << 31;
 
     /// Returns whether this is a gateway connection.
-    pub fn is_foreign(self) -> bool {
-        self.slot >= Self::FOREIGN_SLOTS
+    pub fn is_gateway(self) -> bool {
+        self.slot >= Self::FIRST_GATEWAY_SLOT
     }
 }
 
@@ -478,20 +478,20 @@ mod tests {
     }
 
     #[test]
-    fn what_one_calls_a_registration_is_another_one_of_anybody_else() {
-        for said in ["6ed653d2-e57c-4947-a14d-f8d1319bf4d4", "any-other", "ü"] {
-            let said = RegisterId::new(said);
-            let [one, other] = [Owner(7 << 100), Owner(8)].map(|owner| said.owned_by(owner));
+    fn the_same_id_differs_between_owners() {
+        for id in ["6ed653d2-e57c-4947-a14d-f8d1319bf4d4", "any-other", "ü"] {
+            let id = RegisterId::new(id);
+            let [one, other] = [Owner(7 << 100), Owner(8)].map(|owner| id.owned_by(owner));
 
-            assert_eq!(one.as_called_by(Owner(7 << 100)), said);
-            assert_eq!(other.as_called_by(Owner(8)), said);
-            assert!(one != said && other != said && one != other);
-            assert_eq!(one.is_uuid(), said.is_uuid());
+            assert_eq!(one.as_called_by(Owner(7 << 100)), id);
+            assert_eq!(other.as_called_by(Owner(8)), id);
+            assert!(one != id && other != id && one != other);
+            assert_eq!(one.is_uuid(), id.is_uuid());
         }
     }
 
     #[test]
-    fn names_chosen_for_one_place_on_the_ring_are_apart_in_tables() {
+    fn ring_hash_collisions_do_not_collide_in_hash_maps() {
         let table = crate::support::tables::Seed(1).hasher();
         let [one, other] =
             ["B2R2RLPw2pr2y", "GEQK9HQZj29pg"].map(|chosen| DataInfoId::new(chosen, "", ""));

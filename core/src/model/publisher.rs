@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::model::boxes::Boxes;
-use crate::model::names::{Address, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
+use crate::model::names::{CompactAddress, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
 use crate::support::sets::SmallSet;
 
 /// The memory of a publisher besides its strings and names: the record, and its entries in the
@@ -25,7 +25,8 @@ const OVERHEAD_BYTES: usize = 300;
 /// A clock alone does not decide either, since both clocks may be wrong: the losing claim is
 /// retained, and replaces the winner when the winner is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Order {
+#[serde(rename = "Order")]
+pub struct Precedence {
     /// The client's version of the registration. It starts at 1 and increases with each change.
     pub version: i64,
     /// The client's timestamp.
@@ -34,22 +35,22 @@ pub struct Order {
     pub stamp: u64,
 }
 
-impl Order {
+impl Precedence {
     /// Returns the key that orders claims among one session's connections. It omits the client's
     /// clock, which may have been set back.
-    pub fn on_session(self) -> (i64, u64) {
+    pub fn session_key(self) -> (i64, u64) {
         (self.version, self.stamp)
     }
 
     /// Returns whether a removal with this precedence supersedes a claim because of its lower
     /// version, whenever the claim arrived.
-    pub fn forbids_version_of(self, claim: Self) -> bool {
+    pub fn supersedes_version_of(self, claim: Self) -> bool {
         claim.version < self.version
     }
 
     /// Returns the lowest removal that supersedes a claim with this precedence that arrives after
     /// it.
-    pub fn least_forbidding(self) -> Self {
+    pub fn lowest_superseding(self) -> Self {
         Self {
             version: self.version,
             timestamp: self.timestamp.saturating_add(1),
@@ -59,9 +60,9 @@ impl Order {
 
     /// Returns whether a removal with this precedence supersedes a claim that arrives after it. A
     /// claim of the same version must be older by both clocks.
-    pub fn forbids_late(self, claim: Self) -> bool {
+    pub fn supersedes_late(self, claim: Self) -> bool {
         let is_older = claim.timestamp < self.timestamp && claim.stamp < self.stamp;
-        self.forbids_version_of(claim) || claim.version == self.version && is_older
+        self.supersedes_version_of(claim) || claim.version == self.version && is_older
     }
 }
 
@@ -81,7 +82,7 @@ pub struct Holder {
 impl Holder {
     /// The holder of a publisher that was restored from the journal and awaits its client. It
     /// matches no connection.
-    pub const NOBODY: Self = Self {
+    pub const RESTORED: Self = Self {
         node: NodeId(0),
         incarnation: 0,
         connect_id: ConnectId {
@@ -92,25 +93,25 @@ impl Holder {
     };
 
     /// The holder of a listed publisher whose connection no live node can identify.
-    pub const SOMEBODY: Self = Self {
+    pub const UNKNOWN: Self = Self {
         incarnation: 1,
-        ..Self::NOBODY
+        ..Self::RESTORED
     };
 
     /// Returns whether both connections belong to the same incarnation of one session node.
-    pub fn is_of_same_session(self, other: Self) -> bool {
+    pub fn is_same_session(self, other: Self) -> bool {
         (self.node, self.incarnation) == (other.node, other.incarnation)
     }
 
     /// Returns whether both connections belong to one node, in any incarnation.
-    pub fn is_of_same_node(self, other: Self) -> bool {
+    pub fn is_same_node(self, other: Self) -> bool {
         let (one, other) = (self.node, other.node);
         one == other
     }
 
     /// Returns whether this is the placeholder holder of a restored publisher.
-    pub fn is_nobody(self) -> bool {
-        self == Self::NOBODY
+    pub fn is_restored(self) -> bool {
+        self == Self::RESTORED
     }
 }
 
@@ -125,9 +126,10 @@ pub struct Publisher {
     /// The connection that registered it.
     pub holder: Holder,
     /// Its precedence over other claims to the same id.
-    pub order: Order,
+    #[serde(rename = "order")]
+    pub precedence: Precedence,
     /// The client's address and port.
-    pub address: Address,
+    pub address: CompactAddress,
     /// When this node accepted the registration, in Unix milliseconds.
     pub registered_ms: u64,
     /// The published strings, as a push carries them.
@@ -143,16 +145,16 @@ impl Publisher {
     #[must_use]
     pub fn restamped(&self, stamp: u64) -> Self {
         Self {
-            order: Order {
+            precedence: Precedence {
                 stamp,
-                ..self.order
+                ..self.precedence
             },
             ..self.clone()
         }
     }
 
     /// Sets the holder's incarnation, cloning the record if it is shared.
-    pub fn live_anew(self: &mut Arc<Self>, incarnation: u64) {
+    pub fn set_incarnation(self: &mut Arc<Self>, incarnation: u64) {
         if self.holder.incarnation != incarnation {
             Arc::make_mut(self).holder.incarnation = incarnation;
         }
@@ -161,16 +163,16 @@ impl Publisher {
     /// Returns whether the publisher was restored after a restart and its client has not registered
     /// again.
     pub fn awaits_client(&self) -> bool {
-        self.holder.is_nobody()
+        self.holder.is_restored()
     }
 
     /// Returns a hash of the claim that is the same on all nodes.
     pub fn digest(&self) -> u64 {
-        let Order {
+        let Precedence {
             version,
             timestamp,
             stamp,
-        } = self.order;
+        } = self.precedence;
         let parts = [
             self.register_id.digest(),
             version.cast_unsigned(),
@@ -194,14 +196,14 @@ impl Publisher {
     }
 
     /// Returns whether the two publishers look identical to a subscriber.
-    pub fn shows_the_same_as(&self, other: &Self) -> bool {
+    pub fn looks_the_same_as(&self, other: &Self) -> bool {
         self.zone == other.zone && self.boxes == other.boxes
     }
 }
 
 /// The existing publisher was retained instead of replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kept;
+pub struct NotReplaced;
 
 /// The publishers of one dataInfoId, by zone. Zones are sorted by name and publishers by id, so the
 /// order is the same on every node.
@@ -216,84 +218,87 @@ pub struct Publishers {
 #[derive(Debug)]
 pub struct Zone {
     name: Name,
-    places: SmallSet<Place>,
+    entries: SmallSet<ZoneEntry>,
 }
 
 /// A publisher in a zone. Its id's sort prefix is stored inline, so that a search rarely
 /// dereferences other publishers.
 #[derive(Debug)]
-struct Place {
-    head: u64,
+struct ZoneEntry {
+    sort_prefix: u64,
     publisher: Arc<Publisher>,
 }
 
-impl Place {
-    fn of(publisher: Arc<Publisher>) -> Self {
-        let head = publisher.register_id.head();
-        Self { head, publisher }
+impl ZoneEntry {
+    fn new(publisher: Arc<Publisher>) -> Self {
+        let sort_prefix = publisher.register_id.sort_prefix();
+        Self {
+            sort_prefix,
+            publisher,
+        }
     }
 }
 
 /// A value that is sorted by its registration id.
-trait Placed {
+trait SortedById {
     /// Returns the id's sort prefix and the full id.
-    fn place(&self) -> (u64, &RegisterId);
+    fn sort_key(&self) -> (u64, &RegisterId);
 }
 
-impl Placed for Place {
-    fn place(&self) -> (u64, &RegisterId) {
-        (self.head, &self.publisher.register_id)
+impl SortedById for ZoneEntry {
+    fn sort_key(&self) -> (u64, &RegisterId) {
+        (self.sort_prefix, &self.publisher.register_id)
     }
 }
 
-impl Placed for RegisterId {
-    fn place(&self) -> (u64, &RegisterId) {
-        (self.head(), self)
+impl SortedById for RegisterId {
+    fn sort_key(&self) -> (u64, &RegisterId) {
+        (self.sort_prefix(), self)
     }
 }
 
-impl Ord for dyn Placed + '_ {
+impl Ord for dyn SortedById + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.place().cmp(&other.place())
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
-impl PartialOrd for dyn Placed + '_ {
+impl PartialOrd for dyn SortedById + '_ {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for dyn Placed + '_ {
+impl PartialEq for dyn SortedById + '_ {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for dyn Placed + '_ {}
+impl Eq for dyn SortedById + '_ {}
 
-impl Ord for Place {
+impl Ord for ZoneEntry {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.place().cmp(&other.place())
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
-impl PartialOrd for Place {
+impl PartialOrd for ZoneEntry {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Place {
+impl PartialEq for ZoneEntry {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Place {}
+impl Eq for ZoneEntry {}
 
-impl<'a> Borrow<dyn Placed + 'a> for Place {
-    fn borrow(&self) -> &(dyn Placed + 'a) {
+impl<'a> Borrow<dyn SortedById + 'a> for ZoneEntry {
+    fn borrow(&self) -> &(dyn SortedById + 'a) {
         self
     }
 }
@@ -306,12 +311,12 @@ impl Zone {
 
     /// Iterates over the zone's publishers.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Publisher>> + Clone {
-        self.places.iter().map(|place| &place.publisher)
+        self.entries.iter().map(|entry| &entry.publisher)
     }
 
     fn get(&self, register_id: &RegisterId) -> Option<&Arc<Publisher>> {
-        let place = self.places.get::<dyn Placed>(register_id)?;
-        Some(&place.publisher)
+        let entry = self.entries.get::<dyn SortedById>(register_id)?;
+        Some(&entry.publisher)
     }
 }
 
@@ -325,7 +330,7 @@ impl Publishers {
     pub fn put(&mut self, publisher: Arc<Publisher>) -> Option<Arc<Publisher>> {
         match self.put_unless(publisher, |_| false) {
             Ok(replaced) => replaced,
-            Err(Kept) => unreachable!("nothing is kept"),
+            Err(NotReplaced) => unreachable!("nothing is kept"),
         }
     }
 
@@ -333,44 +338,47 @@ impl Publishers {
     pub fn put_unless(
         &mut self,
         publisher: Arc<Publisher>,
-        is_kept: impl FnOnce(&Publisher) -> bool,
-    ) -> Result<Option<Arc<Publisher>>, Kept> {
+        should_retain: impl FnOnce(&Publisher) -> bool,
+    ) -> Result<Option<Arc<Publisher>>, NotReplaced> {
         let mut zones = self.zones.iter_mut();
-        let held = zones.find_map(|zone| zone.places.get_mut::<dyn Placed>(&publisher.register_id));
-        let moved = match held.map(|place| &mut place.publisher) {
-            Some(held) if is_kept(held) => return Err(Kept),
-            Some(held) if held.zone == publisher.zone => {
+        let existing = zones.find_map(|zone| {
+            zone.entries
+                .get_mut::<dyn SortedById>(&publisher.register_id)
+        });
+        let moved = match existing.map(|found| &mut found.publisher) {
+            Some(existing) if should_retain(existing) => return Err(NotReplaced),
+            Some(existing) if existing.zone == publisher.zone => {
                 self.pushed_bytes += publisher.pushed_bytes();
-                self.pushed_bytes -= held.pushed_bytes();
-                return Ok(Some(std::mem::replace(held, publisher)));
+                self.pushed_bytes -= existing.pushed_bytes();
+                return Ok(Some(std::mem::replace(existing, publisher)));
             }
             Some(_) => self.remove(&publisher.register_id),
             None => None,
         };
         self.pushed_bytes += publisher.pushed_bytes();
         let zone = match self.search(&publisher.zone) {
-            Ok(place) => &mut self.zones[place],
-            Err(place) => {
+            Ok(found) => &mut self.zones[found],
+            Err(found) => {
                 let name = Name::clone(&publisher.zone);
-                let places = SmallSet::default();
-                self.zones.insert(place, Zone { name, places });
-                &mut self.zones[place]
+                let entries = SmallSet::default();
+                self.zones.insert(found, Zone { name, entries });
+                &mut self.zones[found]
             }
         };
-        zone.places.replace(Place::of(publisher));
+        zone.entries.replace(ZoneEntry::new(publisher));
         Ok(moved)
     }
 
     /// Removes the publisher with this id. A zone is removed with its last publisher.
     pub fn remove(&mut self, register_id: &RegisterId) -> Option<Arc<Publisher>> {
         let mut zones = self.zones.iter_mut().enumerate();
-        let (place, removed) = zones.find_map(|(place, zone)| {
-            let removed = zone.places.take::<dyn Placed>(register_id)?;
-            Some((place, removed.publisher))
+        let (index, removed) = zones.find_map(|(index, zone)| {
+            let removed = zone.entries.take::<dyn SortedById>(register_id)?;
+            Some((index, removed.publisher))
         })?;
         self.pushed_bytes -= removed.pushed_bytes();
-        if self.zones[place].places.is_empty() {
-            self.zones.remove(place);
+        if self.zones[index].entries.is_empty() {
+            self.zones.remove(index);
         }
         if self.zones.is_empty() {
             // An emptied vector would retain its allocation.
@@ -381,7 +389,7 @@ impl Publishers {
 
     /// Returns the number of publishers.
     pub fn len(&self) -> usize {
-        self.zones.iter().map(|zone| zone.places.len()).sum()
+        self.zones.iter().map(|zone| zone.entries.len()).sum()
     }
 
     /// Returns whether there are no publishers.
@@ -401,8 +409,8 @@ impl Publishers {
 
     /// Returns the publishers of one zone.
     pub fn zone(&self, name: &str) -> Option<&Zone> {
-        let place = self.search(name).ok()?;
-        Some(&self.zones[place])
+        let index = self.search(name).ok()?;
+        Some(&self.zones[index])
     }
 
     /// Returns the index of a zone, or the index at which to insert it.
@@ -411,15 +419,15 @@ impl Publishers {
     }
 
     /// Iterates over the publishers that sort after this zone and id.
-    pub fn behind(
+    pub fn iter_after(
         &self,
         after: Option<&(Name, RegisterId)>,
     ) -> impl Iterator<Item = &Arc<Publisher>> {
         let first = after.map_or(0, |(zone, _)| self.search(zone).unwrap_or_else(|next| next));
         self.zones[first..].iter().flat_map(move |zone| {
             let last = after.filter(|(of, _)| *of == zone.name);
-            let last = last.map(|(_, register_id)| register_id as &dyn Placed);
-            zone.places.behind(last).map(|place| &place.publisher)
+            let last = last.map(|(_, register_id)| register_id as &dyn SortedById);
+            zone.entries.iter_after(last).map(|entry| &entry.publisher)
         })
     }
 
@@ -437,8 +445,8 @@ impl FromIterator<Arc<Publisher>> for Publishers {
             // Fast path: most lists have one zone, and startup builds hundreds of thousands of
             // them.
             Some(name) if publishers.iter().all(|it| it.zone == name) => {
-                let places = publishers.into_iter().map(Place::of).collect();
-                all.zones.push(Zone { name, places });
+                let entries = publishers.into_iter().map(ZoneEntry::new).collect();
+                all.zones.push(Zone { name, entries });
                 all.pushed_bytes = all.iter().map(|it| it.pushed_bytes()).sum();
             }
             _ => publishers.into_iter().for_each(|it| drop(all.put(it))),
@@ -452,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn millions_of_them_fit_into_a_machine() {
+    fn a_publisher_fills_its_allocator_size_class() {
         // With the `Arc` header, the record exactly fills its allocator size class.
         assert_eq!(size_of::<Publisher>() + 16, 160);
     }

@@ -7,75 +7,78 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::memory;
 use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Order;
-use crate::support::tables::{Seed, Table};
+use crate::model::publisher::Precedence;
+use crate::support::tables::{Seed, SeededMap};
 
-type Grave = (DataInfoId, RegisterId);
+type TombstoneKey = (DataInfoId, RegisterId);
 
 /// The removals of the last few minutes, bounded by count and by the size of their names. The
 /// oldest is evicted first.
 #[derive(Debug)]
 pub(crate) struct Tombstones {
-    buried: Table<Grave, (Order, Instant)>,
-    by_age: VecDeque<Removed>,
+    by_key: SeededMap<TombstoneKey, (Precedence, Instant)>,
+    by_age: VecDeque<TombstoneEntry>,
     /// The total size of the names.
     name_bytes: usize,
     /// The number of evicted entries, which is also the sequence number of the oldest remaining
     /// one.
-    forgotten: u64,
+    evicted: u64,
     /// The number of entries evicted before they expired.
-    forgotten_early: u64,
+    evicted_early: u64,
     /// The sequence number of each service's latest removal.
-    last: Table<DataInfoId, u64>,
+    last: SeededMap<DataInfoId, u64>,
 }
 
 #[derive(Debug)]
-struct Removed {
+struct TombstoneEntry {
     until: Instant,
-    grave: Grave,
+    key: TombstoneKey,
     /// The sequence number of the same service's previous removal.
-    before: Option<u64>,
+    previous: Option<u64>,
 }
 
 impl Tombstones {
     pub(crate) fn new(seed: Seed) -> Self {
         Self {
-            buried: seed.table(),
+            by_key: seed.map(),
             by_age: VecDeque::new(),
             name_bytes: 0,
-            forgotten: 0,
-            forgotten_early: 0,
-            last: seed.table(),
+            evicted: 0,
+            evicted_early: 0,
+            last: seed.map(),
         }
     }
 
     /// Records a removal with this precedence. Returns the highest precedence removed for the id.
-    pub(crate) fn bury(
+    pub(crate) fn insert(
         &mut self,
         now: Instant,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-        order: Order,
-    ) -> Order {
-        let grave = (data_info_id.clone(), register_id.clone());
-        let until = now + limits::TOMBSTONE_KEPT;
-        let (newest, kept) = self.buried.entry(grave.clone()).or_insert((order, until));
-        *newest = order.max(*newest);
-        *kept = until;
+        precedence: Precedence,
+    ) -> Precedence {
+        let key = (data_info_id.clone(), register_id.clone());
+        let until = now + limits::TOMBSTONE_TTL;
+        let (newest, expires_at) = self
+            .by_key
+            .entry(key.clone())
+            .or_insert((precedence, until));
+        *newest = precedence.max(*newest);
+        *expires_at = until;
         let newest = *newest;
-        let number = self.forgotten + self.by_age.len() as u64;
-        let before = self.last.insert(data_info_id.clone(), number);
-        self.name_bytes += name_bytes(&grave);
-        self.by_age.push_back(Removed {
+        let number = self.evicted + self.by_age.len() as u64;
+        let previous = self.last.insert(data_info_id.clone(), number);
+        self.name_bytes += name_bytes(&key);
+        self.by_age.push_back(TombstoneEntry {
             until,
-            grave,
-            before,
+            key,
+            previous,
         });
         while self.by_age.len() > limits::TOMBSTONES_MAX
             || self.name_bytes > limits::TOMBSTONES_NAME_BYTES_MAX
         {
-            self.forgotten_early += 1;
-            self.forget_oldest();
+            self.evicted_early += 1;
+            self.evict_oldest();
         }
         newest
     }
@@ -85,32 +88,32 @@ impl Tombstones {
         &self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Option<Order> {
-        if self.buried.is_empty() {
+    ) -> Option<Precedence> {
+        if self.by_key.is_empty() {
             return None;
         }
-        let grave = (data_info_id.clone(), register_id.clone());
-        self.buried.get(&grave).map(|&(newest, _)| newest)
+        let key = (data_info_id.clone(), register_id.clone());
+        self.by_key.get(&key).map(|&(newest, _)| newest)
     }
 
     /// Iterates over a service's removed ids, latest first. An id appears once for each removal.
-    pub(crate) fn of(&self, data_info_id: &DataInfoId) -> impl Iterator<Item = &RegisterId> {
+    pub(crate) fn ids_of(&self, data_info_id: &DataInfoId) -> impl Iterator<Item = &RegisterId> {
         let removed = |number: &u64| {
-            let place = number.checked_sub(self.forgotten)?;
-            self.by_age.get(usize::try_from(place).ok()?)
+            let index = number.checked_sub(self.evicted)?;
+            self.by_age.get(usize::try_from(index).ok()?)
         };
         let last = self.last.get(data_info_id).and_then(removed);
-        let all = std::iter::successors(last, move |it| it.before.as_ref().and_then(removed));
-        all.map(|it| &it.grave.1)
+        let all = std::iter::successors(last, move |it| it.previous.as_ref().and_then(removed));
+        all.map(|it| &it.key.1)
     }
 
     /// Iterates over all tombstones, in the order of their latest removal.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&DataInfoId, &RegisterId, Order)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&DataInfoId, &RegisterId, Precedence)> {
         self.by_age
             .iter()
-            .filter_map(|Removed { until, grave, .. }| {
-                let (order, kept) = self.buried.get(grave)?;
-                (kept == until).then_some((&grave.0, &grave.1, *order))
+            .filter_map(|TombstoneEntry { until, key, .. }| {
+                let (precedence, expires_at) = self.by_key.get(key)?;
+                (expires_at == until).then_some((&key.0, &key.1, *precedence))
             })
     }
 
@@ -120,8 +123,8 @@ impl Tombstones {
     }
 
     /// Returns the number of tombstones evicted early to make room.
-    pub(crate) fn forgotten_early(&self) -> u64 {
-        self.forgotten_early
+    pub(crate) fn evicted_early(&self) -> u64 {
+        self.evicted_early
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -130,37 +133,37 @@ impl Tombstones {
 
     pub(crate) fn expire(&mut self, now: Instant) {
         while self.next_timeout().is_some_and(|until| until <= now) {
-            self.forget_oldest();
+            self.evict_oldest();
         }
         // Release the memory of a burst of removals, in steps that cost less than the burst did.
         if self.by_age.capacity() / 8 > self.by_age.len().max(1024) {
             self.by_age.shrink_to(2 * self.by_age.len());
-            self.buried.shrink_to(2 * self.buried.len());
+            self.by_key.shrink_to(2 * self.by_key.len());
             self.last.shrink_to(2 * self.last.len());
         }
     }
 
-    fn forget_oldest(&mut self) {
-        let Some(Removed { until, grave, .. }) = self.by_age.pop_front() else {
+    fn evict_oldest(&mut self) {
+        let Some(TombstoneEntry { until, key, .. }) = self.by_age.pop_front() else {
             return;
         };
-        self.name_bytes -= name_bytes(&grave);
-        if self.last.get(&grave.0) == Some(&self.forgotten) {
-            self.last.remove(&grave.0);
+        self.name_bytes -= name_bytes(&key);
+        if self.last.get(&key.0) == Some(&self.evicted) {
+            self.last.remove(&key.0);
         }
-        self.forgotten += 1;
+        self.evicted += 1;
         // If the id was removed again since, the later queue entry evicts it.
         if self
-            .buried
-            .get(&grave)
-            .is_some_and(|&(_, kept)| kept == until)
+            .by_key
+            .get(&key)
+            .is_some_and(|&(_, expires_at)| expires_at == until)
         {
-            self.buried.remove(&grave);
+            self.by_key.remove(&key);
         }
     }
 }
 
-fn name_bytes(key: &Grave) -> usize {
+fn name_bytes(key: &TombstoneKey) -> usize {
     let (data_info_id, register_id) = key;
     data_info_id.len() + register_id.text_bytes()
 }
@@ -175,8 +178,8 @@ mod tests {
         DataInfoId::new(name, "", "")
     }
 
-    fn order(version: i64) -> Order {
-        Order {
+    fn precedence(version: i64) -> Precedence {
+        Precedence {
             version,
             timestamp: 0,
             stamp: 0,
@@ -184,25 +187,25 @@ mod tests {
     }
 
     #[test]
-    fn long_names_are_forgotten_sooner() {
+    fn long_names_are_evicted_sooner() {
         let mut tombstones = Tombstones::new(SEED);
         let name = "n".repeat(limits::NAME_BYTES_MAX);
         let most = limits::TOMBSTONES_NAME_BYTES_MAX / limits::NAME_BYTES_MAX;
 
         for number in 0..2 * most {
             let id = RegisterId::new(&number.to_string());
-            tombstones.bury(Instant::default(), &service(&name), &id, order(1));
+            tombstones.insert(Instant::default(), &service(&name), &id, precedence(1));
         }
 
-        let kept = tombstones.all().count();
-        assert!((most / 2..=most).contains(&kept));
-        assert_eq!(tombstones.forgotten_early(), (2 * most - kept) as u64);
+        let retained = tombstones.all().count();
+        assert!((most / 2..=most).contains(&retained));
+        assert_eq!(tombstones.evicted_early(), (2 * most - retained) as u64);
         let last = RegisterId::new(&(2 * most - 1).to_string());
         assert!(tombstones.find(&service(&name), &last).is_some());
     }
 
     #[test]
-    fn what_was_removed_of_a_service_is_found_until_it_is_forgotten() {
+    fn removals_of_a_service_are_found_until_they_expire() {
         let mut tombstones = Tombstones::new(SEED);
         let at = |seconds| Instant::default() + std::time::Duration::from_secs(seconds);
         for (number, (of, id)) in [("a", "1"), ("b", "1"), ("a", "2"), ("a", "1")]
@@ -210,16 +213,16 @@ mod tests {
             .enumerate()
         {
             let number = number as u64;
-            tombstones.bury(
+            tombstones.insert(
                 at(number),
                 &service(of),
                 &RegisterId::new(id),
-                order(number as i64),
+                precedence(number as i64),
             );
         }
         let of = |tombstones: &Tombstones, name| -> Vec<String> {
             tombstones
-                .of(&service(name))
+                .ids_of(&service(name))
                 .map(ToString::to_string)
                 .collect()
         };
@@ -238,11 +241,11 @@ mod tests {
             ]
         );
 
-        tombstones.expire(at(1) + limits::TOMBSTONE_KEPT);
+        tombstones.expire(at(1) + limits::TOMBSTONE_TTL);
         assert_eq!(of(&tombstones, "a"), ["1", "2"]);
         assert!(of(&tombstones, "b").is_empty());
-        tombstones.expire(at(9) + limits::TOMBSTONE_KEPT);
+        tombstones.expire(at(9) + limits::TOMBSTONE_TTL);
         assert!(of(&tombstones, "a").is_empty() && tombstones.last.is_empty());
-        assert_eq!(tombstones.forgotten_early(), 0);
+        assert_eq!(tombstones.evicted_early(), 0);
     }
 }

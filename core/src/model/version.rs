@@ -11,12 +11,12 @@ use crate::limits;
 use crate::machine::Now;
 
 /// 2019-01-01 00:00 Beijing time, in Unix milliseconds.
-const EPOCH_MS: u64 = 1_546_272_000_000;
+const BASE_TIME_MS: u64 = 1_546_272_000_000;
 const SEQUENCE_BITS: u32 = 15;
 const OWNERSHIP_BITS: u32 = 3;
 /// No valid version exceeds this before the year 4000. Accepting a higher one from a peer could
 /// exhaust the version space.
-const HEARD_MAX: u64 = 1 << 61;
+const OBSERVED_MAX: u64 = 1 << 61;
 /// Versions that run ahead of the clock are reserved in blocks of this many bits: half a minute's
 /// worth.
 const VERSIONS_RESERVED_BITS: u32 = 30;
@@ -30,7 +30,7 @@ pub struct DatumVersion(u64);
 impl DatumVersion {
     /// The version of a service that the server has never seen. Every client that holds a list
     /// ignores it, so an empty server cannot wipe a client's list.
-    pub const NOTHING_KNOWN: Self = Self(1);
+    pub const UNKNOWN: Self = Self(1);
 
     /// Higher than every issued version.
     pub const MAX: Self = Self(u64::MAX);
@@ -47,9 +47,9 @@ impl DatumVersion {
 
     /// Returns when the version was issued, in Unix milliseconds, or `None` if it is lower than
     /// every clock-based version.
-    pub fn given_ms(self) -> Option<u64> {
+    pub fn issued_ms(self) -> Option<u64> {
         let since = self.0 >> SEQUENCE_BITS;
-        (since > 0).then_some(EPOCH_MS + since)
+        (since > 0).then_some(BASE_TIME_MS + since)
     }
 
     /// Returns the lowest version above this one.
@@ -67,13 +67,13 @@ impl DatumVersion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reservation {
     /// The highest reserved version.
-    pub ceiling: DatumVersion,
+    pub version_limit: DatumVersion,
     /// The midpoint of the range, at which the next range should be reserved.
     pub renew_at: DatumVersion,
 }
 
 fn by_clock(wall_ms: u64) -> u64 {
-    wall_ms.saturating_sub(EPOCH_MS) << SEQUENCE_BITS
+    wall_ms.saturating_sub(BASE_TIME_MS) << SEQUENCE_BITS
 }
 
 /// Issues the versions of one shard.
@@ -102,11 +102,11 @@ impl VersionClock {
     /// previous owner.
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
-        let by_order = (self.highest | OWNERSHIP_MASK).saturating_add(1);
+        let by_sequence = (self.highest | OWNERSHIP_MASK).saturating_add(1);
         let next = if by_clock < clock_max.0 {
-            by_clock.max(by_order)
+            by_clock.max(by_sequence)
         } else {
-            by_order
+            by_sequence
         };
         self.highest = next | ownership & OWNERSHIP_MASK;
         DatumVersion(self.highest)
@@ -119,16 +119,16 @@ impl VersionClock {
     pub fn reserve(&self, now: Now) -> Reservation {
         let reserved = u64::try_from(limits::VERSIONS_RESERVED.as_millis()).unwrap_or(0);
         let ahead = by_clock(now.wall_ms.saturating_add(reserved));
-        let ceiling = ahead.max(self.highest.saturating_add(1 << VERSIONS_RESERVED_BITS));
+        let version_limit = ahead.max(self.highest.saturating_add(1 << VERSIONS_RESERVED_BITS));
         let present = self.highest.max(by_clock(now.wall_ms));
         Reservation {
-            ceiling: DatumVersion(ceiling),
-            renew_at: DatumVersion(present + ceiling.saturating_sub(present) / 2),
+            version_limit: DatumVersion(version_limit),
+            renew_at: DatumVersion(present + version_limit.saturating_sub(present) / 2),
         }
     }
 
     /// Returns whether more versions should be reserved.
-    pub fn is_at(&self, now: Now, renew_at: DatumVersion) -> bool {
+    pub fn has_reached(&self, now: Now, renew_at: DatumVersion) -> bool {
         self.highest >= renew_at.0 || by_clock(now.wall_ms) >= renew_at.0
     }
 
@@ -139,8 +139,8 @@ impl VersionClock {
 
     /// Observes a version issued elsewhere. Later versions are higher, unless it is implausibly
     /// large.
-    pub fn raise(&mut self, heard: DatumVersion) {
-        self.highest = self.highest.max(heard.0.min(HEARD_MAX));
+    pub fn raise(&mut self, observed: DatumVersion) {
+        self.highest = self.highest.max(observed.0.min(OBSERVED_MAX));
     }
 }
 
@@ -158,63 +158,71 @@ mod tests {
 
     #[test]
     fn versions_have_the_form_clients_already_hold() {
-        let mut clock = VersionClock::new(DatumVersion::NOTHING_KNOWN, 0);
+        let mut clock = VersionClock::new(DatumVersion::UNKNOWN, 0);
 
-        let version = clock.next(at(EPOCH_MS + 7), DatumVersion::MAX);
+        let version = clock.next(at(BASE_TIME_MS + 7), DatumVersion::MAX);
 
         assert_eq!(version.wire(), 7 << 15);
     }
 
     #[test]
-    fn versions_grow_when_the_clock_stands_or_jumps_back() {
-        let mut clock = VersionClock::new(DatumVersion::NOTHING_KNOWN, 5);
+    fn versions_grow_when_the_clock_stops_or_jumps_back() {
+        let mut clock = VersionClock::new(DatumVersion::UNKNOWN, 5);
 
-        let first = clock.next(at(EPOCH_MS + 1000), DatumVersion::MAX);
-        let same_ms = clock.next(at(EPOCH_MS + 1000), DatumVersion::MAX);
-        let jumped_back = clock.next(at(EPOCH_MS), DatumVersion::MAX);
+        let first = clock.next(at(BASE_TIME_MS + 1000), DatumVersion::MAX);
+        let same_ms = clock.next(at(BASE_TIME_MS + 1000), DatumVersion::MAX);
+        let jumped_back = clock.next(at(BASE_TIME_MS), DatumVersion::MAX);
 
         assert!(first < same_ms && same_ms < jumped_back);
     }
 
     #[test]
-    fn two_ownerships_never_give_the_same_version() {
-        let mut one = VersionClock::new(DatumVersion::NOTHING_KNOWN, 1);
-        let mut two = VersionClock::new(DatumVersion::NOTHING_KNOWN, 2);
+    fn two_epochs_never_issue_the_same_version() {
+        let mut one = VersionClock::new(DatumVersion::UNKNOWN, 1);
+        let mut two = VersionClock::new(DatumVersion::UNKNOWN, 2);
 
         let ones: Vec<_> = (0..100)
-            .map(|_| one.next(at(EPOCH_MS + 5), DatumVersion::MAX))
+            .map(|_| one.next(at(BASE_TIME_MS + 5), DatumVersion::MAX))
             .collect();
 
-        assert!((0..100).all(|_| !ones.contains(&two.next(at(EPOCH_MS + 5), DatumVersion::MAX))));
+        assert!(
+            (0..100).all(|_| !ones.contains(&two.next(at(BASE_TIME_MS + 5), DatumVersion::MAX)))
+        );
     }
 
     #[test]
     fn reserved_versions_last_whether_the_clock_is_ahead_or_behind() {
-        let mut on_time = VersionClock::new(DatumVersion::NOTHING_KNOWN, 0);
-        on_time.next(at(EPOCH_MS + 1_000_000), DatumVersion::MAX);
-        let mut ahead = VersionClock::new(on_time.reserve(at(EPOCH_MS + 1_000_000)).ceiling, 0);
+        let mut on_time = VersionClock::new(DatumVersion::UNKNOWN, 0);
+        on_time.next(at(BASE_TIME_MS + 1_000_000), DatumVersion::MAX);
+        let mut ahead = VersionClock::new(
+            on_time.reserve(at(BASE_TIME_MS + 1_000_000)).version_limit,
+            0,
+        );
 
         for clock in [&mut on_time, &mut ahead] {
-            let Reservation { ceiling, renew_at } = clock.reserve(at(EPOCH_MS + 1_000_000));
+            let Reservation {
+                version_limit,
+                renew_at,
+            } = clock.reserve(at(BASE_TIME_MS + 1_000_000));
             for _ in 0..1_000_000 {
-                assert!(clock.next(at(EPOCH_MS + 1_000_001), renew_at) < renew_at);
+                assert!(clock.next(at(BASE_TIME_MS + 1_000_001), renew_at) < renew_at);
             }
             // After a long idle period, the clock is far ahead of the reserved range.
-            let rested = at(EPOCH_MS + 3_600_000);
-            assert!(clock.is_at(rested, renew_at));
+            let rested = at(BASE_TIME_MS + 3_600_000);
+            assert!(clock.has_reached(rested, renew_at));
             for _ in 0..1_000_000 {
-                assert!(clock.next(rested, renew_at) < ceiling);
+                assert!(clock.next(rested, renew_at) < version_limit);
             }
         }
     }
 
     #[test]
-    fn nothing_is_given_at_or_below_a_version_heard_of() {
-        let mut clock = VersionClock::new(DatumVersion::NOTHING_KNOWN, 0);
+    fn versions_exceed_an_observed_version() {
+        let mut clock = VersionClock::new(DatumVersion::UNKNOWN, 0);
 
         clock.raise(DatumVersion::new(1 << 60));
 
-        assert!(clock.next(at(EPOCH_MS), DatumVersion::MAX) > DatumVersion::new(1 << 60));
+        assert!(clock.next(at(BASE_TIME_MS), DatumVersion::MAX) > DatumVersion::new(1 << 60));
     }
 
     #[test]
@@ -222,7 +230,7 @@ mod tests {
         let mut clock = VersionClock::new(DatumVersion::MAX, 0);
 
         assert_eq!(
-            clock.next(at(EPOCH_MS), DatumVersion::MAX),
+            clock.next(at(BASE_TIME_MS), DatumVersion::MAX),
             DatumVersion::MAX
         );
     }

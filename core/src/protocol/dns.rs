@@ -26,10 +26,10 @@ pub mod zones;
 pub use hickory_proto::op::ResponseCode as Code;
 pub use hickory_proto::rr::{Name, RecordType};
 
-pub use answer::{Answer, Terms};
-pub use names::Meaning;
-pub use providers::Providers;
-pub use question::Question;
-pub use rates::Rates;
-pub use sought::{Found, Sought};
-pub use zones::Zones;
+pub use answer::{DnsAnswer, DnsAuthority};
+pub use names::DnsTarget;
+pub use providers::DnsProviders;
+pub use question::DnsQuestion;
+pub use rates::DnsRateLimiter;
+pub use sought::{NameMatch, NameSearch};
+pub use zones::NetworkZones;

@@ -13,7 +13,7 @@ use crate::model::version::DatumVersion;
 /// A service and its providers, ordered by zone and then by id.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct List<'a> {
+pub struct JsonList<'a> {
     #[serde(borrow)]
     service: Cow<'a, str>,
     #[serde(borrow)]
@@ -24,12 +24,12 @@ pub struct List<'a> {
     pub version: String,
     /// One entry for each published value.
     #[serde(borrow)]
-    pub providers: Vec<Provider<'a>>,
+    pub providers: Vec<JsonProvider<'a>>,
 }
 
 /// One published value.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Provider<'a> {
+pub struct JsonProvider<'a> {
     /// The publisher's text.
     #[serde(borrow)]
     pub value: Cow<'a, str>,
@@ -40,7 +40,7 @@ pub struct Provider<'a> {
     app: Cow<'a, str>,
 }
 
-impl<'a> List<'a> {
+impl<'a> JsonList<'a> {
     /// Decodes a push body, the only form in which a list travels from its home core to its
     /// readers. Published values are not interpreted.
     pub fn decode(body: &'a [u8]) -> Option<Self> {
@@ -56,13 +56,13 @@ pub fn encode<'a>(
 ) -> Vec<u8> {
     let providers = publishers.flat_map(|publisher| {
         let texts = publisher.boxes.texts().flatten();
-        texts.map(|text| Provider {
+        texts.map(|text| JsonProvider {
             value: text.to_string_lossy().into_owned().into(),
             zone: Cow::Borrowed(&publisher.zone),
             app: Cow::Borrowed(&publisher.app),
         })
     });
-    let list = List {
+    let list = JsonList {
         service: service.data_id().into(),
         instance_id: service.instance_id().into(),
         group: service.group().into(),

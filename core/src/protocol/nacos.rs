@@ -19,30 +19,30 @@ use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 pub use form::Form;
 
 pub use instance::Instance;
-pub use payload::Message;
-pub use persistent::Persistent;
-pub use service_info::Wanted;
-pub use settings::Settings;
+pub use payload::GrpcMessage;
+pub use persistent::PersistentInstance;
+pub use service_info::InstanceFilter;
+pub use settings::ServiceSettings;
 
 /// The default Nacos namespace. It corresponds to the default instance id of SOFARegistry.
-pub const PUBLIC: &str = "public";
+pub const PUBLIC_NAMESPACE: &str = "public";
 
 /// The separator in `group@@name`.
-const GROUPED: &str = "@@";
+const GROUP_SEPARATOR: &str = "@@";
 
 /// How Nacos and SOFARegistry clients see each other's publishers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Worlds {
+pub struct Visibility {
     /// Subscribers see only the publishers of their own protocol.
-    pub are_apart: bool,
+    pub is_isolated: bool,
     /// Nacos clusters map to SOFARegistry zones, and the reverse.
     pub clusters_are_zones: bool,
 }
 
-impl Worlds {
+impl Visibility {
     /// Whether a subscriber sees this publisher. `is_nacos` is true for a Nacos subscriber.
-    pub(crate) fn show(self, register_id: &RegisterId, of_nacos: bool) -> bool {
-        !self.are_apart || cluster_of(register_id).is_some() == of_nacos
+    pub(crate) fn is_visible(self, register_id: &RegisterId, is_nacos: bool) -> bool {
+        !self.is_isolated || cluster_of(register_id).is_some() == is_nacos
     }
 
     /// The zone of a Nacos instance, if its cluster determines one.
@@ -79,7 +79,7 @@ fn cluster_of(register_id: &RegisterId) -> Option<&str> {
 
 /// The name of a service as a client sent it. Omitted parts are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Service {
+pub struct NacosService {
     /// The namespace, also called the tenant.
     pub namespace: String,
     /// The group.
@@ -88,11 +88,11 @@ pub struct Service {
     pub name: String,
 }
 
-impl Service {
+impl NacosService {
     /// The id of this service in the registry.
     pub fn data_info_id(&self, names: &mut Interner) -> DataInfoId {
         let namespace = match self.namespace.as_str() {
-            PUBLIC => "",
+            PUBLIC_NAMESPACE => "",
             namespace => namespace,
         };
         names.data_info_id(&self.name, namespace, &self.group)

@@ -29,7 +29,7 @@ pub mod sync_config_request;
 pub mod sync_config_response;
 
 pub use acknowledgement::{Acknowledgement, acknowledgement};
-pub(crate) use base_register::Registration;
+pub(crate) use base_register::RegistrationFields;
 pub use base_register::{BaseRegister, EventType};
 pub use cancel_address_request::CancelAddressRequest;
 pub use configurator_register::ConfiguratorRegister;

@@ -1,8 +1,8 @@
 //! Builds one page of a query result, and limits both its size and the work of finding its rows.
 
 use super::{
-    ConfiguratorRow, ConnectionRow, Cursor, DataInfoIdRow, DatumRow, HeldPublisher,
-    RegistrationRow, Slice, SubscribedRow, SubscriberRow,
+    ConfiguratorRow, ConnectionRow, DataInfoIdRow, DatumRow, PageCursor, RegistrationRow,
+    ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use crate::limits;
 
@@ -11,32 +11,32 @@ use crate::limits;
 /// The caller checks `is_full` before each entry, and makes that entry the start of the next page
 /// if so. Every page therefore advances by at least one entry, however large it is.
 #[derive(Debug)]
-pub(crate) struct Gathered<T> {
+pub(crate) struct PageBuilder<T> {
     rows: Vec<T>,
     bytes: usize,
-    looked_at: usize,
+    scanned: usize,
 }
 
-impl<T> Default for Gathered<T> {
+impl<T> Default for PageBuilder<T> {
     fn default() -> Self {
         Self {
             rows: Vec::new(),
             bytes: 0,
-            looked_at: 0,
+            scanned: 0,
         }
     }
 }
 
-impl<T: Weigh> Gathered<T> {
+impl<T: RowSize> PageBuilder<T> {
     pub(crate) fn is_full(&self) -> bool {
         self.rows.len() >= limits::QUERY_ROWS_MAX
             || self.bytes >= limits::QUERY_SLICE_BYTES_MAX
-            || self.looked_at >= limits::QUERY_LOOKS_MAX
+            || self.scanned >= limits::QUERY_SCAN_ENTRIES_MAX
     }
 
     /// Counts one scanned position, occupied or not.
-    pub(crate) fn look(&mut self) {
-        self.looked_at += 1;
+    pub(crate) fn count_scanned(&mut self) {
+        self.scanned += 1;
     }
 
     pub(crate) fn add(&mut self, row: T) {
@@ -45,26 +45,26 @@ impl<T: Weigh> Gathered<T> {
     }
 
     /// Finishes the page. The following page starts at `next`.
-    pub(crate) fn until(self, next: Option<Cursor>) -> Slice<T> {
+    pub(crate) fn finish(self, next: Option<PageCursor>) -> ResultPage<T> {
         let Self { rows, .. } = self;
-        Slice { rows, next }
+        ResultPage { rows, next }
     }
 }
 
 /// The size of a row, for the byte limit of a page.
-pub(crate) trait Weigh {
+pub(crate) trait RowSize {
     /// The approximate number of bytes of text.
     fn bytes(&self) -> usize;
 }
 
-impl Weigh for HeldPublisher {
+impl RowSize for SharedPublisher {
     fn bytes(&self) -> usize {
         let texts = self.publisher.boxes.bytes().len();
         self.data_info_id.len() + texts + self.publisher.zone.len() + self.publisher.app.len()
     }
 }
 
-impl Weigh for RegistrationRow {
+impl RowSize for RegistrationRow {
     fn bytes(&self) -> usize {
         let names = [&self.zone, &self.app, &self.process_id];
         let names = names.into_iter().flatten().map(|name| name.len());
@@ -72,39 +72,39 @@ impl Weigh for RegistrationRow {
     }
 }
 
-impl Weigh for SubscriberRow {
+impl RowSize for SubscriberRow {
     fn bytes(&self) -> usize {
         self.registration.bytes()
     }
 }
 
-impl Weigh for SubscribedRow {
+impl RowSize for SubscribedRow {
     fn bytes(&self) -> usize {
         self.data_info_id.len()
     }
 }
 
-impl Weigh for ConfiguratorRow {
+impl RowSize for ConfiguratorRow {
     fn bytes(&self) -> usize {
         self.registration.bytes()
     }
 }
 
-impl Weigh for DataInfoIdRow {
+impl RowSize for DataInfoIdRow {
     fn bytes(&self) -> usize {
         self.data_info_id.len()
     }
 }
 
-impl Weigh for DatumRow {
+impl RowSize for DatumRow {
     fn bytes(&self) -> usize {
         self.data_info_id.len()
     }
 }
 
-impl Weigh for ConnectionRow {
+impl RowSize for ConnectionRow {
     fn bytes(&self) -> usize {
-        let labels = self.told.labels.iter();
+        let labels = self.client_info.labels.iter();
         let labels: usize = labels.map(|(name, value)| name.len() + value.len()).sum();
         self.app.as_ref().map_or(0, |app| app.len()) + labels
     }

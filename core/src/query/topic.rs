@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::memory;
 use crate::model::names::{DataInfoId, Name, Scope};
-use crate::protocol::nacos::Wanted;
+use crate::protocol::nacos::InstanceFilter;
 
 /// Identifies a topic: one projection of one service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -14,59 +14,63 @@ pub struct TopicKey {
     /// The service.
     pub data_info_id: DataInfoId,
     /// The projection that the subscribers receive.
-    pub slice: Slice,
+    #[serde(rename = "slice")]
+    pub projection: Projection,
 }
 
 impl TopicKey {
     /// Whether the topic counts toward the number of subscribers. Topics of other data centers do
     /// not, because their subscribers are also in a local topic.
     pub(crate) fn counts_subscribers(&self) -> bool {
-        self.slice != Slice::Config && self.slice.center().is_none()
+        self.projection != Projection::Config && self.projection.center().is_none()
     }
 
     /// An upper bound of the memory that the topic's first subscriber on a core adds, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         memory::TOPIC_BYTES + memory::WATCHED_BYTES + self.data_info_id.len()
     }
 }
 
 /// The subset and encoding of a datum that a push contains.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Slice {
+pub enum Projection {
     /// All zones. The scopes `dataCenter` and `global` share this body.
     All,
     /// One zone, for the scope `zone`.
     Zone(Name),
     /// One zone or all zones, for clients that accept compressed lists.
-    Packed(Option<Name>),
+    #[serde(rename = "Packed")]
+    Compressed(Option<Name>),
     /// The empty list that a blacklisted or disabled subscriber receives.
-    Nothing,
+    #[serde(rename = "Nothing")]
+    Empty,
     /// The instances that match a Nacos client's filter.
-    Instances(Wanted),
+    Instances(InstanceFilter),
     /// All publishers as JSON, for the `/v1` API.
-    Plain,
+    #[serde(rename = "Plain")]
+    Json,
     /// The list of another data center.
     Center(Name),
     /// The configuration value stored under this id, for configurators.
     Config,
 }
 
-impl Slice {
+impl Projection {
     /// The projection for a Bolt subscriber with this scope and zone.
-    pub(crate) fn seen(scope: Scope, zone: &Name, takes_packed: bool) -> Self {
+    pub(crate) fn for_subscriber(scope: Scope, zone: &Name, accepts_compressed: bool) -> Self {
         let zone = (scope == Scope::Zone).then(|| Name::clone(zone));
-        match (zone, takes_packed) {
-            (zone, true) => Self::Packed(zone),
+        match (zone, accepts_compressed) {
+            (zone, true) => Self::Compressed(zone),
             (Some(zone), false) => Self::Zone(zone),
             (None, false) => Self::All,
         }
     }
 
     /// The uncompressed counterpart, if this projection is compressed.
-    pub(crate) fn unpacked(&self) -> Option<Self> {
+    pub(crate) fn uncompressed(&self) -> Option<Self> {
         match self {
-            Self::Packed(None) => Some(Self::All),
-            Self::Packed(Some(zone)) => Some(Self::Zone(Name::clone(zone))),
+            Self::Compressed(None) => Some(Self::All),
+            Self::Compressed(Some(zone)) => Some(Self::Zone(Name::clone(zone))),
             _ => None,
         }
     }
@@ -82,13 +86,13 @@ impl Slice {
     /// Whether one registration id may be subscribed to both projections at once. A subscriber and
     /// a configurator may share an id, and a global subscriber has one subscription per data
     /// center.
-    pub(crate) fn is_apart_from(&self, other: &Self) -> bool {
+    pub(crate) fn is_independent_of(&self, other: &Self) -> bool {
         let differ = (*self == Self::Config) != (*other == Self::Config);
         differ || self.center() != other.center()
     }
 
     /// Whether the socket's core builds the body itself, without the home core.
     pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Self::Config | Self::Nothing)
+        matches!(self, Self::Config | Self::Empty)
     }
 }

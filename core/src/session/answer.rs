@@ -10,7 +10,7 @@ use crate::protocol::sofa::{
 };
 use crate::stats::Stats;
 
-use super::refusal::Refused;
+use super::refusal::RefusedRegistration;
 
 /// The framing and id of a request, which its response must repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct ReplyTo {
 
 impl ReplyTo {
     /// For a request that did not arrive over Bolt. Only its id is used.
-    pub fn number(request_id: u32) -> Self {
+    pub fn from_id(request_id: u32) -> Self {
         Self {
             protocol: Protocol::V1,
             codec: bolt::CODEC_HESSIAN,
@@ -39,7 +39,7 @@ impl ReplyTo {
 
 /// The kind of registration that a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RegistrationKind {
     /// `PublisherRegister`.
     Publisher,
     /// `SubscriberRegister`.
@@ -48,9 +48,9 @@ pub enum Kind {
     Configurator,
 }
 
-impl Kind {
+impl RegistrationKind {
     /// The name as SOFARegistry's messages spell it.
-    fn word(self) -> &'static str {
+    fn wire_name(self) -> &'static str {
         match self {
             Self::Publisher => "Publisher",
             Self::Subscriber => "Subscriber",
@@ -58,7 +58,7 @@ impl Kind {
         }
     }
 
-    fn success(self) -> &'static str {
+    fn success_message(self) -> &'static str {
         match self {
             Self::Publisher => "Publisher register success!",
             Self::Subscriber => "Subscriber register success!",
@@ -69,18 +69,18 @@ impl Kind {
 
 /// The response to a client request.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ClientResponse {
     /// The registration was accepted.
     Registered {
         /// The kind of registration.
-        kind: Kind,
+        kind: RegistrationKind,
         /// Echoed from the request.
         register_id: RegisterId,
         /// Echoed from the request.
         version: i64,
     },
     /// The registration was refused.
-    Refused(Box<Refused>),
+    Refused(Box<RefusedRegistration>),
     /// The data centers whose lists the client may use.
     SyncConfig {
         /// The names that pushes carry, the local data center first.
@@ -89,11 +89,15 @@ pub enum Answer {
     /// A `CancelAddressRequest` was carried out.
     Cancelled,
     /// A `CancelAddressRequest` was rejected for this reason.
-    NotCancelled(&'static str),
+    CancelRejected(&'static str),
 }
 
-impl Answer {
-    pub(super) fn registered(kind: Kind, register_id: RegisterId, version: i64) -> Self {
+impl ClientResponse {
+    pub(super) fn registered(
+        kind: RegistrationKind,
+        register_id: RegisterId,
+        version: i64,
+    ) -> Self {
         Self::Registered {
             kind,
             register_id,
@@ -102,7 +106,7 @@ impl Answer {
     }
 
     /// A refusal, which is counted in `stats`.
-    pub(super) fn refused(refused: Box<Refused>, stats: &mut Stats) -> Self {
+    pub(super) fn refused(refused: Box<RefusedRegistration>, stats: &mut Stats) -> Self {
         stats.responses_refused += 1;
         refused.refusal.count(stats);
         Self::Refused(refused)
@@ -110,9 +114,9 @@ impl Answer {
 
     /// Restores the registration id that the authenticated client sent, by removing its owner
     /// scope.
-    pub fn be_told_to(&mut self, owner: Owner) {
+    pub fn unscope_id(&mut self, owner: Owner) {
         if let Self::Registered {
-            kind: Kind::Publisher,
+            kind: RegistrationKind::Publisher,
             register_id,
             ..
         } = self
@@ -137,20 +141,20 @@ impl Answer {
                     regist_id: Some(Cow::Borrowed(register_id)),
                     version: *version,
                     refused: false,
-                    message: Some(Cow::Borrowed(kind.success())),
+                    message: Some(Cow::Borrowed(kind.success_message())),
                 };
                 write(reply_to, register_response::CLASS, out, |out| {
                     response.encode(out)
                 });
             }),
             Self::Refused(refused) => {
-                let is_for_good = refused.refusal.is_for_good();
-                let (kind, refusal) = (refused.kind.word(), &refused.refusal);
+                let is_permanent = refused.refusal.is_permanent();
+                let (kind, refusal) = (refused.kind.wire_name(), &refused.refusal);
                 let response = RegisterResponse {
-                    success: is_for_good,
+                    success: is_permanent,
                     regist_id: None,
                     version: refused.version,
-                    refused: is_for_good,
+                    refused: is_permanent,
                     message: Some(Cow::Owned(format!("{kind} register failed! {refusal}"))),
                 };
                 write(reply_to, register_response::CLASS, out, |out| {
@@ -164,7 +168,7 @@ impl Answer {
                 })
             }
             Self::Cancelled => write_result(reply_to, true, None, out),
-            Self::NotCancelled(why) => write_result(reply_to, false, Some(why), out),
+            Self::CancelRejected(reason) => write_result(reply_to, false, Some(reason), out),
         }
     }
 }

@@ -18,30 +18,30 @@ use std::sync::Arc;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::meta::Side;
+use crate::meta::RegistrationSide;
 use crate::meta::centers::Center;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-use crate::query::topic::{Slice, TopicKey};
+use crate::query::topic::{Projection, TopicKey};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use super::answer::{Answer, Kind};
+use super::answer::{ClientResponse, RegistrationKind};
 use super::context::SessionContext;
 use super::event::Effect;
-use super::lane::{Asked, Denied, Tally, ToHome, ToSocket};
-use super::options::Rules;
-use super::place::Place;
-use super::refusal::{Refusal, Refused};
-use super::request::Declared;
-use connections::{Connection, Connections};
+use super::lane::{CountChange, RequestOrigin, ServiceRefusal, ToHome, ToSocket};
+use super::options::SessionOptions;
+use super::place::SessionIdentity;
+use super::refusal::{RefusalReason, RefusedRegistration};
+use super::request::RegistrationInfo;
+use connections::{ClientConnection, ConnectionTable};
 use credits::Credits;
 use index::ConnectionIndex;
-use pushes::{BarePush, Need, Pushes, Written};
+use pushes::{PushAction, PushContent, PushScheduler, PushSuffix};
 use questions::ConnectionQueries;
 use subscriptions::SubscriptionHandler;
 pub(super) use subscriptions::SubscriptionRequest;
@@ -55,30 +55,30 @@ pub(super) struct HomeMessage {
 /// The state of the connections whose sockets are on this core.
 #[derive(Debug)]
 pub(super) struct ConnectionSide {
-    connections: Connections,
-    pushes: Pushes,
+    connections: ConnectionTable,
+    pushes: PushScheduler,
     credits: Credits,
     /// The other data centers that subscribers see, in the order in which they are reported.
     centers: Vec<Name>,
     /// Clients that were blocked and may subscribe again. They may still hold an empty list.
-    unblocked: Clients,
+    unblocked: ClientSelector,
     is_draining: bool,
     /// Queued by `pushes`, and drained by the router before the event ends.
-    pub(super) actions: Vec<Need>,
+    pub(super) actions: Vec<PushAction>,
 }
 
 impl ConnectionSide {
-    pub(super) fn new(cores: u16, seed: Seed, options: &Rules) -> Self {
+    pub(super) fn new(cores: u16, seed: Seed, options: &SessionOptions) -> Self {
         Self {
-            connections: Connections::default(),
-            pushes: Pushes::new(
+            connections: ConnectionTable::default(),
+            pushes: PushScheduler::new(
                 seed,
                 Name::clone(&options.data_center),
                 options.memory.share(),
             ),
             credits: Credits::new(cores),
             centers: Vec::new(),
-            unblocked: Clients::default(),
+            unblocked: ClientSelector::default(),
             is_draining: false,
             actions: Vec::new(),
         }
@@ -100,11 +100,14 @@ impl ConnectionSide {
         }
     }
 
-    pub(super) fn connection(&self, connect_id: ConnectId) -> Option<&Connection> {
-        Some(self.connections.peek(self.connections.place(connect_id)?))
+    pub(super) fn connection(&self, connect_id: ConnectId) -> Option<&ClientConnection> {
+        Some(self.connections.get(self.connections.find(connect_id)?))
     }
 
-    pub(super) fn connections_of(&self, clients: &Clients) -> impl Iterator<Item = &Connection> {
+    pub(super) fn connections_of(
+        &self,
+        clients: &ClientSelector,
+    ) -> impl Iterator<Item = &ClientConnection> {
         self.connections.of_clients(clients)
     }
 
@@ -121,10 +124,14 @@ impl ConnectionSide {
     }
 
     /// Removes a connection with its subscribers and pushes.
-    pub(super) fn close(&mut self, connect_id: ConnectId, stats: &mut Stats) -> Option<Connection> {
-        let index = self.connections.place(connect_id)?;
+    pub(super) fn close(
+        &mut self,
+        connect_id: ConnectId,
+        stats: &mut Stats,
+    ) -> Option<ClientConnection> {
+        let index = self.connections.find(connect_id)?;
         let connection = self.connections.close(connect_id)?;
-        self.pushes.forget(
+        self.pushes.remove_connection(
             index,
             &connection.groups,
             &connection.unacknowledged,
@@ -135,9 +142,9 @@ impl ConnectionSide {
     }
 
     /// Finds the connection of a request, and records its framing for later pushes.
-    pub(super) fn begin_request(&mut self, origin: Asked) -> Option<ConnectionIndex> {
-        let index = self.connections.place(origin.connect_id)?;
-        self.connections.at(index).speaks = Some(origin.reply_to);
+    pub(super) fn begin_request(&mut self, origin: RequestOrigin) -> Option<ConnectionIndex> {
+        let index = self.connections.find(origin.connect_id)?;
+        self.connections.get_mut(index).framing = Some(origin.reply_to);
         Some(index)
     }
 
@@ -149,48 +156,52 @@ impl ConnectionSide {
         now: Now,
         context: &mut SessionContext,
         index: ConnectionIndex,
-        mut origin: Asked,
-        declared: Declared,
+        mut origin: RequestOrigin,
+        info: RegistrationInfo,
         boxes: Boxes,
-    ) -> Result<HomeMessage, Answer> {
+    ) -> Result<HomeMessage, ClientResponse> {
         context.stats.requests_publish += 1;
-        let home = context.identity.home(&declared.data_info_id);
-        let connection = self.connections.at(index);
+        let home = context.identity.home(&info.data_info_id);
+        let connection = self.connections.get_mut(index);
         // Also for a blocked client: the application identifies it when it is enabled again.
-        connection.remember_app(&declared.app);
-        connection.remember_zone(&declared.zone);
-        if !context.is_allowed(Side::Publisher, connection.peer.ip(), &declared.app) {
-            return Err(Answer::registered(
-                Kind::Publisher,
-                declared.register_id,
-                declared.version,
+        connection.remember_app(&info.app);
+        connection.remember_zone(&info.zone);
+        if !context.is_allowed(RegistrationSide::Publisher, connection.peer.ip(), &info.app) {
+            return Err(ClientResponse::registered(
+                RegistrationKind::Publisher,
+                info.register_id,
+                info.version,
             ));
         }
         if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
             let bytes_max = limits::PUBLISHER_BYTES_MAX;
-            let denied = Denied {
-                data_info_id: declared.data_info_id,
-                refusal: Refusal::LongerThanAnyList { bytes_max },
+            let refusal = ServiceRefusal {
+                data_info_id: info.data_info_id,
+                refusal: RefusalReason::PublisherTooLarge { bytes_max },
             };
-            let refused =
-                self.describe(origin.connect_id, Kind::Publisher, declared.version, denied);
-            return Err(Answer::refused(refused, &mut context.stats));
+            let refused = self.describe(
+                origin.connect_id,
+                RegistrationKind::Publisher,
+                info.version,
+                refusal,
+            );
+            return Err(ClientResponse::refused(refused, &mut context.stats));
         }
         connection.remember_home(home);
         origin.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);
         let publisher = Arc::new(Publisher {
-            order: precedence(&declared, connection.stamp),
-            register_id: declared.register_id,
+            precedence: precedence(&info, connection.stamp),
+            register_id: info.register_id,
             holder: context.holder(origin.connect_id),
-            zone: declared.zone,
-            app: declared.app,
+            zone: info.zone,
+            app: info.app,
             address: connection.peer.into(),
             registered_ms: now.wall_ms,
             boxes,
         });
         let message = ToHome::Register {
-            asked: origin,
-            data_info_id: declared.data_info_id,
+            origin,
+            data_info_id: info.data_info_id,
             publisher,
         };
         Ok(self.charge(context, home, origin.credit, message))
@@ -200,16 +211,16 @@ impl ConnectionSide {
         &mut self,
         context: &mut SessionContext,
         index: ConnectionIndex,
-        origin: Asked,
-        declared: Declared,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
     ) -> HomeMessage {
         context.stats.requests_unpublish += 1;
-        let home = context.identity.home(&declared.data_info_id);
+        let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Unregister {
-            asked: origin,
-            order: precedence(&declared, self.connections.peek(index).stamp),
-            data_info_id: declared.data_info_id,
-            register_id: declared.register_id,
+            origin,
+            precedence: precedence(&info, self.connections.get(index).stamp),
+            data_info_id: info.data_info_id,
+            register_id: info.register_id,
         };
         self.charge(context, home, origin.credit, message)
     }
@@ -217,15 +228,15 @@ impl ConnectionSide {
     pub(super) fn on_withdraw(
         &mut self,
         context: &mut SessionContext,
-        origin: Asked,
-        declared: Declared,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
     ) -> HomeMessage {
         context.stats.requests_unpublish += 1;
-        let home = context.identity.home(&declared.data_info_id);
+        let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Withdraw {
-            asked: origin,
-            data_info_id: declared.data_info_id,
-            register_id: declared.register_id,
+            origin,
+            data_info_id: info.data_info_id,
+            register_id: info.register_id,
         };
         self.charge(context, home, origin.credit, message)
     }
@@ -242,18 +253,23 @@ impl ConnectionSide {
         if !request.registers {
             return None;
         }
-        let peer = self.connections.peek(request.group.connection).peer;
-        let (key, app) = (&mut request.group.key, &request.declared.app);
-        if key.slice != Slice::Config && !context.is_allowed(Side::Subscriber, peer.ip(), app) {
-            key.slice = Slice::Nothing;
+        let peer = self.connections.get(request.group.connection).peer;
+        let (key, app) = (&mut request.group.topic, &request.info.app);
+        if key.projection != Projection::Config
+            && !context.is_allowed(RegistrationSide::Subscriber, peer.ip(), app)
+        {
+            key.projection = Projection::Empty;
         }
-        if self.unblocked.are_none() || !self.unblocked.have(peer, app) || key.slice.is_local() {
+        if self.unblocked.is_empty()
+            || !self.unblocked.matches(peer, app)
+            || key.projection.is_local()
+        {
             return None;
         }
         let data_info_id = key.data_info_id.clone();
         Some(HomeMessage {
             home: context.identity.home(&data_info_id),
-            message: ToHome::LetBack { data_info_id },
+            message: ToHome::ClientUnblocked { data_info_id },
         })
     }
 
@@ -263,32 +279,35 @@ impl ConnectionSide {
         now: Now,
         stats: &mut Stats,
         request: SubscriptionRequest,
-    ) -> Answer {
+    ) -> ClientResponse {
         let SubscriptionRequest {
             group,
-            declared,
+            info,
             registers,
         } = request;
-        let kind = if group.key.slice == Slice::Config {
-            Kind::Configurator
+        let kind = if group.topic.projection == Projection::Config {
+            RegistrationKind::Configurator
         } else {
-            Kind::Subscriber
+            RegistrationKind::Subscriber
         };
         *match (kind, registers) {
-            (Kind::Configurator, true) => &mut stats.requests_configure,
-            (Kind::Configurator, false) => &mut stats.requests_unconfigure,
+            (RegistrationKind::Configurator, true) => &mut stats.requests_configure,
+            (RegistrationKind::Configurator, false) => &mut stats.requests_unconfigure,
             (_, true) => &mut stats.requests_subscribe,
             (_, false) => &mut stats.requests_unsubscribe,
         } += 1;
-        let (register_id, version) = (declared.register_id.clone(), declared.version);
+        let (register_id, version) = (info.register_id.clone(), info.version);
         let index = group.connection;
         if !registers {
             self.subscriptions().unsubscribe(group, &register_id);
-        } else if let Err(denied) = self.subscriptions().subscribe(now, group, declared) {
-            let connect_id = self.connections.peek(index).connect_id;
-            return Answer::refused(self.describe(connect_id, kind, version, denied), stats);
+        } else if let Err(refusal) = self.subscriptions().subscribe(now, group, info) {
+            let connect_id = self.connections.get(index).connect_id;
+            return ClientResponse::refused(
+                self.describe(connect_id, kind, version, refusal),
+                stats,
+            );
         }
-        Answer::registered(kind, register_id, version)
+        ClientResponse::registered(kind, register_id, version)
     }
 
     /// Lists the data centers whose lists the client may use, the local one first. A blocked client
@@ -297,13 +316,14 @@ impl ConnectionSide {
         &self,
         context: &SessionContext,
         index: ConnectionIndex,
-    ) -> Answer {
-        let client = self.connections.peek(index);
+    ) -> ClientResponse {
+        let client = self.connections.get(index);
         let app = client.app().map_or("", |app| app);
         let others = self.centers.iter();
-        let others = others.filter(|_| context.is_allowed(Side::Subscriber, client.peer.ip(), app));
+        let others = others
+            .filter(|_| context.is_allowed(RegistrationSide::Subscriber, client.peer.ip(), app));
         let local = std::iter::once(&context.options.data_center);
-        Answer::SyncConfig {
+        ClientResponse::SyncConfig {
             segments: local.chain(others).map(Name::clone).collect(),
         }
     }
@@ -312,7 +332,7 @@ impl ConnectionSide {
     pub(super) fn watch(&mut self, context: &SessionContext, key: TopicKey) -> HomeMessage {
         let TopicKey {
             data_info_id,
-            slice,
+            projection,
         } = key;
         let home = context.identity.home(&data_info_id);
         self.charge(
@@ -321,7 +341,7 @@ impl ConnectionSide {
             1,
             ToHome::Watch {
                 data_info_id,
-                slice,
+                projection,
             },
         )
     }
@@ -337,7 +357,7 @@ impl ConnectionSide {
     ) {
         match message {
             ToSocket::Registered {
-                asked: origin,
+                origin,
                 register_id,
                 version,
                 outcome,
@@ -348,35 +368,43 @@ impl ConnectionSide {
                 let response = match outcome {
                     Ok(change) => {
                         self.count_publisher(origin.connect_id, change);
-                        Answer::registered(Kind::Publisher, register_id, version)
+                        ClientResponse::registered(
+                            RegistrationKind::Publisher,
+                            register_id,
+                            version,
+                        )
                     }
-                    Err(denied) => {
-                        self.raise_stamp(origin.connect_id, &denied.refusal);
-                        let refused =
-                            self.describe(origin.connect_id, Kind::Publisher, version, *denied);
-                        Answer::refused(refused, &mut context.stats)
+                    Err(refusal) => {
+                        self.raise_stamp(origin.connect_id, &refusal.refusal);
+                        let refused = self.describe(
+                            origin.connect_id,
+                            RegistrationKind::Publisher,
+                            version,
+                            *refusal,
+                        );
+                        ClientResponse::refused(refused, &mut context.stats)
                     }
                 };
                 out.push(Effect::respond(origin, response));
             }
             ToSocket::Body {
                 data_info_id,
-                slice,
+                projection,
                 version,
                 body,
             } => {
                 let key = TopicKey {
                     data_info_id,
-                    slice,
+                    projection,
                 };
                 self.pushes.on_body(now.monotonic, &key, version, body);
             }
-            ToSocket::TakenOff {
+            ToSocket::PublishersDropped {
                 connect_id,
                 publishers,
             } => {
-                if let Some(index) = self.connections.place(connect_id) {
-                    let count = &mut self.connections.at(index).publishers;
+                if let Some(index) = self.connections.find(connect_id) {
+                    let count = &mut self.connections.get_mut(index).publishers;
                     *count = count.saturating_sub(publishers);
                 }
             }
@@ -390,15 +418,14 @@ impl ConnectionSide {
         request_id: u32,
         stats: &mut Stats,
         out: &mut Vec<u8>,
-    ) -> Option<Written> {
-        let index = self.connections.place(connect_id)?;
-        let protocol = self.connections.at(index).speaks?.protocol;
+    ) -> Option<PushSuffix> {
+        let index = self.connections.find(connect_id)?;
+        let protocol = self.connections.get_mut(index).framing?.protocol;
         match self.pushes.write(index, protocol, request_id, out) {
             Ok(written) => written,
             Err(_) => {
                 stats.pushes_too_long += 1;
-                self.pushes
-                    .take_back(&mut self.connections, index, request_id);
+                self.pushes.cancel(&mut self.connections, index, request_id);
                 None
             }
         }
@@ -408,9 +435,9 @@ impl ConnectionSide {
         &mut self,
         connect_id: ConnectId,
         request_id: u32,
-    ) -> Option<BarePush> {
-        let index = self.connections.place(connect_id)?;
-        self.pushes.bare(index, request_id)
+    ) -> Option<PushContent> {
+        let index = self.connections.find(connect_id)?;
+        self.pushes.push_content(index, request_id)
     }
 
     pub(super) fn pushed_version(
@@ -418,8 +445,8 @@ impl ConnectionSide {
         connect_id: ConnectId,
         request_id: u32,
     ) -> Option<(&DataInfoId, DatumVersion)> {
-        let index = self.connections.place(connect_id)?;
-        self.pushes.shown_by(index, request_id)
+        let index = self.connections.find(connect_id)?;
+        self.pushes.pushed_version(index, request_id)
     }
 
     pub(super) fn on_sent(
@@ -430,7 +457,7 @@ impl ConnectionSide {
         stats: &mut Stats,
     ) {
         let connections = &mut self.connections;
-        if let Some(index) = connections.place(connect_id) {
+        if let Some(index) = connections.find(connect_id) {
             self.pushes
                 .on_sent(now.monotonic, connections, index, request_id, stats);
         }
@@ -441,32 +468,32 @@ impl ConnectionSide {
         now: Now,
         connect_id: ConnectId,
         request_id: u32,
-        delivered: bool,
+        is_delivered: bool,
         stats: &mut Stats,
     ) {
         let connections = &mut self.connections;
-        if let Some(index) = connections.place(connect_id) {
+        if let Some(index) = connections.find(connect_id) {
             self.pushes
-                .on_acknowledged(now, connections, index, request_id, delivered, stats);
+                .on_acknowledged(now, connections, index, request_id, is_delivered, stats);
         }
     }
 
     pub(super) fn on_blocked(&mut self, connect_id: ConnectId, request_id: u32) {
-        if let Some(index) = self.connections.place(connect_id) {
+        if let Some(index) = self.connections.find(connect_id) {
             self.pushes
-                .on_no_room(&mut self.connections, index, request_id);
+                .on_blocked(&mut self.connections, index, request_id);
         }
     }
 
     pub(super) fn on_writable(&mut self, connect_id: ConnectId) {
-        if let Some(index) = self.connections.place(connect_id) {
+        if let Some(index) = self.connections.find(connect_id) {
             self.pushes.on_writable(&mut self.connections, index);
         }
     }
 
     pub(super) fn has_credit(
         &self,
-        identity: &Place,
+        identity: &SessionIdentity,
         data_info_id: &DataInfoId,
         ahead: usize,
     ) -> bool {
@@ -499,10 +526,10 @@ impl ConnectionSide {
             .collect();
     }
 
-    pub(super) fn remember_unblocked(&mut self, clients: Clients) {
+    pub(super) fn remember_unblocked(&mut self, clients: ClientSelector) {
         if self.unblocked.count() + clients.count() > limits::CLIENTS_OFF_MAX {
             // The clients that were unblocked earlier have long since reconnected.
-            self.unblocked = Clients::default();
+            self.unblocked = ClientSelector::default();
         }
         self.unblocked.add(clients);
     }
@@ -531,18 +558,18 @@ impl ConnectionSide {
     pub(super) fn set_gauges(&self, stats: &mut Stats) {
         let counts = self.queries().counts();
         stats.connections = counts.connections;
-        stats.connections_nacos = self.connections.foreign() as u64;
+        stats.connections_nacos = self.connections.gateway_count() as u64;
         stats.connections_bolt = counts.connections - stats.connections_nacos;
         stats.subscribers = counts.subscribers;
         stats.configurators = counts.configurators;
         stats.pushes_in_flight = self.pushes.unacknowledged() as u64;
         stats.published_bytes = self.pushes.bytes() as u64;
         stats.queue_parked_requests = self.credits.parked_count() as u64;
-        stats.queue_behind = self.pushes.behind() as u64;
+        stats.queue_behind = self.pushes.pending_visits() as u64;
         stats.memory_subscribers =
             (counts.subscribers + counts.configurators) * memory::SUBSCRIBER_BYTES as u64;
         stats.memory_services = (self.pushes.topic_count() * memory::TOPIC_BYTES) as u64;
-        stats.memory_connections = counts.connections * size_of::<Connection>() as u64;
+        stats.memory_connections = counts.connections * size_of::<ClientConnection>() as u64;
     }
 
     /// Addresses a message that holds credit until it is answered. `Session::admit` has checked that
@@ -564,16 +591,16 @@ impl ConnectionSide {
     fn describe(
         &self,
         connect_id: ConnectId,
-        kind: Kind,
+        kind: RegistrationKind,
         version: i64,
-        denied: Denied,
-    ) -> Box<Refused> {
-        let app = self.connection(connect_id).and_then(Connection::app);
-        let service = denied.data_info_id.to_string();
-        Refused::new(
+        refusal: ServiceRefusal,
+    ) -> Box<RefusedRegistration> {
+        let app = self.connection(connect_id).and_then(ClientConnection::app);
+        let service = refusal.data_info_id.to_string();
+        RefusedRegistration::new(
             kind,
             version,
-            denied.refusal,
+            refusal.refusal,
             &service,
             app.map_or("", |app| app),
         )
@@ -581,32 +608,32 @@ impl ConnectionSide {
 
     /// Once a connection has learned of a removal, its requests rank after that removal, whatever
     /// the clocks show.
-    fn raise_stamp(&mut self, connect_id: ConnectId, refusal: &Refusal) {
-        if let Refusal::Superseded { by } = refusal
-            && let Some(index) = self.connections.place(connect_id)
+    fn raise_stamp(&mut self, connect_id: ConnectId, refusal: &RefusalReason) {
+        if let RefusalReason::Superseded { by } = refusal
+            && let Some(index) = self.connections.find(connect_id)
         {
-            let stamp = &mut self.connections.at(index).stamp;
+            let stamp = &mut self.connections.get_mut(index).stamp;
             *stamp = (*stamp).max(by.stamp.saturating_add(1));
         }
     }
 
-    fn count_publisher(&mut self, connect_id: ConnectId, change: Tally) {
-        let Some(index) = self.connections.place(connect_id) else {
+    fn count_publisher(&mut self, connect_id: ConnectId, change: CountChange) {
+        let Some(index) = self.connections.find(connect_id) else {
             return;
         };
-        let publishers = &mut self.connections.at(index).publishers;
+        let publishers = &mut self.connections.get_mut(index).publishers;
         *publishers = match change {
-            Tally::Added => *publishers + 1,
-            Tally::Same => *publishers,
-            Tally::Removed => publishers.saturating_sub(1),
+            CountChange::Added => *publishers + 1,
+            CountChange::Unchanged => *publishers,
+            CountChange::Removed => publishers.saturating_sub(1),
         };
     }
 }
 
-fn precedence(declared: &Declared, stamp: u64) -> Order {
-    Order {
-        version: declared.version,
+fn precedence(info: &RegistrationInfo, stamp: u64) -> Precedence {
+    Precedence {
+        version: info.version,
         stamp,
-        timestamp: declared.timestamp,
+        timestamp: info.timestamp,
     }
 }

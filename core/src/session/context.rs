@@ -2,21 +2,21 @@
 
 use std::net::IpAddr;
 
-use crate::meta::{MetaState, Side};
+use crate::meta::{MetaState, RegistrationSide};
 use crate::model::names::{ConnectId, CoreId};
 use crate::model::publisher::Holder;
 use crate::stats::Stats;
 
 use super::event::Effect;
-use super::lane::Lane;
-use super::options::Rules;
-use super::place::Place;
+use super::lane::CoreMessage;
+use super::options::SessionOptions;
+use super::place::SessionIdentity;
 
 /// Owned by the session, and lent to the side that handles an event.
 #[derive(Debug)]
 pub(super) struct SessionContext {
-    pub(super) identity: Place,
-    pub(super) options: Rules,
+    pub(super) identity: SessionIdentity,
+    pub(super) options: SessionOptions,
     /// This core's replica of the operator settings.
     pub(super) meta: MetaState,
     pub(super) stats: Stats,
@@ -29,7 +29,7 @@ impl SessionContext {
     }
 
     /// Whether the client is neither blacklisted nor disabled for this application.
-    pub(super) fn is_allowed(&self, side: Side, ip: IpAddr, app: &str) -> bool {
+    pub(super) fn is_allowed(&self, side: RegistrationSide, ip: IpAddr, app: &str) -> bool {
         !self.meta.is_blacklisted(side, ip) && !self.meta.is_client_off(side, ip, app)
     }
 
@@ -43,7 +43,12 @@ impl SessionContext {
     }
 
     /// Sends a message to another core, and counts it.
-    pub(super) fn send_to_core(&mut self, core: CoreId, message: Lane, out: &mut Vec<Effect>) {
+    pub(super) fn send_to_core(
+        &mut self,
+        core: CoreId,
+        message: CoreMessage,
+        out: &mut Vec<Effect>,
+    ) {
         self.stats.mesh_messages += 1;
         out.push(Effect::ToCore { core, message });
     }

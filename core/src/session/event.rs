@@ -4,19 +4,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::peer_message::Parcel;
-use crate::cluster::resync::Declare;
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::peer_message::PeerMessage;
+use crate::cluster::resync::Resync;
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::meta::{MetaCommand, MetaState};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-use crate::query::Order;
+use crate::query::AdminCommand;
 
-use super::answer::{Answer, ReplyTo};
-use super::lane::{Asked, EndedBy, Lane};
-use super::request::Request;
+use super::answer::{ClientResponse, ReplyTo};
+use super::lane::{ClosedBy, CoreMessage, RequestOrigin};
+use super::request::ClientRequest;
 
 /// An input of the session.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ pub enum Event {
         local: SocketAddr,
     },
     /// A client sent a request.
-    Asked {
+    Request {
         /// The connection.
         connect_id: ConnectId,
         /// The framing and id for the response.
         reply_to: ReplyTo,
         /// The request.
-        request: Request,
+        request: ClientRequest,
     },
     /// A client responded to a push.
     Acknowledged {
@@ -48,7 +48,7 @@ pub enum Event {
         /// The id of the push.
         request_id: u32,
         /// False if the client could not handle it.
-        delivered: bool,
+        is_delivered: bool,
     },
     /// The last byte of a push was written to the kernel.
     Sent {
@@ -64,14 +64,14 @@ pub enum Event {
         /// The connection.
         connect_id: ConnectId,
         /// The cause, which decides what happens to its publishers.
-        ended_by: EndedBy,
+        closed_by: ClosedBy,
     },
     /// A message from another core of this node.
     FromCore {
         /// The sender.
         core: CoreId,
         /// The message.
-        message: Lane,
+        message: CoreMessage,
     },
     /// A message from the data shard of this core.
     FromData(ToSession),
@@ -80,12 +80,12 @@ pub enum Event {
         /// The sender.
         node: NodeId,
         /// The message.
-        parcel: Box<Parcel>,
+        message: Box<PeerMessage>,
     },
     /// A provider list from another data center.
-    FromCenter(Told),
+    FromCenter(CenterList),
     /// A newer slot table. The core's data shard must receive it before the session.
-    Table(Arc<Table>),
+    Table(Arc<SlotTable>),
     /// The link to a node was established, so earlier messages in either direction may be lost.
     Linked(NodeId),
     /// The channel to another core became full, or has room again.
@@ -93,21 +93,21 @@ pub enum Event {
         /// The receiving core.
         core: CoreId,
         /// Whether the channel is full.
-        full: bool,
+        is_full: bool,
     },
     /// A change of the operator settings.
     Meta(MetaCommand),
     /// A replacement for all operator settings.
     MetaState(Box<MetaState>),
     /// A one-time operator command.
-    Order(Order),
+    AdminCommand(AdminCommand),
     /// The node is shutting down. Connections that close afterwards keep their publishers.
     Draining,
 }
 
 /// The provider list of a service in another data center.
 #[derive(Debug)]
-pub struct Told {
+pub struct CenterList {
     /// The data center.
     pub center: Name,
     /// The service.
@@ -118,9 +118,9 @@ pub struct Told {
     pub zones: Vec<(String, Boxes)>,
 }
 
-impl Told {
+impl CenterList {
     /// The bytes of memory that the other data center controls: zone names and data.
-    pub fn weight(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         let zones = self.zones.iter();
         zones
             .map(|(zone, boxes)| zone.len() + boxes.bytes().len())
@@ -132,13 +132,13 @@ impl Told {
 #[derive(Debug)]
 pub enum Effect {
     /// Send a response.
-    Answer {
+    Response {
         /// The connection.
         connect_id: ConnectId,
         /// The framing and id of the request.
         reply_to: ReplyTo,
         /// The response.
-        answer: Answer,
+        response: ClientResponse,
     },
     /// Send a push. [`Session::write_push`](super::Session::write_push) produces its bytes.
     Push {
@@ -152,17 +152,17 @@ pub enum Effect {
     /// Close this connection at an operator's request.
     Close(ConnectId),
     /// Report that an operator dropped the registrations of these clients on this core.
-    TakenOff(Vec<SocketAddr>),
+    ClientsDropped(Vec<SocketAddr>),
     /// Send a message to another core of this node.
     ToCore {
         /// The receiver.
         core: CoreId,
         /// The message.
-        message: Lane,
+        message: CoreMessage,
     },
     /// Make this core's shard drop the publishers of these clients that it recovered after a
     /// restart.
-    Expel(Clients),
+    Expel(ClientSelector),
     /// Notify this core's shard whether operators want missing publishers to stay listed.
     HoldGraces(bool),
     /// Send a message to this core's shard, which owns the service.
@@ -185,28 +185,28 @@ pub enum Effect {
         data_info_id: DataInfoId,
     },
     /// Send the resync of a slot to this core's shard.
-    Declare {
+    Resync {
         /// The slot.
         slot: Slot,
         /// All registrations and recent removals of the slot.
-        declare: Box<Declare>,
+        resync: Box<Resync>,
     },
     /// Send a message to another node.
     ToNode {
         /// The receiver.
         node: NodeId,
         /// The message.
-        parcel: Box<Parcel>,
+        message: Box<PeerMessage>,
     },
 }
 
 impl Effect {
     /// The response to a request.
-    pub(super) fn respond(request: Asked, answer: Answer) -> Self {
-        Self::Answer {
+    pub(super) fn respond(request: RequestOrigin, response: ClientResponse) -> Self {
+        Self::Response {
             connect_id: request.connect_id,
             reply_to: request.reply_to,
-            answer,
+            response,
         }
     }
 }

@@ -8,30 +8,30 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
 use super::answer::ReplyTo;
-use super::refusal::Refusal;
+use super::refusal::RefusalReason;
 
-pub use crate::query::topic::Slice;
+pub use crate::query::topic::Projection;
 
 /// A message between two cores.
 #[derive(Debug)]
-pub enum Lane {
+pub enum CoreMessage {
     /// From the socket's core to the home core of a service.
     ToHome(ToHome),
     /// From a home core to the socket's core.
     ToSocket(ToSocket),
     /// To every core: an operator drops the registrations of the clients with these addresses.
-    TakeOff(Arc<[SocketAddr]>),
+    DropClients(Arc<[SocketAddr]>),
 }
 
 /// Identifies the request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct RequestOrigin {
     /// The connection.
     pub connect_id: ConnectId,
     /// The framing and id of the request.
@@ -43,14 +43,14 @@ pub struct Asked {
 
 /// Why a connection was closed. This decides what happens to its publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EndedBy {
+pub enum ClosedBy {
     /// The client closed it. Its publishers are removed at once.
-    Peer,
+    Client,
     /// The client was idle for too long. Its publishers are removed at once.
-    Silence,
+    IdleTimeout,
     /// The server closed it (drain, limit, slow reader, bad input). Its publishers stay for a grace
     /// period.
-    Us,
+    Server,
 }
 
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
@@ -59,7 +59,7 @@ pub enum ToHome {
     /// A client publishes.
     Register {
         /// The request to answer.
-        asked: Asked,
+        origin: RequestOrigin,
         /// The service.
         data_info_id: DataInfoId,
         /// The publisher record.
@@ -68,18 +68,18 @@ pub enum ToHome {
     /// A client unregisters a publisher, whichever connection holds it.
     Unregister {
         /// The request to answer.
-        asked: Asked,
+        origin: RequestOrigin,
         /// The service.
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
         register_id: RegisterId,
         /// The precedence of the request, which must not be below that of the registration.
-        order: Order,
+        precedence: Precedence,
     },
     /// A connection withdraws its own claim on a registration id.
     Withdraw {
         /// The request to answer.
-        asked: Asked,
+        origin: RequestOrigin,
         /// The service.
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
@@ -90,40 +90,40 @@ pub enum ToHome {
         /// The service.
         data_info_id: DataInfoId,
         /// The projection.
-        slice: Slice,
+        projection: Projection,
     },
     /// The sender's last subscriber of a topic left.
     Unwatch {
         /// The service.
         data_info_id: DataInfoId,
         /// The projection.
-        slice: Slice,
+        projection: Projection,
     },
     /// A blocked client was sent an empty list.
-    ShownNobody {
+    EmptyListPushed {
         /// The version of that list.
         version: DatumVersion,
     },
     /// An unblocked client subscribes. The version of the service must exceed that of every empty
     /// list.
-    LetBack {
+    ClientUnblocked {
         /// The service.
         data_info_id: DataInfoId,
     },
     /// The sender needs the latest body again. It dropped the body when all subscribers had
     /// received it.
-    BodyWanted {
+    RequestBody {
         /// The service.
         data_info_id: DataInfoId,
         /// The projection.
-        slice: Slice,
+        projection: Projection,
     },
     /// An operator drops the publishers that a connection holds for some clients.
-    TakenOff {
+    DropPublishers {
         /// The connection, which stays open.
         connect_id: ConnectId,
         /// The affected clients.
-        clients: Arc<Clients>,
+        clients: Arc<ClientSelector>,
     },
     /// A connection was closed. This follows all of its requests.
     Closed {
@@ -131,28 +131,28 @@ pub enum ToHome {
         connect_id: ConnectId,
         /// The cause, which decides whether its publishers are removed at once or after a grace
         /// period.
-        ended_by: EndedBy,
+        closed_by: ClosedBy,
     },
 }
 
 /// How a request changed the number of publishers of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tally {
+pub enum CountChange {
     /// One more.
     Added,
     /// No change.
-    Same,
+    Unchanged,
     /// One fewer.
     Removed,
 }
 
 /// A refusal, with the service that it concerns.
 #[derive(Debug)]
-pub struct Denied {
+pub struct ServiceRefusal {
     /// The service.
     pub data_info_id: DataInfoId,
     /// The reason.
-    pub refusal: Refusal,
+    pub refusal: RefusalReason,
 }
 
 /// A message to the socket's core.
@@ -161,27 +161,27 @@ pub enum ToSocket {
     /// The result of a registration or removal. Returns the request's credit.
     Registered {
         /// The request.
-        asked: Asked,
+        origin: RequestOrigin,
         /// Echoed from the request.
         register_id: RegisterId,
         /// Echoed from the request. A client retries forever if this differs from what it sent.
         version: i64,
         /// The effect on the publisher count, or the refusal.
-        outcome: Result<Tally, Box<Denied>>,
+        outcome: Result<CountChange, Box<ServiceRefusal>>,
     },
     /// The latest body of a topic that the receiver watches.
     Body {
         /// The service.
         data_info_id: DataInfoId,
         /// The projection.
-        slice: Slice,
+        projection: Projection,
         /// The version of the body.
         version: DatumVersion,
         /// The encoded list, shared by all pushes.
         body: Bytes,
     },
     /// Publishers of a connection were dropped at an operator's request.
-    TakenOff {
+    PublishersDropped {
         /// The connection.
         connect_id: ConnectId,
         /// The number of dropped publishers.

@@ -9,21 +9,21 @@ use std::sync::Arc;
 use crate::machine::Now;
 use crate::meta::centers::Center;
 use crate::meta::{self, Blacklist, MetaCommand, MetaState};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::version::{DatumVersion, VersionClock};
-use crate::query::Order;
-use crate::query::topic::{Slice, TopicKey};
+use crate::query::AdminCommand;
+use crate::query::topic::{Projection, TopicKey};
 
 use super::Session;
-use super::answer::Answer;
+use super::answer::ClientResponse;
 use super::event::Effect;
-use super::lane::{Asked, Lane, ToHome};
+use super::lane::{CoreMessage, RequestOrigin, ToHome};
 
 impl Session {
     /// Sets the operator settings known at startup. Must be called before any client connects.
     #[must_use]
-    pub fn with_operators(mut self, meta: MetaState) -> Self {
+    pub fn with_settings(mut self, meta: MetaState) -> Self {
         self.connection_side
             .set_push_stopped(meta.is_push_stopped());
         self.context.meta = meta;
@@ -32,27 +32,27 @@ impl Session {
     }
 
     /// This core's replica of the operator settings.
-    pub fn operators(&self) -> &MetaState {
+    pub fn settings(&self) -> &MetaState {
         &self.context.meta
     }
 
     /// Counts the connections and grace-period publishers that a command affects on this core.
     /// Clients that leave the blacklist count too, because their connections are closed.
-    pub fn met_by(&self, command: &MetaCommand) -> u64 {
-        let Some(mut clients) = command.whom() else {
+    pub fn count_affected_by(&self, command: &MetaCommand) -> u64 {
+        let Some(mut clients) = command.affected_clients() else {
             return 0;
         };
         if let MetaCommand::Blacklist { .. } = command {
             let blacklist = self.context.meta.blacklist();
             let both = blacklist.publishers.union(&blacklist.subscribers);
-            clients.add(Clients::at(both.copied()));
+            clients.add(ClientSelector::by_addresses(both.copied()));
         }
-        self.touches(&clients, command.takes_off())
+        self.count_affected(&clients, command.removes_registrations())
     }
 
     /// Counts the connections of these clients. If the clients are being disabled, adds their
     /// publishers that are in a grace period.
-    pub fn touches(&self, clients: &Clients, is_disabling: bool) -> u64 {
+    pub fn count_affected(&self, clients: &ClientSelector, is_disabling: bool) -> u64 {
         let in_grace = if is_disabling {
             self.service_side.queries().count_in_grace(clients)
         } else {
@@ -98,10 +98,15 @@ impl Session {
         self.send_hold_graces(out);
     }
 
-    pub(super) fn on_admin_command(&mut self, now: Now, command: Order, out: &mut Vec<Effect>) {
+    pub(super) fn on_admin_command(
+        &mut self,
+        now: Now,
+        command: AdminCommand,
+        out: &mut Vec<Effect>,
+    ) {
         match command {
-            Order::Off(clients) => self.drop_clients(now, &clients, out),
-            Order::Open(clients) => self.close_clients(&clients, out),
+            AdminCommand::DropRegistrations(clients) => self.drop_clients(now, &clients, out),
+            AdminCommand::Reconnect(clients) => self.close_clients(&clients, out),
         }
     }
 
@@ -109,34 +114,42 @@ impl Session {
     pub(super) fn on_cancel(
         &mut self,
         now: Now,
-        origin: Asked,
+        origin: RequestOrigin,
         addresses: &[String],
         out: &mut Vec<Effect>,
     ) {
         if addresses.is_empty() {
             let reason = "Request connectIds cannot be null or empty!";
-            return out.push(Effect::respond(origin, Answer::NotCancelled(reason)));
+            return out.push(Effect::respond(
+                origin,
+                ClientResponse::CancelRejected(reason),
+            ));
         }
         let addresses = addresses.iter().filter_map(|address| address.parse().ok());
         let addresses: Arc<[SocketAddr]> = addresses.collect();
         for core in (0..self.context.identity.cores).map(CoreId) {
-            let message = Lane::TakeOff(Arc::clone(&addresses));
+            let message = CoreMessage::DropClients(Arc::clone(&addresses));
             if self.context.is_local(core) {
                 self.on_core_message(now, core, message, out);
             } else {
                 self.context.send_to_core(core, message, out);
             }
         }
-        out.push(Effect::respond(origin, Answer::Cancelled));
+        out.push(Effect::respond(origin, ClientResponse::Cancelled));
     }
 
     /// Notifies this core's data shard whether grace periods may expire.
     pub(super) fn send_hold_graces(&self, out: &mut Vec<Effect>) {
-        out.push(Effect::HoldGraces(self.context.meta.holds_graces()));
+        out.push(Effect::HoldGraces(self.context.meta.is_expiry_paused()));
     }
 
     /// Drops the registrations of these clients. They stay connected, and can register again.
-    pub(super) fn drop_clients(&mut self, now: Now, clients: &Clients, out: &mut Vec<Effect>) {
+    pub(super) fn drop_clients(
+        &mut self,
+        now: Now,
+        clients: &ClientSelector,
+        out: &mut Vec<Effect>,
+    ) {
         self.report_dropped(clients, out);
         self.drop_publishers(now, clients, out);
         self.drop_subscribers(now, clients, out);
@@ -145,7 +158,7 @@ impl Session {
     /// Builds a body that needs no home core: a configuration value, or the empty list for a
     /// blocked subscriber.
     pub(super) fn build_local_body(&mut self, now: Now, key: TopicKey, out: &mut Vec<Effect>) {
-        if key.slice == Slice::Config {
+        if key.projection == Projection::Config {
             let mut subscriptions = self.connection_side.subscriptions();
             return subscriptions.set_config_body(now, &self.context.meta, key.data_info_id);
         }
@@ -159,7 +172,7 @@ impl Session {
     }
 
     fn on_config_changed(&mut self, now: Now, data_info_id: DataInfoId, out: &mut Vec<Effect>) {
-        if Center::is_stored_as(&data_info_id) {
+        if Center::is_center_id(&data_info_id) {
             self.reload_centers();
             self.connection_side.subscriptions().follow_centers();
             self.perform_push_actions(now, out);
@@ -192,7 +205,10 @@ impl Session {
                 let blacklist = self.context.meta.blacklist();
                 let publishers = previous.publishers.difference(&blacklist.publishers);
                 let subscribers = previous.subscribers.difference(&blacklist.subscribers);
-                self.unblock(Clients::at(publishers.chain(subscribers).copied()), out);
+                self.unblock(
+                    ClientSelector::by_addresses(publishers.chain(subscribers).copied()),
+                    out,
+                );
             }
             meta::Effect::ClientsOff {
                 publishers,
@@ -210,21 +226,21 @@ impl Session {
     }
 
     /// Closes the connections of unblocked clients, so that they reconnect and register again.
-    fn unblock(&mut self, clients: Clients, out: &mut Vec<Effect>) {
+    fn unblock(&mut self, clients: ClientSelector, out: &mut Vec<Effect>) {
         self.close_clients(&clients, out);
         self.connection_side.remember_unblocked(clients);
     }
 
-    fn close_clients(&self, clients: &Clients, out: &mut Vec<Effect>) {
+    fn close_clients(&self, clients: &ClientSelector, out: &mut Vec<Effect>) {
         let connections = self.connection_side.connections_of(clients);
         out.extend(connections.map(|it| Effect::Close(it.connect_id)));
     }
 
-    fn report_dropped(&self, clients: &Clients, out: &mut Vec<Effect>) {
+    fn report_dropped(&self, clients: &ClientSelector, out: &mut Vec<Effect>) {
         let connections = self.connection_side.connections_of(clients);
         let peers: Vec<_> = connections.map(|it| it.peer).collect();
         if !peers.is_empty() {
-            out.push(Effect::TakenOff(peers));
+            out.push(Effect::ClientsDropped(peers));
         }
     }
 
@@ -249,29 +265,29 @@ impl Session {
         let highest = self.connection_side.queries().highest_version();
         let version = VersionClock::new(highest, 0).next(now, DatumVersion::MAX);
         for core in (0..self.context.identity.cores).map(CoreId) {
-            self.send_to_home(now, core, ToHome::ShownNobody { version }, out);
+            self.send_to_home(now, core, ToHome::EmptyListPushed { version }, out);
         }
         version
     }
 
     fn enforce_blacklist(&mut self, now: Now, out: &mut Vec<Effect>) {
         let blacklist = self.context.meta.blacklist();
-        let publishers = Clients::at(blacklist.publishers.iter().copied());
-        let subscribers = Clients::at(blacklist.subscribers.iter().copied());
+        let publishers = ClientSelector::by_addresses(blacklist.publishers.iter().copied());
+        let subscribers = ClientSelector::by_addresses(blacklist.subscribers.iter().copied());
         self.drop_publishers(now, &publishers, out);
         self.connection_side.subscriptions().block(&subscribers);
         self.perform_push_actions(now, out);
     }
 
-    fn drop_subscribers(&mut self, now: Now, clients: &Clients, out: &mut Vec<Effect>) {
+    fn drop_subscribers(&mut self, now: Now, clients: &ClientSelector, out: &mut Vec<Effect>) {
         self.connection_side.subscriptions().drop_clients(clients);
         self.perform_push_actions(now, out);
     }
 
     /// Removes the publishers of these clients, including those in a grace period and those
     /// recovered after a restart.
-    fn drop_publishers(&mut self, now: Now, clients: &Clients, out: &mut Vec<Effect>) {
-        if clients.are_none() {
+    fn drop_publishers(&mut self, now: Now, clients: &ClientSelector, out: &mut Vec<Effect>) {
+        if clients.is_empty() {
             return;
         }
         let shared = Arc::new(clients.clone());
@@ -283,7 +299,7 @@ impl Session {
                 self.send_to_home(
                     now,
                     home,
-                    ToHome::TakenOff {
+                    ToHome::DropPublishers {
                         connect_id,
                         clients,
                     },

@@ -5,35 +5,35 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::model::names::{DEFAULT_DATA_CENTER, Name};
-use crate::protocol::nacos::Worlds;
-use crate::support::budget::Budget;
+use crate::protocol::nacos::Visibility;
+use crate::support::budget::MemoryBudget;
 
 /// The settings of the session role.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct SessionOptions {
     /// How long publishers stay after the server closes their connection.
-    pub grace: Duration,
+    pub grace_period: Duration,
     /// The minimum time between two change pushes of one service.
-    pub push_floor: Duration,
+    pub push_interval_min: Duration,
     /// The memory budget for registrations, shared by all cores of the node.
-    pub memory: Arc<Budget>,
+    pub memory: Arc<MemoryBudget>,
     /// The size of each core's cache of encoded lists, which serves late subscribers.
-    pub bodies_bytes_max: usize,
+    pub body_cache_bytes_max: usize,
     /// The name of the local data center, as it appears in pushes.
     pub data_center: Name,
     /// Whether Nacos and SOFARegistry clients see each other's publishers.
-    pub worlds: Worlds,
+    pub visibility: Visibility,
 }
 
-impl Default for Rules {
+impl Default for SessionOptions {
     fn default() -> Self {
         Self {
-            grace: limits::GRACE,
-            push_floor: Duration::ZERO,
-            memory: Budget::new(usize::MAX),
-            bodies_bytes_max: limits::BODY_CACHE_BYTES_MAX,
+            grace_period: limits::GRACE,
+            push_interval_min: Duration::ZERO,
+            memory: MemoryBudget::new(usize::MAX),
+            body_cache_bytes_max: limits::BODY_CACHE_BYTES_MAX,
             data_center: Name::from(DEFAULT_DATA_CENTER),
-            worlds: Worlds::default(),
+            visibility: Visibility::default(),
         }
     }
 }

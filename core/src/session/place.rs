@@ -1,13 +1,13 @@
 //! The identity of a session core, and the mapping of services to the cores of its node.
 
 use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::{CoreId, DataInfoId, Member};
+use crate::model::names::{CoreId, DataInfoId, NodeCore};
 
 /// Identifies a session core within its node and the cluster.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct SessionIdentity {
     /// The node and core.
-    pub me: Member,
+    pub me: NodeCore,
     /// The random number that identifies this run of the process.
     pub incarnation: u64,
     /// The number of data cores of this node.
@@ -15,10 +15,10 @@ pub struct Place {
     slots: SlotCount,
 }
 
-impl Place {
+impl SessionIdentity {
     /// Creates an identity with the default slot count, which holds until the session joins a
     /// cluster.
-    pub fn alone(me: Member, incarnation: u64, cores: u16) -> Self {
+    pub fn new(me: NodeCore, incarnation: u64, cores: u16) -> Self {
         Self {
             me,
             incarnation,
@@ -44,11 +44,11 @@ impl Place {
     /// The core of this node that holds a service: as its home, and as its owner if this node owns
     /// it.
     pub fn home(&self, data_info_id: &DataInfoId) -> CoreId {
-        self.home_at(data_info_id.ring_hash())
+        self.home_of_hash(data_info_id.ring_hash())
     }
 
     /// The home core of the services with this ring hash.
-    pub fn home_at(&self, ring_hash: u64) -> CoreId {
+    pub fn home_of_hash(&self, ring_hash: u64) -> CoreId {
         self.slots.slot_of(ring_hash).core(self.cores)
     }
 }
@@ -63,20 +63,22 @@ mod tests {
 
     #[test]
     fn the_slot_of_a_service_decides_its_home_core() {
-        let mut place = Place::alone(Member::default(), 7, 3);
-        place.set_slot_count(SlotCount::new(16));
+        let mut identity = SessionIdentity::new(NodeCore::default(), 7, 3);
+        identity.set_slot_count(SlotCount::new(16));
 
         for id in services() {
-            assert_eq!(place.slot(&id).0, (id.ring_hash() >> 60) as u16);
-            assert_eq!(place.home(&id), place.slot(&id).core(3));
+            assert_eq!(identity.slot(&id).0, (id.ring_hash() >> 60) as u16);
+            assert_eq!(identity.home(&id), identity.slot(&id).core(3));
         }
     }
 
     #[test]
     fn cores_share_the_services_about_evenly() {
-        let alone = Place::alone(Member::default(), 7, 2);
+        let identity = SessionIdentity::new(NodeCore::default(), 7, 2);
 
-        let on_first = services().filter(|id| alone.home(id) == CoreId(0)).count();
+        let on_first = services()
+            .filter(|id| identity.home(id) == CoreId(0))
+            .count();
 
         assert!((430..570).contains(&on_first), "{on_first}");
     }

@@ -1,34 +1,34 @@
 //! Refused registrations: the reason, whether a retry can succeed, and the details for the log.
 
-use crate::cluster::exchange::Bound;
+use crate::cluster::exchange::OwnerLimit;
 use crate::limits;
-use crate::model::publisher::Order;
+use crate::model::publisher::Precedence;
 use crate::protocol::sofa::glance::excerpt;
 use crate::stats::Stats;
 
-use super::answer::Kind;
+use super::answer::RegistrationKind;
 
 /// A refused registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct RefusedRegistration {
     /// The kind of registration.
-    pub kind: Kind,
+    pub kind: RegistrationKind,
     /// Echoed from the request.
     pub version: i64,
     /// The reason.
-    pub refusal: Refusal,
+    pub refusal: RefusalReason,
     /// The service name, truncated if it is long.
     pub service: String,
     /// The application name, truncated if it is long.
     pub app: String,
 }
 
-impl Refused {
+impl RefusedRegistration {
     /// Truncates the names for the log.
     pub(super) fn new(
-        kind: Kind,
+        kind: RegistrationKind,
         version: i64,
-        refusal: Refusal,
+        refusal: RefusalReason,
         service: &str,
         app: &str,
     ) -> Box<Self> {
@@ -44,7 +44,7 @@ impl Refused {
 
 /// The reason for refusing a registration. The message names what must change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum RefusalReason {
     /// A required field is null or blank.
     #[error("{0} is missing")]
     Missing(&'static str),
@@ -91,43 +91,43 @@ pub enum Refusal {
     },
     /// The publisher alone exceeds the size limit of a provider list.
     #[error("the data of this publisher alone exceeds the limit of {bytes_max} bytes")]
-    LongerThanAnyList {
+    PublisherTooLarge {
         /// The limit.
         bytes_max: usize,
     },
     /// The access key with this name lacks the permission.
     #[error("permission denied for {0}; grant access with `rollcall access add-key`")]
-    Denied(Box<str>),
+    PermissionDenied(Box<str>),
     /// A removal has a higher precedence than this registration.
     #[error("this registration was unregistered at version {}: register it again, or use a higher version", by.version)]
     Superseded {
         /// The precedence of the removal. Later requests of the connection rank above it.
-        by: Order,
+        by: Precedence,
     },
 }
 
-impl Refusal {
+impl RefusalReason {
     /// Whether this registration can never be accepted.
     ///
     /// The response then makes the client stop retrying; otherwise it retries twice a second for as
     /// long as it runs. A reason that time or an operator can remove is never permanent, because a
     /// client that stopped does not retry even after a reconnect.
-    pub fn is_for_good(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         match self {
-            Self::Missing(_) | Self::UnknownEventType(_) | Self::LongerThanAnyList { .. } => true,
+            Self::Missing(_) | Self::UnknownEventType(_) | Self::PublisherTooLarge { .. } => true,
             Self::TooManyRegistrations
             | Self::TooManyServices
             | Self::TooManyBytes { .. }
             | Self::TooManyZones
             | Self::TooManyClaims
             | Self::ListTooLong { .. }
-            | Self::Denied(_)
+            | Self::PermissionDenied(_)
             | Self::Superseded { .. } => false,
         }
     }
 
     /// A short label for the variant.
-    pub fn word(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         match self {
             Self::Missing(_) => "missing",
             Self::UnknownEventType(_) => "event_type",
@@ -137,8 +137,8 @@ impl Refusal {
             Self::TooManyZones => "zones",
             Self::TooManyClaims => "claims",
             Self::ListTooLong { .. } => "list_bytes",
-            Self::LongerThanAnyList { .. } => "publisher_bytes",
-            Self::Denied(_) => "denied",
+            Self::PublisherTooLarge { .. } => "publisher_bytes",
+            Self::PermissionDenied(_) => "denied",
             Self::Superseded { .. } => "superseded",
         }
     }
@@ -152,22 +152,22 @@ impl Refusal {
             Self::TooManyBytes { .. } => stats.refused_bytes += 1,
             Self::TooManyZones => stats.refused_zones += 1,
             Self::TooManyClaims => stats.refused_claims += 1,
-            Self::ListTooLong { .. } | Self::LongerThanAnyList { .. } => {
+            Self::ListTooLong { .. } | Self::PublisherTooLarge { .. } => {
                 stats.refused_list_bytes += 1;
             }
-            Self::Denied(_) => stats.refused_denied += 1,
+            Self::PermissionDenied(_) => stats.refused_denied += 1,
             Self::Superseded { .. } => stats.refused_superseded += 1,
         }
     }
 }
 
-impl From<Bound> for Refusal {
-    fn from(bound: Bound) -> Self {
+impl From<OwnerLimit> for RefusalReason {
+    fn from(bound: OwnerLimit) -> Self {
         match bound {
-            Bound::List { bytes_max } => Self::ListTooLong { bytes_max },
-            Bound::OneInList { bytes_max } => Self::LongerThanAnyList { bytes_max },
-            Bound::Zones => Self::TooManyZones,
-            Bound::Memory { limit } => Self::TooManyBytes { limit },
+            OwnerLimit::List { bytes_max } => Self::ListTooLong { bytes_max },
+            OwnerLimit::SinglePublisher { bytes_max } => Self::PublisherTooLarge { bytes_max },
+            OwnerLimit::Zones => Self::TooManyZones,
+            OwnerLimit::Memory { limit } => Self::TooManyBytes { limit },
         }
     }
 }

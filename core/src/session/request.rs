@@ -5,59 +5,60 @@ use crate::model::names::{
     DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default,
 };
 use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
-use crate::protocol::nacos::Wanted;
+use crate::protocol::nacos::InstanceFilter;
 use crate::protocol::sofa::{
-    self, BaseRegister, Boxes, EventType, MessageError, Registration, packed, publisher_register,
+    self, BaseRegister, Boxes, EventType, MessageError, RegistrationFields, packed,
+    publisher_register,
 };
 
-use crate::auth::Right;
+use crate::auth::Permission;
 
-use super::answer::Kind;
-use super::refusal::{Refusal, Refused};
+use super::answer::RegistrationKind;
+use super::refusal::{RefusalReason, RefusedRegistration};
 
 /// A client request.
 #[derive(Debug)]
-pub enum Request {
+pub enum ClientRequest {
     /// Publishes, republishes or unregisters.
     Publisher {
         /// The common registration fields.
-        declared: Declared,
+        info: RegistrationInfo,
         /// The published strings. `None` unregisters the publisher.
         boxes: Option<Boxes>,
     },
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
-    Withdraw(Declared),
+    Withdraw(RegistrationInfo),
     /// Subscribes or unsubscribes.
     Subscriber {
         /// The common registration fields.
-        declared: Declared,
+        info: RegistrationInfo,
         /// The scope of the subscription.
         scope: Scope,
         /// Whether the client accepts compressed lists.
-        takes_packed: bool,
+        accepts_compressed: bool,
         /// False ends the subscription.
         registers: bool,
     },
     /// Subscribes to the instances of a service in the Nacos format, or unsubscribes.
     Instances {
         /// The common registration fields.
-        declared: Declared,
+        info: RegistrationInfo,
         /// The filter for the instances.
-        wanted: Wanted,
+        filter: InstanceFilter,
         /// False ends the subscription.
         registers: bool,
     },
     /// Subscribes to a service in the JSON format of the `/v1` API, or unsubscribes.
-    Plain {
+    Json {
         /// The common registration fields.
-        declared: Declared,
+        info: RegistrationInfo,
         /// False ends the subscription.
         registers: bool,
     },
     /// Subscribes to a configuration value, or unsubscribes.
     Configurator {
         /// The common registration fields.
-        declared: Declared,
+        info: RegistrationInfo,
         /// False ends the subscription.
         registers: bool,
     },
@@ -66,12 +67,12 @@ pub enum Request {
     /// An operator's tool drops the registrations of these clients (`ip:port`).
     CancelAddresses(Vec<String>),
     /// A registration that was refused before it reached the session.
-    Refused(Box<Refused>),
+    Refused(Box<RefusedRegistration>),
 }
 
 /// The fields common to all kinds of registration.
 #[derive(Clone, Debug)]
-pub struct Declared {
+pub struct RegistrationInfo {
     /// The service.
     pub data_info_id: DataInfoId,
     /// The id that the client gave the registration.
@@ -86,51 +87,50 @@ pub struct Declared {
     pub app: Name,
 }
 
-impl Request {
+impl ClientRequest {
     /// Decodes and validates a request or one-way frame. A registration without a zone gets
     /// `default_zone`.
-    pub fn of(
+    pub fn decode(
         frame: &Frame<'_>,
         names: &mut Interner,
-        home_zone: &str,
+        default_zone: &str,
     ) -> Result<Self, MessageError> {
         if frame.codec == CODEC_HESSIAN
             && frame.class == publisher_register::CLASS.as_bytes()
-            && let Some(usual) = publisher_register::Usual::skim(frame.content)
-            && let Ok(declared) = declared(&usual.registration, names, home_zone)
+            && let Some(plain) = publisher_register::PlainPublisherRegister::skim(frame.content)
+            && let Ok(info) = registration_info(&plain.registration, names, default_zone)
         {
-            let boxes = Some(usual.boxes);
-            return Ok(Self::Publisher { declared, boxes });
+            let boxes = Some(plain.boxes);
+            return Ok(Self::Publisher { info, boxes });
         }
         let message = sofa::Request::of(frame)?;
-        Ok(Self::from_wire(message, names, home_zone))
+        Ok(Self::from_wire(message, names, default_zone))
     }
 
-    fn from_wire(message: sofa::Request<'_>, names: &mut Interner, home_zone: &str) -> Self {
+    fn from_wire(message: sofa::Request<'_>, names: &mut Interner, default_zone: &str) -> Self {
         match message {
             sofa::Request::PublisherRegister(register) => {
-                Self::publisher(&register.base, register.boxes, names, home_zone)
+                Self::publisher(&register.base, register.boxes, names, default_zone)
             }
             sofa::Request::SubscriberRegister(register) => {
-                checked(&register.base, names, home_zone)
-                    .map(|(declared, registers)| Self::Subscriber {
-                        declared,
+                validate(&register.base, names, default_zone)
+                    .map(|(info, registers)| Self::Subscriber {
+                        info,
                         scope: register.scope,
-                        takes_packed: packed::is_among(register.accept_encoding.as_deref()),
+                        accepts_compressed: packed::is_accepted(
+                            register.accept_encoding.as_deref(),
+                        ),
                         registers,
                     })
                     .unwrap_or_else(|refusal| {
-                        Self::refused(Kind::Subscriber, &register.base, refusal)
+                        Self::refused(RegistrationKind::Subscriber, &register.base, refusal)
                     })
             }
             sofa::Request::ConfiguratorRegister(register) => {
-                checked(&register.base, names, home_zone)
-                    .map(|(declared, registers)| Self::Configurator {
-                        declared,
-                        registers,
-                    })
+                validate(&register.base, names, default_zone)
+                    .map(|(info, registers)| Self::Configurator { info, registers })
                     .unwrap_or_else(|refusal| {
-                        Self::refused(Kind::Configurator, &register.base, refusal)
+                        Self::refused(RegistrationKind::Configurator, &register.base, refusal)
                     })
             }
             sofa::Request::SyncConfigRequest(_) => Self::SyncConfig,
@@ -144,82 +144,84 @@ impl Request {
         base: &BaseRegister<'_>,
         boxes: Boxes,
         names: &mut Interner,
-        home_zone: &str,
+        default_zone: &str,
     ) -> Self {
-        let (declared, registers) = match checked(base, names, home_zone) {
+        let (info, registers) = match validate(base, names, default_zone) {
             Ok(checked) => checked,
-            Err(refusal) => return Self::refused(Kind::Publisher, base, refusal),
+            Err(refusal) => return Self::refused(RegistrationKind::Publisher, base, refusal),
         };
         let boxes = registers.then_some(boxes);
-        Self::Publisher { declared, boxes }
+        Self::Publisher { info, boxes }
     }
 
-    fn refused(kind: Kind, base: &BaseRegister<'_>, refusal: Refusal) -> Self {
+    fn refused(kind: RegistrationKind, base: &BaseRegister<'_>, refusal: RefusalReason) -> Self {
         let version = base.version.unwrap_or(0);
         let [service, app] =
             [&base.data_id, &base.app_name].map(|name| name.as_deref().unwrap_or(""));
-        Self::Refused(Refused::new(kind, version, refusal, service, app))
+        Self::Refused(RefusedRegistration::new(
+            kind, version, refusal, service, app,
+        ))
     }
 
     /// The permission that the request requires, and for which service. Ending a subscription or
     /// withdrawing a claim requires none.
-    pub fn needs(&self) -> Option<(Right, &DataInfoId)> {
+    pub fn required_permission(&self) -> Option<(Permission, &DataInfoId)> {
         match self {
-            Self::Publisher { declared, .. } => Some((Right::Publish, &declared.data_info_id)),
+            Self::Publisher { info, .. } => Some((Permission::Publish, &info.data_info_id)),
             Self::Subscriber {
-                declared,
+                info,
                 registers: true,
                 ..
             }
             | Self::Instances {
-                declared,
+                info,
                 registers: true,
                 ..
             }
-            | Self::Plain {
-                declared,
+            | Self::Json {
+                info,
                 registers: true,
             }
             | Self::Configurator {
-                declared,
+                info,
                 registers: true,
-            } => Some((Right::Subscribe, &declared.data_info_id)),
+            } => Some((Permission::Subscribe, &info.data_info_id)),
             _ => None,
         }
     }
 
     /// Scopes the id of a publisher to the authenticated client, so that no other client can
     /// address it.
-    pub fn be_owned_by(&mut self, owner: Owner) {
-        if let Self::Publisher { declared, .. } = self {
-            declared.register_id = declared.register_id.owned_by(owner);
+    pub fn scope_id(&mut self, owner: Owner) {
+        if let Self::Publisher { info, .. } = self {
+            info.register_id = info.register_id.owned_by(owner);
         }
     }
 
     /// Turns the request into a refusal, because the key named `key_name` lacks the permission.
-    pub fn be_denied_to(&mut self, who: &str) {
-        let (kind, declared) = match self {
-            Self::Publisher { declared, .. } => (Kind::Publisher, declared),
-            Self::Subscriber { declared, .. }
-            | Self::Instances { declared, .. }
-            | Self::Plain { declared, .. } => (Kind::Subscriber, declared),
-            Self::Configurator { declared, .. } => (Kind::Configurator, declared),
+    pub fn deny(&mut self, key_name: &str) {
+        let (kind, info) = match self {
+            Self::Publisher { info, .. } => (RegistrationKind::Publisher, info),
+            Self::Subscriber { info, .. }
+            | Self::Instances { info, .. }
+            | Self::Json { info, .. } => (RegistrationKind::Subscriber, info),
+            Self::Configurator { info, .. } => (RegistrationKind::Configurator, info),
             _ => return,
         };
-        let refusal = Refusal::Denied(who.into());
-        let service = declared.data_info_id.data_id();
-        let refused = Refused::new(kind, declared.version, refusal, service, &declared.app);
+        let refusal = RefusalReason::PermissionDenied(key_name.into());
+        let service = info.data_info_id.data_id();
+        let refused = RefusedRegistration::new(kind, info.version, refusal, service, &info.app);
         *self = Self::Refused(refused);
     }
 
     /// The service, if the request involves its home core.
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
-            Self::Publisher { declared, .. }
-            | Self::Withdraw(declared)
-            | Self::Subscriber { declared, .. }
-            | Self::Instances { declared, .. }
-            | Self::Plain { declared, .. } => Some(&declared.data_info_id),
+            Self::Publisher { info, .. }
+            | Self::Withdraw(info)
+            | Self::Subscriber { info, .. }
+            | Self::Instances { info, .. }
+            | Self::Json { info, .. } => Some(&info.data_info_id),
             Self::Configurator { .. }
             | Self::SyncConfig
             | Self::CancelAddresses(_)
@@ -229,40 +231,43 @@ impl Request {
 }
 
 /// Validates the common fields. Also returns whether the request registers or unregisters.
-fn checked(
+fn validate(
     base: &BaseRegister<'_>,
     names: &mut Interner,
-    home_zone: &str,
-) -> Result<(Declared, bool), Refusal> {
+    default_zone: &str,
+) -> Result<(RegistrationInfo, bool), RefusalReason> {
     let registers = match &base.event_type {
         EventType::Register => true,
         EventType::Unregister => false,
-        other => return Err(Refusal::UnknownEventType(other.as_str().to_owned())),
+        other => return Err(RefusalReason::UnknownEventType(other.as_str().to_owned())),
     };
-    Ok((declared(&base.registration(), names, home_zone)?, registers))
+    Ok((
+        registration_info(&base.registration(), names, default_zone)?,
+        registers,
+    ))
 }
 
 #[inline]
-fn declared(
-    said: &Registration<'_>,
+fn registration_info(
+    fields: &RegistrationFields<'_>,
     names: &mut Interner,
-    home_zone: &str,
-) -> Result<Declared, Refusal> {
-    let data_id = required("dataId", said.data_id)?;
-    let register_id = required("registId", said.regist_id)?;
-    Ok(Declared {
-        data_info_id: names.data_info_id(data_id, said.instance_id, said.group),
+    default_zone: &str,
+) -> Result<RegistrationInfo, RefusalReason> {
+    let data_id = required("dataId", fields.data_id)?;
+    let register_id = required("registId", fields.regist_id)?;
+    Ok(RegistrationInfo {
+        data_info_id: names.data_info_id(data_id, fields.instance_id, fields.group),
         register_id: RegisterId::new(register_id),
-        version: said.version.ok_or(Refusal::Missing("version"))?,
-        timestamp: said.timestamp.unwrap_or(0),
-        zone: names.intern(or_default(said.zone, home_zone)),
-        app: names.intern(said.app_name),
+        version: fields.version.ok_or(RefusalReason::Missing("version"))?,
+        timestamp: fields.timestamp.unwrap_or(0),
+        zone: names.intern(or_default(fields.zone, default_zone)),
+        app: names.intern(fields.app_name),
     })
 }
 
-fn required<'a>(field: &'static str, value: &'a str) -> Result<&'a str, Refusal> {
+fn required<'a>(field: &'static str, value: &'a str) -> Result<&'a str, RefusalReason> {
     if is_blank(value) {
-        Err(Refusal::Missing(field))
+        Err(RefusalReason::Missing(field))
     } else {
         Ok(value)
     }

@@ -15,36 +15,36 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::peer_message::Parcel;
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::peer_message::PeerMessage;
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::machine::{Instant, Now};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId, RegisterId};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
-use crate::query::topic::Slice;
+use crate::query::topic::Projection;
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
-use super::event::{Effect, Event, Told};
-use super::lane::{Asked, Lane, ToHome, ToSocket};
-use super::options::Rules;
-use super::request::Request;
-use centers::Centers;
+use super::event::{CenterList, Effect, Event};
+use super::lane::{CoreMessage, RequestOrigin, ToHome, ToSocket};
+use super::options::SessionOptions;
+use super::request::ClientRequest;
+use centers::RemoteCenters;
 use cluster::{SessionCluster, SessionClusterHandler};
 use interests::Interests;
 use queries::ServiceQueries;
-use registrations::{LOOKED_AT, Publish, Registrations, Waiting};
+use registrations::{PREFETCH_BATCH, PendingResponse, PrefetchTarget, SessionRegistrations};
 
 /// The state of the services whose home is this core.
 #[derive(Debug)]
 pub(super) struct ServiceSide {
-    registrations: Registrations,
+    registrations: SessionRegistrations,
     interests: Interests,
-    centers: Centers,
+    centers: RemoteCenters,
     /// `None` on a standalone node.
     cluster: Option<Box<SessionCluster>>,
     /// The credit of the watch requests handled in this turn, by sending core.
@@ -52,8 +52,8 @@ pub(super) struct ServiceSide {
     /// The highest version of an empty list that any core has pushed to a blocked client.
     empty_version: DatumVersion,
     /// Reused buffers, empty between events.
-    registration_actions: Vec<registrations::Need>,
-    interest_actions: Vec<interests::Need>,
+    registration_actions: Vec<registrations::RegistrationAction>,
+    interest_actions: Vec<interests::InterestAction>,
 }
 
 /// Borrows the service side, and all that it can send to, for one event.
@@ -67,14 +67,14 @@ pub(super) struct ServiceHandler<'a> {
 }
 
 impl ServiceSide {
-    pub(super) fn new(cores: u16, seed: Seed, options: &Rules) -> Self {
+    pub(super) fn new(cores: u16, seed: Seed, options: &SessionOptions) -> Self {
         Self {
-            registrations: Registrations::new(seed, options),
+            registrations: SessionRegistrations::new(seed, options),
             interests: Interests::new(seed, options),
-            centers: Centers::new(seed, options),
+            centers: RemoteCenters::new(seed, options),
             cluster: None,
             credit_owed: vec![0; usize::from(cores)],
-            empty_version: DatumVersion::NOTHING_KNOWN,
+            empty_version: DatumVersion::UNKNOWN,
             registration_actions: Vec::new(),
             interest_actions: Vec::new(),
         }
@@ -104,17 +104,17 @@ impl ServiceSide {
     }
 
     pub(super) fn prefetch(&self, events: &[Event]) {
-        for events in events.chunks(LOOKED_AT) {
-            let mut publishes = [None; LOOKED_AT];
+        for events in events.chunks(PREFETCH_BATCH) {
+            let mut publishes = [None; PREFETCH_BATCH];
             for (publish, event) in publishes.iter_mut().zip(events) {
                 *publish = prefetch_target(event);
             }
-            self.registrations.look_at(publishes);
+            self.registrations.prefetch(publishes);
         }
     }
 
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
-        self.registrations.live_anew(incarnation);
+        self.registrations.set_incarnation(incarnation);
     }
 
     pub(super) fn drain(&mut self) {
@@ -140,7 +140,7 @@ impl ServiceSide {
         for (owed, core) in self.credit_owed.iter_mut().zip((0..).map(CoreId)) {
             let owed = std::mem::take(owed);
             if owed > 0 && core != local {
-                let message = Lane::ToSocket(ToSocket::Credit(owed));
+                let message = CoreMessage::ToSocket(ToSocket::Credit(owed));
                 out.push(Effect::ToCore { core, message });
             }
         }
@@ -168,17 +168,17 @@ impl ServiceSide {
         // The records of services that this node owns are shared with its shard, which counts them.
         let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;
         let registrations = &self.registrations;
-        let (watched, viewed) = self.interests.stock();
-        let claim_bytes = registrations.count() * memory::DECLARED_BYTES;
+        let (watched, viewed) = self.interests.totals();
+        let claim_bytes = registrations.count() * memory::SESSION_ENTRY_BYTES;
         stats.publishers = registrations.count() as u64;
         stats.publishers_in_grace = registrations.in_grace() as u64;
         stats.published_bytes += registrations.bytes() as u64;
-        stats.bodies_bytes = (self.interests.held_bytes() + self.centers.held_bytes()) as u64;
+        stats.bodies_bytes = (self.interests.cached_bytes() + self.centers.cached_bytes()) as u64;
         stats.memory_publishers =
             claim_bytes as u64 + unshared(registrations.bytes() - claim_bytes);
         stats.memory_services += (watched * memory::WATCHED_BYTES) as u64;
         stats.memory_lists =
-            stats.bodies_bytes + viewed.listed_bytes() as u64 + unshared(viewed.record_bytes());
+            stats.bodies_bytes + viewed.list_entry_bytes() as u64 + unshared(viewed.record_bytes());
     }
 }
 
@@ -190,57 +190,64 @@ impl ServiceHandler<'_> {
         let actions = &mut self.side.registration_actions;
         match message {
             ToHome::Register {
-                asked,
+                origin,
                 data_info_id,
                 publisher,
-            } => self.on_register(asked, data_info_id, publisher),
+            } => self.on_register(origin, data_info_id, publisher),
             ToHome::Unregister {
-                asked,
+                origin,
                 data_info_id,
                 register_id,
-                order,
-            } => self.on_unregister(asked, data_info_id, register_id, order),
+                precedence,
+            } => self.on_unregister(origin, data_info_id, register_id, precedence),
             ToHome::Withdraw {
-                asked,
+                origin,
                 data_info_id,
                 register_id,
             } => {
-                registrations.take_back(Waiting::new(asked, register_id, 0), data_info_id, actions);
+                registrations.withdraw(
+                    PendingResponse::new(origin, register_id, 0),
+                    data_info_id,
+                    actions,
+                );
                 self.perform_registration_actions();
             }
-            ToHome::TakenOff {
+            ToHome::DropPublishers {
                 connect_id,
                 clients,
             } => self.on_drop_publishers(connect_id, &clients),
             ToHome::Closed {
                 connect_id,
-                ended_by,
+                closed_by,
             } => {
-                registrations.on_closed(now, connect_id, ended_by, actions);
+                registrations.on_closed(now, connect_id, closed_by, actions);
                 self.perform_registration_actions();
             }
             ToHome::Watch {
                 data_info_id,
-                slice,
-            } => self.on_watch(core, data_info_id, slice),
+                projection,
+            } => self.on_watch(core, data_info_id, projection),
             ToHome::Unwatch {
                 data_info_id,
-                slice,
-            } => self
-                .interests_in(slice.center())
-                .0
-                .unwatch(now, core, data_info_id, slice),
-            ToHome::BodyWanted {
+                projection,
+            } => self.interests_in(projection.center()).0.unwatch(
+                now,
+                core,
                 data_info_id,
-                slice,
-            } => self
-                .interests_in(slice.center())
-                .0
-                .body_wanted(core, data_info_id, slice),
-            ToHome::ShownNobody { version } => {
+                projection,
+            ),
+            ToHome::RequestBody {
+                data_info_id,
+                projection,
+            } => self.interests_in(projection.center()).0.request_body(
+                core,
+                data_info_id,
+                projection,
+            ),
+            ToHome::EmptyListPushed { version } => {
                 self.side.empty_version = self.side.empty_version.max(version);
             }
-            ToHome::LetBack { data_info_id } => self.raise_above_empty_lists(data_info_id),
+            ToHome::ClientUnblocked { data_info_id } => self.raise_above_empty_lists(data_info_id),
         }
     }
 
@@ -284,12 +291,12 @@ impl ServiceHandler<'_> {
         self.perform_interest_actions(None);
     }
 
-    pub(super) fn on_center_list(&mut self, list: Told) {
+    pub(super) fn on_center_list(&mut self, list: CenterList) {
         // The service was never published in that center.
-        if list.version <= DatumVersion::NOTHING_KNOWN {
+        if list.version <= DatumVersion::UNKNOWN {
             return;
         }
-        if !self.side.centers.make_room(&list) {
+        if !self.side.centers.reserve(&list) {
             self.context.stats.center_lists_refused += 1;
             return;
         }
@@ -300,7 +307,7 @@ impl ServiceHandler<'_> {
     }
 
     /// Removes the publishers of these clients that wait for a reconnect, here and in the shard.
-    pub(super) fn expel(&mut self, clients: &Clients) {
+    pub(super) fn expel(&mut self, clients: &ClientSelector) {
         self.side
             .registrations
             .expel(clients, &mut self.side.registration_actions);
@@ -308,7 +315,7 @@ impl ServiceHandler<'_> {
         self.out.push(Effect::Expel(clients.clone()));
     }
 
-    pub(super) fn join(&mut self, seed: Seed, table: Arc<Table>) {
+    pub(super) fn join(&mut self, seed: Seed, table: Arc<SlotTable>) {
         self.context.identity.set_slot_count(table.count());
         self.side.cluster = Some(Box::new(SessionCluster::new(seed, table)));
         if let Some(slots) = self.cluster().map(|mut it| it.resync_all()) {
@@ -316,7 +323,7 @@ impl ServiceHandler<'_> {
         }
     }
 
-    pub(super) fn on_table(&mut self, table: Arc<Table>) {
+    pub(super) fn on_table(&mut self, table: Arc<SlotTable>) {
         let Some(installed) = self.cluster().and_then(|mut it| it.install(table)) else {
             return;
         };
@@ -333,7 +340,7 @@ impl ServiceHandler<'_> {
         }
     }
 
-    pub(super) fn on_peer_message(&mut self, node: NodeId, message: Parcel) {
+    pub(super) fn on_peer_message(&mut self, node: NodeId, message: PeerMessage) {
         if let Some(message) = self.cluster().and_then(|mut it| it.receive(node, message)) {
             self.on_owner_message(message);
         }
@@ -382,7 +389,7 @@ impl ServiceHandler<'_> {
     fn interests_in(
         &mut self,
         center: Option<&Name>,
-    ) -> (&mut Interests, &mut Vec<interests::Need>) {
+    ) -> (&mut Interests, &mut Vec<interests::InterestAction>) {
         let interests = match center {
             None => &mut self.side.interests,
             Some(center) => self.side.centers.interests(center, &self.context.options),
@@ -392,20 +399,20 @@ impl ServiceHandler<'_> {
 
     fn on_register(
         &mut self,
-        origin: Asked,
+        origin: RequestOrigin,
         mut data_info_id: DataInfoId,
         mut publisher: Arc<Publisher>,
     ) {
         // The socket's core may not have learned of the current incarnation yet.
-        Publisher::live_anew(&mut publisher, self.context.identity.incarnation);
+        Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
         debug_assert!(
             self.context
                 .is_local(self.context.identity.home(&data_info_id))
         );
-        let pending = Waiting::new(
+        let pending = PendingResponse::new(
             origin,
             publisher.register_id.clone(),
-            publisher.order.version,
+            publisher.precedence.version,
         );
         let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
         let registrations = &mut self.side.registrations;
@@ -421,44 +428,51 @@ impl ServiceHandler<'_> {
 
     fn on_unregister(
         &mut self,
-        origin: Asked,
+        origin: RequestOrigin,
         data_info_id: DataInfoId,
         register_id: RegisterId,
-        order: Order,
+        precedence: Precedence,
     ) {
         debug_assert!(
             self.context
                 .is_local(self.context.identity.home(&data_info_id))
         );
-        let pending = Waiting::new(origin, register_id.clone(), order.version);
+        let pending = PendingResponse::new(origin, register_id.clone(), precedence.version);
         let holder = self.context.holder(origin.connect_id);
         let registrations = &mut self.side.registrations;
         let actions = &mut self.side.registration_actions;
-        registrations.unregister(pending, data_info_id, register_id, holder, order, actions);
+        registrations.unregister(
+            pending,
+            data_info_id,
+            register_id,
+            holder,
+            precedence,
+            actions,
+        );
         self.perform_registration_actions();
     }
 
-    fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &Clients) {
+    fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
         let actions = &mut self.side.registration_actions;
         let publishers = self
             .side
             .registrations
-            .take_off(connect_id, clients, actions);
+            .drop_publishers(connect_id, clients, actions);
         self.perform_registration_actions();
         self.send_to_socket(
             connect_id.core,
-            ToSocket::TakenOff {
+            ToSocket::PublishersDropped {
                 connect_id,
                 publishers,
             },
         );
     }
 
-    fn on_watch(&mut self, core: CoreId, data_info_id: DataInfoId, slice: Slice) {
+    fn on_watch(&mut self, core: CoreId, data_info_id: DataInfoId, projection: Projection) {
         self.side.credit_owed[core.index()] += 1;
-        let (now, center) = (self.now.monotonic, slice.center().cloned());
+        let (now, center) = (self.now.monotonic, projection.center().cloned());
         let (interests, actions) = self.interests_in(center.as_ref());
-        interests.watch(now, core, data_info_id, slice, actions);
+        interests.watch(now, core, data_info_id, projection, actions);
         self.perform_interest_actions(center.as_ref());
     }
 
@@ -481,13 +495,13 @@ impl ServiceHandler<'_> {
         let is_selected = |id: &DataInfoId| slots.contains(&count.slot_of(id.ring_hash()));
         self.side
             .registrations
-            .tell_anew(is_selected, &mut self.side.registration_actions);
+            .resend_unconfirmed(is_selected, &mut self.side.registration_actions);
         self.perform_registration_actions();
         // Interests go last: an owner that is already serving would answer without those changes.
         let now = self.now.monotonic;
         let (interests, actions) = self.interests_in(None);
         for &slot in slots {
-            interests.ask_anew(now, count.hashes(slot), actions);
+            interests.resend_interests(now, count.hashes(slot), actions);
         }
         self.perform_interest_actions(None);
     }
@@ -496,21 +510,24 @@ impl ServiceHandler<'_> {
         let mut actions = std::mem::take(&mut self.side.registration_actions);
         for action in actions.drain(..) {
             match action {
-                registrations::Need::Tell(message) => self.send_to_owner(message),
-                registrations::Need::Answer { waiting, outcome } => {
-                    let Waiting {
-                        asked,
+                registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
+                registrations::RegistrationAction::Respond {
+                    pending: request,
+                    outcome,
+                } => {
+                    let PendingResponse {
+                        origin,
                         register_id,
                         version,
                         ..
-                    } = waiting;
+                    } = request;
                     let message = ToSocket::Registered {
-                        asked,
+                        origin,
                         register_id,
                         version,
                         outcome,
                     };
-                    self.send_to_socket(asked.connect_id.core, message);
+                    self.send_to_socket(origin.connect_id.core, message);
                 }
             }
         }
@@ -522,20 +539,20 @@ impl ServiceHandler<'_> {
         let mut actions = std::mem::take(&mut self.side.interest_actions);
         for action in actions.drain(..) {
             match action {
-                interests::Need::Tell(message) => match center {
+                interests::InterestAction::ToOwner(message) => match center {
                     None => self.send_to_owner(message),
                     Some(center) => self.send_to_center(center, message),
                 },
-                interests::Need::Body {
+                interests::InterestAction::Body {
                     core,
                     data_info_id,
-                    slice,
+                    projection,
                     version,
                     body,
                 } => {
                     let message = ToSocket::Body {
                         data_info_id,
-                        slice,
+                        projection,
                         version,
                         body,
                     };
@@ -566,7 +583,7 @@ impl ServiceHandler<'_> {
                 });
             }
             ToData::NoInterest { data_info_id } => {
-                self.side.centers.give_back(&center, &data_info_id);
+                self.side.centers.release(&center, &data_info_id);
                 self.out.push(Effect::Unfollow {
                     center,
                     data_info_id,
@@ -582,31 +599,31 @@ impl ServiceHandler<'_> {
                 .on_message(self.now, self.context, core, message, self.out);
         } else {
             self.context
-                .send_to_core(core, Lane::ToSocket(message), self.out);
+                .send_to_core(core, CoreMessage::ToSocket(message), self.out);
         }
     }
 }
 
 /// The registration that this event will change, if any.
-fn prefetch_target(event: &Event) -> Option<Publish<'_>> {
+fn prefetch_target(event: &Event) -> Option<PrefetchTarget<'_>> {
     match event {
-        Event::Asked {
-            request: Request::Publisher { declared, .. },
+        Event::Request {
+            request: ClientRequest::Publisher { info, .. },
             ..
-        } => Some(Publish {
-            data_info_id: &declared.data_info_id,
-            register_id: &declared.register_id,
+        } => Some(PrefetchTarget {
+            data_info_id: &info.data_info_id,
+            register_id: &info.register_id,
             from_core: None,
         }),
         Event::FromCore {
             message:
-                Lane::ToHome(ToHome::Register {
+                CoreMessage::ToHome(ToHome::Register {
                     data_info_id,
                     publisher,
                     ..
                 }),
             ..
-        } => Some(Publish {
+        } => Some(PrefetchTarget {
             data_info_id,
             register_id: &publisher.register_id,
             from_core: Some(publisher),

@@ -45,28 +45,28 @@ impl<T> SmallSet<T> {
 
 impl<T: Ord> SmallSet<T> {
     /// Returns the item equal to `key`.
-    pub fn get<Q: Ord + ?Sized>(&self, sought: &Q) -> Option<&T>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&T>
     where
         T: Borrow<Q>,
     {
-        let (run, place) = self.search(sought);
-        place.ok().map(|place| &self.runs[run][place])
+        let (run, index) = self.search(key);
+        index.ok().map(|index| &self.runs[run][index])
     }
 
     /// Returns the item equal to `key`. The caller must not change its sort order.
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<&mut T>
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut T>
     where
         T: Borrow<Q>,
     {
-        let (run, place) = self.search(sought);
-        place.ok().map(|place| &mut self.runs[run][place])
+        let (run, index) = self.search(key);
+        index.ok().map(|index| &mut self.runs[run][index])
     }
 
     /// Inserts an item, and returns the equal item that it replaces.
     pub fn replace(&mut self, item: T) -> Option<T> {
-        let (run, place) = match self.search(&item) {
-            (run, Ok(place)) => return Some(mem::replace(&mut self.runs[run][place], item)),
-            (run, Err(place)) => (run, place),
+        let (run, index) = match self.search(&item) {
+            (run, Ok(index)) => return Some(mem::replace(&mut self.runs[run][index], item)),
+            (run, Err(index)) => (run, index),
         };
         if self.is_empty() {
             self.runs.push(Vec::new());
@@ -75,24 +75,24 @@ impl<T: Ord> SmallSet<T> {
         if items.len() == items.capacity() {
             items.reserve_exact(1 + items.len() / 4);
         }
-        items.insert(place, item);
+        items.insert(index, item);
         self.len += 1;
         if items.len() == RUN_MAX {
-            let behind = items.split_off(RUN_MAX / 2);
+            let upper_half = items.split_off(RUN_MAX / 2);
             items.shrink_to_fit();
-            self.runs.insert(run + 1, behind);
+            self.runs.insert(run + 1, upper_half);
         }
         None
     }
 
     /// Removes and returns the item equal to `key`.
-    pub fn take<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<T>
+    pub fn take<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<T>
     where
         T: Borrow<Q>,
     {
-        let (run, place) = self.search(sought);
+        let (run, index) = self.search(key);
         let items = self.runs.get_mut(run)?;
-        let taken = items.remove(place.ok()?);
+        let taken = items.remove(index.ok()?);
         self.len -= 1;
         if items.is_empty() {
             self.runs.remove(run);
@@ -104,28 +104,28 @@ impl<T: Ord> SmallSet<T> {
 
     /// Iterates over the items after `last`, which need not be in the set, or over all items if it
     /// is `None`.
-    pub fn behind<Q: Ord + ?Sized>(&self, last: Option<&Q>) -> impl Iterator<Item = &T>
+    pub fn iter_after<Q: Ord + ?Sized>(&self, last: Option<&Q>) -> impl Iterator<Item = &T>
     where
         T: Borrow<Q>,
     {
-        let (run, place) = last.map_or((0, Err(0)), |last| self.search(last));
-        let passed = place.map_or_else(|next| next, |own| own + 1);
+        let (run, index) = last.map_or((0, Err(0)), |last| self.search(last));
+        let passed = index.map_or_else(|next| next, |own| own + 1);
         self.runs[run..].iter().flatten().skip(passed)
     }
 
     /// Returns the run that holds or would hold `key`, and the search result within that run.
     #[inline]
-    fn search<Q: Ord + ?Sized>(&self, sought: &Q) -> (usize, Result<usize, usize>)
+    fn search<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         T: Borrow<Q>,
     {
         let Some(later) = self.runs.get(1..) else {
             return (0, Err(0));
         };
-        let run = later.partition_point(|run| run[0].borrow() <= sought);
+        let run = later.partition_point(|run| run[0].borrow() <= key);
         (
             run,
-            self.runs[run].binary_search_by(|it| it.borrow().cmp(sought)),
+            self.runs[run].binary_search_by(|it| it.borrow().cmp(key)),
         )
     }
 }
@@ -164,22 +164,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_set_of_the_standard_library_whatever_comes_and_goes() {
+    fn it_behaves_like_a_btree_set() {
         let (mut set, mut expected) = (SmallSet::default(), BTreeSet::new());
         let mut random = 7_u64;
         for step in 0..20_000_u64 {
             random = crate::model::names::mix(random);
             let item = random % 800;
             // Alternate between phases of mostly inserts and mostly removals.
-            let goes = random >> 32 & 3 != 0;
-            if goes == (step / 1_000 % 2 == 0) {
+            let is_removal = random >> 32 & 3 != 0;
+            if is_removal == (step / 1_000 % 2 == 0) {
                 assert_eq!(set.take(&item), expected.take(&item));
             } else {
                 assert_eq!(set.replace(item), expected.replace(item));
             }
             assert_eq!(set.len(), expected.len());
             assert_eq!(set.get(&item), expected.get(&item));
-            assert!(set.behind(Some(&item)).eq(expected.range(item + 1..)));
+            assert!(set.iter_after(Some(&item)).eq(expected.range(item + 1..)));
         }
         assert!(set.iter().eq(&expected));
         assert!(set.into_iter().eq(expected));

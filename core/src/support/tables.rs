@@ -8,7 +8,7 @@ use ahash::RandomState;
 
 /// A hash map with an explicit seed.
 #[expect(clippy::disallowed_types, reason = "this is where the seed is given")]
-pub type Table<K, V> = std::collections::HashMap<K, V, RandomState>;
+pub type SeededMap<K, V> = std::collections::HashMap<K, V, RandomState>;
 
 /// The seed of a core's hash maps. It is random in production, so that clients cannot force
 /// collisions, and fixed by the run in a simulation.
@@ -17,8 +17,8 @@ pub struct Seed(pub u64);
 
 impl Seed {
     /// Creates an empty map.
-    pub fn table<K, V>(self) -> Table<K, V> {
-        Table::with_hasher(self.hasher())
+    pub fn map<K, V>(self) -> SeededMap<K, V> {
+        SeededMap::with_hasher(self.hasher())
     }
 
     /// Returns the hasher for this seed.

@@ -13,15 +13,15 @@ use rollcall_core::limits;
 use socket2::{SockAddr, SockAddrStorage};
 
 /// The most datagrams per system call.
-const DATAGRAMS: usize = limits::DNS_QUESTIONS_PER_TURN;
+const BATCH_DATAGRAMS_MAX: usize = limits::DNS_QUESTIONS_PER_TURN;
 /// Size of the control message that holds the destination address, in 8-byte words: a 16-byte
 /// header, and 20 bytes for IPv6.
 const CONTROL_WORDS: usize = 5;
-const QUESTION_BYTES: usize = limits::DNS_QUESTION_BYTES_MAX as usize;
+const REQUEST_BYTES_MAX: usize = limits::DNS_QUESTION_BYTES_MAX as usize;
 
 /// The sender of a request and the local address it used. The response is sent from that address.
 #[derive(Clone)]
-pub struct Asker {
+pub struct RequestSource {
     socket: usize,
     peer: libc::sockaddr_storage,
     peer_bytes: libc::socklen_t,
@@ -29,7 +29,7 @@ pub struct Asker {
     control_bytes: usize,
 }
 
-impl Asker {
+impl RequestSource {
     /// An empty value for the kernel to fill.
     fn new() -> Self {
         Self {
@@ -60,53 +60,53 @@ impl Asker {
 
     /// Builds the message header for a system call. It points into `self` and `part`, which must
     /// stay alive and in place until the call returns.
-    fn head(&mut self, part: &mut libc::iovec) -> libc::msghdr {
+    fn header(&mut self, part: &mut libc::iovec) -> libc::msghdr {
         // SAFETY: all zeros is a valid, empty `msghdr`.
-        let mut head: libc::msghdr = unsafe { std::mem::zeroed() };
-        head.msg_name = (&raw mut self.peer).cast();
-        head.msg_namelen = self.peer_bytes;
-        head.msg_iov = part;
-        head.msg_iovlen = 1;
+        let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
+        header.msg_name = (&raw mut self.peer).cast();
+        header.msg_namelen = self.peer_bytes;
+        header.msg_iov = part;
+        header.msg_iovlen = 1;
         if self.control_bytes > 0 {
-            head.msg_control = self.control.as_mut_ptr().cast();
-            head.msg_controllen = self.control_bytes as _;
+            header.msg_control = self.control.as_mut_ptr().cast();
+            header.msg_controllen = self.control_bytes as _;
         }
-        head
+        header
     }
 }
 
 /// Reusable buffers for one request and its response.
-struct Place {
-    asker: Asker,
-    question: Box<[u8; QUESTION_BYTES]>,
-    question_bytes: usize,
-    answer: Vec<u8>,
+struct DatagramBuffers {
+    source: RequestSource,
+    request: Box<[u8; REQUEST_BYTES_MAX]>,
+    request_bytes: usize,
+    response: Vec<u8>,
 }
 
 /// The buffers for all datagrams of one system call.
-pub(super) struct Batch(Vec<Place>);
+pub(super) struct DatagramBatch(Vec<DatagramBuffers>);
 
-impl Batch {
+impl DatagramBatch {
     pub(super) fn new() -> Self {
-        let place = || Place {
-            asker: Asker::new(),
-            question: Box::new([0; QUESTION_BYTES]),
-            question_bytes: 0,
-            answer: Vec::new(),
+        let buffers = || DatagramBuffers {
+            source: RequestSource::new(),
+            request: Box::new([0; REQUEST_BYTES_MAX]),
+            request_bytes: 0,
+            response: Vec::new(),
         };
-        Self((0..DATAGRAMS).map(|_| place()).collect())
+        Self((0..BATCH_DATAGRAMS_MAX).map(|_| buffers()).collect())
     }
 
     /// Receives the waiting datagrams and returns their number.
     pub(super) fn receive(&mut self, socket: &UdpSocket, index: usize) -> usize {
-        let (mut parts, mut heads) = empty();
-        for ((place, part), head) in self.0.iter_mut().zip(&mut parts).zip(&mut heads) {
-            part.iov_base = place.question.as_mut_ptr().cast();
-            part.iov_len = QUESTION_BYTES;
-            place.asker.socket = index;
-            place.asker.peer_bytes = size_of::<libc::sockaddr_storage>() as libc::socklen_t;
-            place.asker.control_bytes = size_of_val(&place.asker.control);
-            head.msg_hdr = place.asker.head(part);
+        let (mut parts, mut headers) = empty();
+        for ((buffers, part), header) in self.0.iter_mut().zip(&mut parts).zip(&mut headers) {
+            part.iov_base = buffers.request.as_mut_ptr().cast();
+            part.iov_len = REQUEST_BYTES_MAX;
+            buffers.source.socket = index;
+            buffers.source.peer_bytes = size_of::<libc::sockaddr_storage>() as libc::socklen_t;
+            buffers.source.control_bytes = size_of_val(&buffers.source.control);
+            header.msg_hdr = buffers.source.header(part);
         }
         let descriptor = socket.as_raw_fd();
         // SAFETY: each header points to its own memory in `self` and `parts`, which nothing else
@@ -114,50 +114,57 @@ impl Batch {
         let count = unsafe {
             libc::recvmmsg(
                 descriptor,
-                heads.as_mut_ptr(),
-                DATAGRAMS as libc::c_uint,
+                headers.as_mut_ptr(),
+                BATCH_DATAGRAMS_MAX as libc::c_uint,
                 libc::MSG_DONTWAIT as _,
                 ptr::null_mut(),
             )
         };
         // An error means that nothing is waiting, or that the next call will receive it.
         let count = usize::try_from(count).unwrap_or(0);
-        for (place, head) in self.0.iter_mut().zip(&heads[..count]) {
-            let is_cut = head.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
-            place.question_bytes = if is_cut { 0 } else { head.msg_len as usize };
-            place.asker.peer_bytes = head.msg_hdr.msg_namelen;
-            place.asker.control_bytes = head.msg_hdr.msg_controllen as _;
+        for (buffers, header) in self.0.iter_mut().zip(&headers[..count]) {
+            let is_truncated = header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
+            buffers.request_bytes = if is_truncated {
+                0
+            } else {
+                header.msg_len as usize
+            };
+            buffers.source.peer_bytes = header.msg_hdr.msg_namelen;
+            buffers.source.control_bytes = header.msg_hdr.msg_controllen as _;
         }
         count
     }
 
     /// Calls the handler for the first `count` requests.
-    pub(super) fn answer(
+    pub(super) fn handle(
         &mut self,
         count: usize,
-        answer: &mut impl FnMut(&Asker, &[u8], &mut Vec<u8>),
+        answer: &mut impl FnMut(&RequestSource, &[u8], &mut Vec<u8>),
     ) {
-        for (index, place) in self.0.iter_mut().enumerate() {
-            place.answer.clear();
+        for (index, buffers) in self.0.iter_mut().enumerate() {
+            buffers.response.clear();
             if index < count {
-                let question = &place.question[..place.question_bytes];
-                answer(&place.asker, question, &mut place.answer);
+                let request = &buffers.request[..buffers.request_bytes];
+                answer(&buffers.source, request, &mut buffers.response);
             }
         }
     }
 
     /// Sends all non-empty responses.
     pub(super) fn send(&mut self, socket: &UdpSocket) {
-        let (mut parts, mut heads) = empty();
-        let answered = self.0.iter_mut().filter(|place| !place.answer.is_empty());
+        let (mut parts, mut headers) = empty();
+        let answered = self
+            .0
+            .iter_mut()
+            .filter(|buffers| !buffers.response.is_empty());
         let mut count = 0;
-        for ((place, part), head) in answered.zip(&mut parts).zip(&mut heads) {
-            part.iov_base = place.answer.as_mut_ptr().cast();
-            part.iov_len = place.answer.len();
-            head.msg_hdr = place.asker.head(part);
+        for ((buffers, part), header) in answered.zip(&mut parts).zip(&mut headers) {
+            part.iov_base = buffers.response.as_mut_ptr().cast();
+            part.iov_len = buffers.response.len();
+            header.msg_hdr = buffers.source.header(part);
             count += 1;
         }
-        let mut rest = &mut heads[..count];
+        let mut rest = &mut headers[..count];
         while !rest.is_empty() {
             let sent = send(socket.as_raw_fd(), rest);
             // Skip a datagram that the kernel refuses instead of waiting for buffer space: the
@@ -167,29 +174,32 @@ impl Batch {
     }
 }
 
-type Calls = ([libc::iovec; DATAGRAMS], [libc::mmsghdr; DATAGRAMS]);
+type MessageHeaders = (
+    [libc::iovec; BATCH_DATAGRAMS_MAX],
+    [libc::mmsghdr; BATCH_DATAGRAMS_MAX],
+);
 
-fn empty() -> Calls {
+fn empty() -> MessageHeaders {
     // SAFETY: both types hold only lengths and pointers, for which zero is valid and means empty.
     unsafe { std::mem::zeroed() }
 }
 
 /// Returns how many datagrams the kernel accepted.
-fn send(socket: RawFd, heads: &mut [libc::mmsghdr]) -> usize {
-    let (start, count) = (heads.as_mut_ptr(), heads.len() as libc::c_uint);
+fn send(socket: RawFd, headers: &mut [libc::mmsghdr]) -> usize {
+    let (start, count) = (headers.as_mut_ptr(), headers.len() as libc::c_uint);
     // SAFETY: `RequestSource::header` built each header from memory that the caller holds, and that
     // memory is only read.
     let sent = unsafe { libc::sendmmsg(socket, start, count, libc::MSG_DONTWAIT as _) };
     usize::try_from(sent).unwrap_or(0)
 }
 
-pub(super) fn send_one(socket: &UdpSocket, asker: &Asker, answer: &[u8]) {
-    let mut asker = asker.clone();
+pub(super) fn send_one(socket: &UdpSocket, source: &RequestSource, answer: &[u8]) {
+    let mut source = source.clone();
     let mut part = libc::iovec {
         iov_base: answer.as_ptr().cast_mut().cast(),
         iov_len: answer.len(),
     };
-    let msg_hdr = asker.head(&mut part);
+    let msg_hdr = source.header(&mut part);
     send(
         socket.as_raw_fd(),
         &mut [libc::mmsghdr {
@@ -200,7 +210,7 @@ pub(super) fn send_one(socket: &UdpSocket, asker: &Asker, answer: &[u8]) {
 }
 
 /// On a wildcard socket, makes the kernel report the destination address of each datagram.
-pub(super) fn tell_where_to(socket: &UdpSocket) -> io::Result<()> {
+pub(super) fn enable_packet_info(socket: &UdpSocket) -> io::Result<()> {
     let address = socket.local_addr()?;
     if !address.ip().is_unspecified() {
         return Ok(());
@@ -246,14 +256,14 @@ mod tests {
 
     /// Answers `expected` requests, each with its bytes reversed.
     fn serve(socket: &UdpSocket, expected: usize) -> Vec<usize> {
-        let mut batch = Batch::new();
+        let mut batch = DatagramBatch::new();
         let mut lengths = Vec::new();
         while lengths.len() < expected {
             let count = batch.receive(socket, 0);
-            batch.answer(count, &mut |asker, question, answer| {
-                assert_eq!(asker.ip(), Some(Ipv4Addr::LOCALHOST.into()));
-                lengths.push(question.len());
-                answer.extend(question.iter().rev());
+            batch.handle(count, &mut |source, request, answer| {
+                assert_eq!(source.ip(), Some(Ipv4Addr::LOCALHOST.into()));
+                lengths.push(request.len());
+                answer.extend(request.iter().rev());
             });
             batch.send(socket);
         }
@@ -261,9 +271,9 @@ mod tests {
     }
 
     #[test]
-    fn each_is_answered_with_its_own() {
+    fn each_client_gets_its_own_response() {
         let server = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        let clients: Vec<_> = (0..2 * DATAGRAMS)
+        let clients: Vec<_> = (0..2 * BATCH_DATAGRAMS_MAX)
             .map(|_| client(server.local_addr().expect("bound")))
             .collect();
         for (number, client) in clients.iter().enumerate() {
@@ -280,9 +290,9 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_comes_from_the_address_that_was_asked() {
+    fn the_response_comes_from_the_requested_address() {
         let server = UdpSocket::bind("0.0.0.0:0").expect("a free port");
-        tell_where_to(&server).expect("every kernel does");
+        enable_packet_info(&server).expect("every kernel does");
         let port = server.local_addr().expect("bound").port();
         // A connected socket receives only from that address.
         let client = client(SocketAddr::from(([127, 0, 0, 9], port)));
@@ -295,12 +305,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_longer_than_any_question_is_none() {
+    fn an_oversized_request_is_passed_as_empty() {
         let server = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let client = client(server.local_addr().expect("bound"));
-        client.send(&[1; QUESTION_BYTES + 1]).expect("room");
-        client.send(&[1; QUESTION_BYTES]).expect("room");
+        client.send(&[1; REQUEST_BYTES_MAX + 1]).expect("room");
+        client.send(&[1; REQUEST_BYTES_MAX]).expect("room");
 
-        assert_eq!(serve(&server, 2), [0, QUESTION_BYTES]);
+        assert_eq!(serve(&server, 2), [0, REQUEST_BYTES_MAX]);
     }
 }

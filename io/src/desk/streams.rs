@@ -17,38 +17,41 @@ use crate::stream::{canonical, read, write};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers requests that arrive over TCP.
-pub trait Answers: 'static {
+pub trait TcpRequestHandler: 'static {
     /// Returns the response to a request from `from`. `None` closes the connection.
-    fn answer(&self, from: IpAddr, question: &[u8]) -> impl Future<Output = Option<Vec<u8>>>;
+    fn answer(&self, from: IpAddr, request: &[u8]) -> impl Future<Output = Option<Vec<u8>>>;
 }
 
 /// Accepts connections until it is dropped.
-pub struct Streams {
+pub struct TcpFallback {
     listeners: Vec<TcpListener>,
-    open: Rc<Open>,
+    open: Rc<FallbackState>,
 }
 
 #[derive(Default)]
-struct Open {
+struct FallbackState {
     count: Cell<usize>,
-    is_over: Cell<bool>,
+    is_stopped: Cell<bool>,
 }
 
-impl Streams {
+impl TcpFallback {
     /// Accepts on `listeners` and passes their requests to the handler.
-    pub fn start(listeners: Vec<TcpListener>, who: &Rc<impl Answers>) -> io::Result<Self> {
-        let open = Rc::new(Open::default());
+    pub fn start(
+        listeners: Vec<TcpListener>,
+        handler: &Rc<impl TcpRequestHandler>,
+    ) -> io::Result<Self> {
+        let open = Rc::new(FallbackState::default());
         for listener in &listeners {
             let accepting = runtime::TcpListener::from_std(listener.try_clone()?)?;
-            rt::spawn(accept(accepting, Rc::clone(&open), Rc::clone(who)));
+            rt::spawn(accept(accepting, Rc::clone(&open), Rc::clone(handler)));
         }
         Ok(Self { listeners, open })
     }
 }
 
-impl Drop for Streams {
+impl Drop for TcpFallback {
     fn drop(&mut self) {
-        self.open.is_over.set(true);
+        self.open.is_stopped.set(true);
         for listener in &self.listeners {
             // The shutdown wakes the accepting task.
             let _ = SockRef::from(listener).shutdown(Shutdown::Both);
@@ -56,8 +59,12 @@ impl Drop for Streams {
     }
 }
 
-async fn accept(listener: runtime::TcpListener, open: Rc<Open>, who: Rc<impl Answers>) {
-    while !open.is_over.get() {
+async fn accept(
+    listener: runtime::TcpListener,
+    open: Rc<FallbackState>,
+    handler: Rc<impl TcpRequestHandler>,
+) {
+    while !open.is_stopped.get() {
         let Ok(stream) = listener.accept().await else {
             rt::sleep(ACCEPT_PAUSE).await;
             continue;
@@ -69,47 +76,58 @@ async fn accept(listener: runtime::TcpListener, open: Rc<Open>, who: Rc<impl Ans
             continue;
         }
         open.count.set(open.count.get() + 1);
-        let (open, who) = (Rc::clone(&open), Rc::clone(&who));
+        let (open, handler) = (Rc::clone(&open), Rc::clone(&handler));
         rt::spawn(async move {
             // A disconnect or an invalid request ends only this connection.
-            let _ = converse(RefCell::new(stream), canonical(peer).ip(), &*who).await;
+            let _ = serve_connection(RefCell::new(stream), canonical(peer).ip(), &*handler).await;
             open.count.set(open.count.get() - 1);
         });
     }
 }
 
-async fn converse(stream: RefCell<TcpStream>, peer: IpAddr, who: &impl Answers) -> io::Result<()> {
-    let mut came = Vec::new();
+async fn serve_connection(
+    stream: RefCell<TcpStream>,
+    peer: IpAddr,
+    handler: &impl TcpRequestHandler,
+) -> io::Result<()> {
+    let mut received = Vec::new();
     loop {
-        let question = rt::within(limits::DNS_STREAM_IDLE, next(&stream, &mut came)).await;
-        let Some(question) = question.transpose()?.flatten() else {
+        let request = rt::timeout(
+            limits::DNS_STREAM_IDLE,
+            read_request(&stream, &mut received),
+        )
+        .await;
+        let Some(request) = request.transpose()?.flatten() else {
             return Ok(());
         };
-        let Some(mut answer) = who.answer(peer, &question).await else {
+        let Some(mut response) = handler.answer(peer, &request).await else {
             return Ok(());
         };
-        let length = u16::try_from(answer.len()).expect("no answer is longer");
-        answer.splice(..0, length.to_be_bytes());
-        let sent = rt::within(limits::DNS_STREAM_IDLE, send(&stream, &answer)).await;
+        let length = u16::try_from(response.len()).expect("no answer is longer");
+        response.splice(..0, length.to_be_bytes());
+        let sent = rt::timeout(limits::DNS_STREAM_IDLE, send(&stream, &response)).await;
         sent.unwrap_or(Err(io::ErrorKind::TimedOut.into()))?;
     }
 }
 
 /// Reads the next request. Returns `None` at the end of the stream or if the request is too long.
-async fn next(stream: &RefCell<TcpStream>, came: &mut Vec<u8>) -> io::Result<Option<Vec<u8>>> {
+async fn read_request(
+    stream: &RefCell<TcpStream>,
+    received: &mut Vec<u8>,
+) -> io::Result<Option<Vec<u8>>> {
     loop {
-        if let Some((length, rest)) = came.split_first_chunk() {
+        if let Some((length, rest)) = received.split_first_chunk() {
             let length = u16::from_be_bytes(*length);
             if length > limits::DNS_QUESTION_BYTES_MAX {
                 return Ok(None);
             }
-            if let Some(question) = rest.get(..usize::from(length)) {
-                let question = question.to_vec();
-                came.drain(..2 + question.len());
-                return Ok(Some(question));
+            if let Some(request) = rest.get(..usize::from(length)) {
+                let request = request.to_vec();
+                received.drain(..2 + request.len());
+                return Ok(Some(request));
             }
         }
-        if read(stream, came).await? == 0 {
+        if read(stream, received).await? == 0 {
             return Ok(None);
         }
     }

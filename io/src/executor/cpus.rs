@@ -22,7 +22,7 @@ pub fn available_cpus() -> Cpus {
     if allowed.is_empty() {
         allowed.push(0);
     }
-    let quota = cgroup::least("cpu", quota_v2, quota_v1).map(|quota| quota.max(1));
+    let quota = cgroup::lowest_limit("cpu", quota_v2, quota_v1).map(|quota| quota.max(1));
     let quota = quota.filter(|quota| *quota < allowed.len());
     Cpus { allowed, quota }
 }

@@ -9,33 +9,33 @@ use std::time::Duration;
 
 use rollcall_core::machine::Instant;
 
-use super::{Ringer, rt};
+use super::{WakeHandle, rt};
 use crate::sys::{self, Epoll};
 
 /// The longest short sleep. It exceeds one kernel tick at 250 Hz: a timeout before the next tick
 /// reprograms the CPU's timer twice, which on a virtual machine is a tenth of the cost of a change
 /// with one subscriber.
-const DOZE_MAX: Duration = Duration::from_millis(5);
+const SHORT_SLEEP_MAX: Duration = Duration::from_millis(5);
 /// Other tasks count as idle when none has run for this long.
 const ALONE_AFTER: Duration = Duration::from_millis(50);
 
 /// Decides when a core may take a short sleep, and holds the epoll instance it waits on.
-pub(super) struct Dozing {
-    ringer: Ringer,
-    queue: Epoll,
+pub(super) struct ShortSleep {
+    wake_handle: WakeHandle,
+    epoll: Epoll,
     alone_since: Instant,
     /// The time of the last busy turn, cleared by the next attempt to sleep. One short sleep is
     /// allowed per busy turn, because those turns give the runtime its time.
     worked_at: Option<Instant>,
 }
 
-impl Dozing {
-    pub(super) fn new(ringer: &Ringer) -> io::Result<Self> {
-        let queue = Epoll::new()?;
-        queue.add(ringer.descriptor(), libc::EPOLLIN as u32, 0)?;
+impl ShortSleep {
+    pub(super) fn new(wake_handle: &WakeHandle) -> io::Result<Self> {
+        let epoll = Epoll::new()?;
+        epoll.add(wake_handle.descriptor(), libc::EPOLLIN as u32, 0)?;
         Ok(Self {
-            ringer: ringer.clone(),
-            queue,
+            wake_handle: wake_handle.clone(),
+            epoll,
             alone_since: Instant::default(),
             worked_at: None,
         })
@@ -47,7 +47,7 @@ impl Dozing {
     }
 
     /// Takes a short sleep if allowed. Returns whether the core was woken.
-    pub(super) async fn until_rung(&mut self) -> bool {
+    pub(super) async fn wait(&mut self) -> bool {
         let Some(now) = self.worked_at.take().filter(|&now| self.is_alone(now)) else {
             return false;
         };
@@ -56,8 +56,8 @@ impl Dozing {
         if !self.is_alone(now) {
             return false;
         }
-        self.queue.wait(DOZE_MAX);
-        sys::take_count(self.ringer.descriptor())
+        self.epoll.wait(SHORT_SLEEP_MAX);
+        sys::take_count(self.wake_handle.descriptor())
     }
 
     fn is_alone(&mut self, now: Instant) -> bool {
@@ -74,28 +74,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_core_dozes_once_after_work_and_not_while_other_tasks_have_some() {
-        let ringer = Ringer::new().expect("a descriptor");
-        let mut dozing = Dozing::new(&ringer).expect("a descriptor");
+    fn a_core_sleeps_briefly_once_after_work_unless_other_tasks_are_busy() {
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        let mut short_sleep = ShortSleep::new(&wake_handle).expect("a descriptor");
         let at = |spans| Instant::default() + ALONE_AFTER * spans;
 
-        let ran = run_control(&Ringer::new().expect("a descriptor"), |_| async move {
-            ringer.ring();
-            dozing.on_work(at(1));
-            assert!(dozing.until_rung().await);
-            ringer.ring();
-            assert!(!dozing.until_rung().await, "no work since");
+        let ran = run_control(&WakeHandle::new().expect("a descriptor"), |_| async move {
+            wake_handle.wake();
+            short_sleep.on_work(at(1));
+            assert!(short_sleep.wait().await);
+            wake_handle.wake();
+            assert!(!short_sleep.wait().await, "no work since");
 
-            dozing.on_work(at(2));
+            short_sleep.on_work(at(2));
             rt::spawn(async {});
-            assert!(!dozing.until_rung().await, "another task is to run");
-            dozing.on_work(at(2));
-            assert!(!dozing.until_rung().await, "it has just run");
+            assert!(!short_sleep.wait().await, "another task is to run");
+            short_sleep.on_work(at(2));
+            assert!(!short_sleep.wait().await, "it has just run");
 
-            dozing.on_work(at(3));
-            assert!(dozing.until_rung().await, "the ring was kept");
-            dozing.on_work(at(3));
-            assert!(!dozing.until_rung().await, "nobody has rung");
+            short_sleep.on_work(at(3));
+            assert!(short_sleep.wait().await, "the ring was kept");
+            short_sleep.on_work(at(3));
+            assert!(!short_sleep.wait().await, "nobody has rung");
         });
 
         ran.expect("an executor");

@@ -14,45 +14,49 @@ use crate::runtime::Readable;
 use crate::sys;
 
 /// A queue with a single receiving task. Clones share the queue.
-pub struct Mailbox<T>(Arc<Waiting<T>>);
+pub struct Mailbox<T>(Arc<MailboxState<T>>);
 
-struct Waiting<T> {
-    things: Mutex<VecDeque<T>>,
+struct MailboxState<T> {
+    items: Mutex<VecDeque<T>>,
     max: usize,
-    bell: File,
+    eventfd: File,
 }
 
 impl<T> Mailbox<T> {
     /// Creates a mailbox for at most `max` items.
     pub fn new(max: usize) -> io::Result<Self> {
-        let things = Mutex::default();
-        let bell = sys::eventfd()?;
-        Ok(Self(Arc::new(Waiting { things, max, bell })))
+        let items = Mutex::default();
+        let eventfd = sys::eventfd()?;
+        Ok(Self(Arc::new(MailboxState {
+            items,
+            max,
+            eventfd,
+        })))
     }
 
     /// Queues an item, or returns it if the mailbox is full.
-    pub fn put(&self, thing: T) -> Result<(), T> {
-        let mut things = self.lock();
-        if things.len() >= self.0.max {
-            return Err(thing);
+    pub fn put(&self, item: T) -> Result<(), T> {
+        let mut items = self.lock();
+        if items.len() >= self.0.max {
+            return Err(item);
         }
         // Bounded by `max`.
-        things.push_back(thing);
-        drop(things);
+        items.push_back(item);
+        drop(items);
         // The write fails only when the counter is full, and then the receiver wakes anyway.
-        let _ = (&self.0.bell).write(&1_u64.to_ne_bytes());
+        let _ = (&self.0.eventfd).write(&1_u64.to_ne_bytes());
         Ok(())
     }
 
     /// Waits for at least one item and returns all of them. Call it on the receiving executor.
     pub async fn next(&self) -> VecDeque<T> {
         loop {
-            let things = std::mem::take(&mut *self.lock());
-            if !things.is_empty() {
-                return things;
+            let items = std::mem::take(&mut *self.lock());
+            if !items.is_empty() {
+                return items;
             }
-            match self.0.bell.try_clone().and_then(Readable::new) {
-                Ok(bell) => bell.next().await,
+            match self.0.eventfd.try_clone().and_then(Readable::new) {
+                Ok(eventfd) => eventfd.next().await,
                 Err(error) => {
                     tracing::warn!(target: "rollcall_io::executor::mailbox", %error, "cannot wait for messages from another executor; retrying");
                     rt::sleep(limits::ACCEPT_RETRY).await;
@@ -62,8 +66,8 @@ impl<T> Mailbox<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<T>> {
-        let things = &self.0.things;
-        things.lock().unwrap_or_else(PoisonError::into_inner)
+        let items = &self.0.items;
+        items.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

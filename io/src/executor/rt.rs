@@ -24,7 +24,7 @@ thread_local! {
 pub fn spawn(future: impl Future<Output = ()> + 'static) {
     // Boxed, because an async block would hold two copies of the future.
     let mut future = Box::pin(future);
-    spawn_unnoticed(poll_fn(move |context| {
+    spawn_untracked(poll_fn(move |context| {
         OTHERS_RAN.set(true);
         future.as_mut().poll(context)
     }));
@@ -36,7 +36,7 @@ pub(super) fn take_others_ran() -> bool {
 }
 
 /// Spawns a task that [`take_others_ran`] ignores.
-pub(super) fn spawn_unnoticed(future: impl Future<Output = ()> + 'static) {
+pub(super) fn spawn_untracked(future: impl Future<Output = ()> + 'static) {
     drop(runtime::spawn(future));
 }
 
@@ -52,12 +52,12 @@ pub async fn spawn_blocking<R: Send + 'static>(
 /// `None` if the thread cannot start or the work panics.
 pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
     let done = sys::eventfd().ok()?;
-    let mut rung = done.try_clone().ok()?;
+    let mut notifier = done.try_clone().ok()?;
     let done = Readable::new(done).ok()?;
     let thread = thread::Builder::new().spawn(move || {
         let result = catch_unwind(AssertUnwindSafe(work));
         // It fails only when the counter is full.
-        let _ = rung.write(&1_u64.to_ne_bytes());
+        let _ = notifier.write(&1_u64.to_ne_bytes());
         result
     });
     let thread = thread.ok()?;
@@ -66,9 +66,9 @@ pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'sta
 }
 
 /// The future's output, or `None` on timeout.
-pub async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
-    let mut timer = Timer::new(patience);
+    let mut timer = Timer::new(duration);
     poll_fn(|context| {
         if let Poll::Ready(output) = future.as_mut().poll(context) {
             return Poll::Ready(Some(output));
@@ -85,7 +85,7 @@ pub async fn sleep(duration: Duration) {
 
 /// Sleeps until the wall clock reaches the next multiple of `period`. Aligned timers wake the
 /// thread once, and the periodic messages of other nodes arrive together.
-pub async fn beat(period: Duration) {
+pub async fn sleep_aligned(period: Duration) {
     let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
     let past = Clock::now().wall_ms % period;
     sleep(Duration::from_millis(period - past)).await;

@@ -7,34 +7,34 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use rollcall_core::data::journal::{File, Operation};
+use rollcall_core::data::journal::{DiskOperation, JournalFile};
 
 use super::OpenFile;
 use super::error::DiskError;
-use super::folder::Folder;
+use super::folder::JournalFolder;
 
 /// An operation with everything it needs.
-pub(super) struct Work {
-    folder: Folder,
+pub(super) struct BlockingJob {
+    folder: JournalFolder,
     directory: Arc<OsFile>,
     /// The target file, if it is open.
     open: Option<Arc<OpenFile>>,
     /// Files to remove or replace. The blocking thread closes them first, because freeing their
     /// space can be slow.
     closed: Vec<Arc<OpenFile>>,
-    operation: Operation,
+    operation: DiskOperation,
 }
 
 /// The outcome of an operation.
-pub(super) struct Done {
+pub(super) struct BlockingOutcome {
     pub(super) result: Result<(), DiskError>,
     pub(super) buffer: Vec<u8>,
     /// A file that the operation opened.
-    pub(super) opened: Option<(File, Arc<OpenFile>)>,
+    pub(super) opened: Option<(JournalFile, Arc<OpenFile>)>,
 }
 
-impl Done {
-    pub(super) fn panicked(folder: &Folder) -> Self {
+impl BlockingOutcome {
+    pub(super) fn panicked(folder: &JournalFolder) -> Self {
         let error = io::Error::other("the I/O thread panicked");
         Self {
             result: Err(DiskError::new("working in", folder.path(), &error)),
@@ -44,21 +44,21 @@ impl Done {
     }
 }
 
-impl Work {
+impl BlockingJob {
     pub(super) fn new(
-        folder: &Folder,
+        folder: &JournalFolder,
         directory: &Arc<OsFile>,
-        files: &mut BTreeMap<File, Arc<OpenFile>>,
-        operation: Operation,
+        files: &mut BTreeMap<JournalFile, Arc<OpenFile>>,
+        operation: DiskOperation,
     ) -> Self {
         let (mut open, mut closed) = (None, Vec::new());
         match &operation {
-            Operation::Write { file, .. } | Operation::Sync { file } => {
+            DiskOperation::Write { file, .. } | DiskOperation::Sync { file } => {
                 open = files.get(file).cloned();
             }
             // After the replacement, the open handle would refer to the old file.
-            Operation::Replace { file, .. } => closed.extend(files.remove(file)),
-            Operation::Remove { files: gone } => {
+            DiskOperation::Replace { file, .. } => closed.extend(files.remove(file)),
+            DiskOperation::Remove { files: gone } => {
                 closed.extend(gone.iter().filter_map(|file| files.remove(file)));
             }
         }
@@ -71,12 +71,12 @@ impl Work {
         }
     }
 
-    pub(super) fn run(mut self) -> Done {
+    pub(super) fn run(mut self) -> BlockingOutcome {
         self.closed.clear();
         let (mut buffer, mut opened) = (Vec::new(), None);
         let result =
-            match std::mem::replace(&mut self.operation, Operation::Remove { files: vec![] }) {
-                Operation::Write { file, at, bytes } => {
+            match std::mem::replace(&mut self.operation, DiskOperation::Remove { files: vec![] }) {
+                DiskOperation::Write { file, at, bytes } => {
                     let written = self.open(file, true, &mut opened).and_then(|open| {
                         let written = open.file.write_all_at(&bytes, at);
                         written.map_err(|error| self.failed("writing", file, &error))
@@ -84,18 +84,20 @@ impl Work {
                     buffer = bytes;
                     written
                 }
-                Operation::Sync { file } => self.open(file, false, &mut opened).and_then(|open| {
-                    let synced = self.sync(&open);
-                    synced.map_err(|error| self.failed("syncing", file, &error))
-                }),
-                Operation::Replace { file, bytes } => {
+                DiskOperation::Sync { file } => {
+                    self.open(file, false, &mut opened).and_then(|open| {
+                        let synced = self.sync(&open);
+                        synced.map_err(|error| self.failed("syncing", file, &error))
+                    })
+                }
+                DiskOperation::Replace { file, bytes } => {
                     let replaced = self.folder.replace(file, &bytes);
                     buffer = bytes;
                     replaced
                 }
-                Operation::Remove { files } => self.folder.remove(&files),
+                DiskOperation::Remove { files } => self.folder.remove(&files),
             };
-        Done {
+        BlockingOutcome {
             result,
             buffer,
             opened,
@@ -104,9 +106,9 @@ impl Work {
 
     fn open(
         &self,
-        file: File,
+        file: JournalFile,
         create: bool,
-        opened: &mut Option<(File, Arc<OpenFile>)>,
+        opened: &mut Option<(JournalFile, Arc<OpenFile>)>,
     ) -> Result<Arc<OpenFile>, DiskError> {
         if let Some(open) = &self.open {
             return Ok(Arc::clone(open));
@@ -118,14 +120,14 @@ impl Work {
 
     fn sync(&self, open: &OpenFile) -> io::Result<()> {
         open.file.sync_data()?;
-        if !open.is_listed.load(Relaxed) {
+        if !open.is_entry_synced.load(Relaxed) {
             self.directory.sync_all()?;
-            open.is_listed.store(true, Relaxed);
+            open.is_entry_synced.store(true, Relaxed);
         }
         Ok(())
     }
 
-    fn failed(&self, doing: &str, file: File, error: &io::Error) -> DiskError {
-        DiskError::new(doing, &self.folder.path_of(file), error)
+    fn failed(&self, action: &str, file: JournalFile, error: &io::Error) -> DiskError {
+        DiskError::new(action, &self.folder.path_of(file), error)
     }
 }

@@ -8,13 +8,13 @@ use std::path::Path;
 #[error("{message}")]
 pub struct DiskError {
     /// The class of the failure.
-    pub trouble: Trouble,
+    pub kind: DiskErrorKind,
     message: String,
 }
 
 /// The cause of a disk error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum DiskErrorKind {
     /// The disk or a quota is full. Removing files resolves it.
     Full,
     /// Mounted read-only, as the kernel does when a file system is damaged.
@@ -27,16 +27,16 @@ pub enum Trouble {
 }
 
 impl DiskError {
-    pub(super) fn new(doing: &str, path: &Path, error: &io::Error) -> Self {
-        let trouble = match (error.kind(), error.raw_os_error()) {
-            (ErrorKind::StorageFull | ErrorKind::QuotaExceeded, _) => Trouble::Full,
-            (ErrorKind::ReadOnlyFilesystem, _) => Trouble::ReadOnly,
-            (_, Some(libc::EIO)) => Trouble::Io,
-            _ => Trouble::Other,
+    pub(super) fn new(action: &str, path: &Path, error: &io::Error) -> Self {
+        let kind = match (error.kind(), error.raw_os_error()) {
+            (ErrorKind::StorageFull | ErrorKind::QuotaExceeded, _) => DiskErrorKind::Full,
+            (ErrorKind::ReadOnlyFilesystem, _) => DiskErrorKind::ReadOnly,
+            (_, Some(libc::EIO)) => DiskErrorKind::Io,
+            _ => DiskErrorKind::Other,
         };
         Self {
-            trouble,
-            message: format!("{doing} {}: {error}", path.display()),
+            kind,
+            message: format!("{action} {}: {error}", path.display()),
         }
     }
 }

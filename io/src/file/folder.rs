@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rollcall_core::data::journal::File;
+use rollcall_core::data::journal::JournalFile;
 
 use super::error::DiskError;
 
@@ -19,23 +19,23 @@ const SET_ASIDE_MAX: usize = 100;
 
 /// The files of one shard. Every call blocks.
 #[derive(Clone, Debug)]
-pub struct Folder {
+pub struct JournalFolder {
     path: PathBuf,
 }
 
-impl Folder {
+impl JournalFolder {
     /// Refers to the directory at `path` without accessing it.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }
 
     /// Creates the directory and its parents if needed, and fsyncs the new entries.
-    pub fn make(&self) -> Result<(), DiskError> {
-        make(&self.path).map_err(|error| DiskError::new("making", &self.path, &error))
+    pub fn create(&self) -> Result<(), DiskError> {
+        create_directories(&self.path).map_err(|error| DiskError::new("making", &self.path, &error))
     }
 
     /// The journal files, sorted. Other files are ignored, and a missing directory counts as empty.
-    pub fn list(&self) -> Result<Vec<File>, DiskError> {
+    pub fn list(&self) -> Result<Vec<JournalFile>, DiskError> {
         let failed = |error| DiskError::new("listing", &self.path, &error);
         let entries = match fs::read_dir(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -44,16 +44,16 @@ impl Folder {
         let mut files = Vec::new();
         for entry in entries {
             let name = entry.map_err(failed)?.file_name();
-            files.extend(name.to_str().and_then(named));
+            files.extend(name.to_str().and_then(parse_file_name));
         }
         files.sort();
         Ok(files)
     }
 
     /// The length of a file, or 0 if it is missing.
-    pub fn len(&self, file: File) -> Result<u64, DiskError> {
+    pub fn len(&self, file: JournalFile) -> Result<u64, DiskError> {
         let path = self.path_of(file);
-        let len = refuse_irregular(&path).and_then(|()| fs::metadata(&path));
+        let len = check_regular_file(&path).and_then(|()| fs::metadata(&path));
         match len {
             Ok(metadata) => Ok(metadata.len()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
@@ -63,7 +63,7 @@ impl Folder {
 
     /// Reads a file in chunks whose size is a multiple of 32 KiB, except for the last. A missing
     /// file counts as empty.
-    pub fn read(&self, file: File, mut take: impl FnMut(&[u8])) -> Result<(), DiskError> {
+    pub fn read(&self, file: JournalFile, mut take: impl FnMut(&[u8])) -> Result<(), DiskError> {
         self.read_while(file, |chunk| {
             take(chunk);
             true
@@ -71,20 +71,20 @@ impl Folder {
     }
 
     /// Reads a small file whole. Returns `None` if it is missing.
-    pub fn read_whole(&self, file: File) -> Result<Option<Vec<u8>>, DiskError> {
+    pub fn read_whole(&self, file: JournalFile) -> Result<Option<Vec<u8>>, DiskError> {
         let path = self.path_of(file);
-        read_if_there(&path).map_err(|error| DiskError::new("reading", &path, &error))
+        read_if_exists(&path).map_err(|error| DiskError::new("reading", &path, &error))
     }
 
     /// Like `read`, but stops when `take` returns false.
     pub fn read_while(
         &self,
-        file: File,
+        file: JournalFile,
         mut take: impl FnMut(&[u8]) -> bool,
     ) -> Result<(), DiskError> {
         let path = self.path_of(file);
         let failed = |error| DiskError::new("reading", &path, &error);
-        let Some(mut source) = open_if_there(&path).map_err(failed)? else {
+        let Some(mut source) = open_if_exists(&path).map_err(failed)? else {
             return Ok(());
         };
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
@@ -100,17 +100,17 @@ impl Folder {
     }
 
     /// Truncates a file to `len` bytes.
-    pub fn truncate(&self, file: File, len: u64) -> Result<(), DiskError> {
+    pub fn truncate(&self, file: JournalFile, len: u64) -> Result<(), DiskError> {
         let path = self.path_of(file);
         let cut = || {
-            refuse_irregular(&path)?;
+            check_regular_file(&path)?;
             OpenOptions::new().write(true).open(&path)?.set_len(len)
         };
         cut().map_err(|error| DiskError::new("truncating", &path, &error))
     }
 
     /// Replaces a file atomically: a crash leaves either the old or the new content.
-    pub fn replace(&self, file: File, bytes: &[u8]) -> Result<(), DiskError> {
+    pub fn replace(&self, file: JournalFile, bytes: &[u8]) -> Result<(), DiskError> {
         replace(&self.path_of(file), bytes)
     }
 
@@ -121,14 +121,14 @@ impl Folder {
     }
 
     /// Renames a damaged file to preserve it, and returns its new path.
-    pub fn set_aside(&self, file: File) -> Result<PathBuf, DiskError> {
+    pub fn set_aside(&self, file: JournalFile) -> Result<PathBuf, DiskError> {
         let path = self.path_of(file);
-        let kept = set_aside(&path);
-        kept.map_err(|error| DiskError::new("setting aside", &path, &error))
+        let new_path = set_aside(&path);
+        new_path.map_err(|error| DiskError::new("setting aside", &path, &error))
     }
 
     /// Removes files, ignoring missing ones.
-    pub fn remove(&self, files: &[File]) -> Result<(), DiskError> {
+    pub fn remove(&self, files: &[JournalFile]) -> Result<(), DiskError> {
         for file in files {
             let path = self.path_of(*file);
             match fs::remove_file(&path) {
@@ -141,9 +141,9 @@ impl Folder {
         Ok(())
     }
 
-    pub(super) fn open(&self, file: File, create: bool) -> Result<OsFile, DiskError> {
+    pub(super) fn open(&self, file: JournalFile, create: bool) -> Result<OsFile, DiskError> {
         let path = self.path_of(file);
-        let opened = refuse_irregular(&path).and_then(|()| {
+        let opened = check_regular_file(&path).and_then(|()| {
             let mut options = OpenOptions::new();
             options.write(true).create(create).truncate(false);
             options.mode(FILE_MODE).open(&path)
@@ -156,7 +156,7 @@ impl Folder {
         &self.path
     }
 
-    pub(super) fn path_of(&self, file: File) -> PathBuf {
+    pub(super) fn path_of(&self, file: JournalFile) -> PathBuf {
         self.path.join(file.to_string())
     }
 }
@@ -165,7 +165,7 @@ impl Folder {
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     let next = path.with_extension("next");
     let written = || {
-        refuse_irregular(&next)?;
+        check_regular_file(&next)?;
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true);
         let file = options.mode(FILE_MODE).open(&next)?;
@@ -178,8 +178,8 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
 }
 
 /// Reads a small file whole. Returns `None` if it is missing.
-pub fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let Some(mut file) = open_if_there(path)? else {
+pub fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(mut file) = open_if_exists(path)? else {
         return Ok(None);
     };
     let mut bytes = Vec::new();
@@ -195,13 +195,13 @@ pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     };
     let free = (0..SET_ASIDE_MAX).map(name).map(PathBuf::from);
     let free = free.into_iter().find(|path| !path.exists());
-    let kept = free.ok_or(ErrorKind::AlreadyExists)?;
-    fs::rename(path, &kept)?;
-    Ok(kept)
+    let new_path = free.ok_or(ErrorKind::AlreadyExists)?;
+    fs::rename(path, &new_path)?;
+    Ok(new_path)
 }
 
-fn open_if_there(path: &Path) -> io::Result<Option<OsFile>> {
-    refuse_irregular(path)?;
+fn open_if_exists(path: &Path) -> io::Result<Option<OsFile>> {
+    check_regular_file(path)?;
     match OsFile::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some),
@@ -210,7 +210,7 @@ fn open_if_there(path: &Path) -> io::Result<Option<OsFile>> {
 
 /// Fails if `path` exists but is not a regular file. Opening a pipe, for example, could block
 /// forever.
-pub fn refuse_irregular(path: &Path) -> io::Result<()> {
+pub fn check_regular_file(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(metadata) if !metadata.is_file() => Err(io::Error::other("not a regular file")),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -219,19 +219,19 @@ pub fn refuse_irregular(path: &Path) -> io::Result<()> {
 }
 
 /// Creates directories recursively, and fsyncs the parent of each new one.
-fn make(path: &Path) -> io::Result<()> {
+fn create_directories(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
-    let above = path.parent().unwrap_or(Path::new(""));
-    if above != Path::new("") {
-        make(above)?;
+    let parent = path.parent().unwrap_or(Path::new(""));
+    if parent != Path::new("") {
+        create_directories(parent)?;
     }
     match DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
-    sync_directory(above)
+    sync_directory(parent)
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
@@ -244,8 +244,8 @@ fn sync_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Parses the name of a journal file.
-fn named(name: &str) -> Option<File> {
-    let segment = name.split('.').next()?.parse().map(File::Segment);
-    let files = [segment.unwrap_or(File::Manifest), File::Gap];
+fn parse_file_name(name: &str) -> Option<JournalFile> {
+    let segment = name.split('.').next()?.parse().map(JournalFile::Segment);
+    let files = [segment.unwrap_or(JournalFile::Manifest), JournalFile::Gap];
     files.into_iter().find(|file| file.to_string() == name)
 }

@@ -8,15 +8,15 @@ use std::process;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::folder::{FILE_MODE, Folder, refuse_irregular};
+use super::folder::{FILE_MODE, JournalFolder, check_regular_file};
 
 /// The lock file. It is never removed, and means nothing while it is unlocked.
 const LOCK: &str = "lock";
 /// How long to wait for the lock. The kernel closes the files of a killed process shortly after it
 /// exits.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(1_500);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How often to retry the lock.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A directory locked by this process. The kernel releases the lock when the process exits for any
 /// reason.
@@ -65,12 +65,12 @@ impl DataDirectory {
             path: path.to_owned(),
             reason,
         };
-        Folder::new(path)
-            .make()
+        JournalFolder::new(path)
+            .create()
             .map_err(|error| unusable(error.to_string()))?;
         let file = path.join(LOCK);
         let was_used = file.exists();
-        let lock = take(&file)
+        let lock = acquire(&file)
             .map_err(|error| unusable(format!("{}: {error}", file.display())))?
             .ok_or_else(|| LockError::InUse {
                 path: path.to_owned(),
@@ -94,7 +94,7 @@ impl DataDirectory {
     }
 
     /// The directory's mode, if other users have any access. Its files reveal who publishes what.
-    pub fn is_open_to_others(&self) -> Option<u32> {
+    pub fn insecure_mode(&self) -> Option<u32> {
         let mode = fs::metadata(&self.path).ok()?.mode() & 0o777;
         (mode & 0o077 != 0).then_some(mode)
     }
@@ -102,8 +102,8 @@ impl DataDirectory {
 
 /// Locks the file and writes this process's id into it. Returns `None` if another process keeps the
 /// lock.
-fn take(path: &Path) -> io::Result<Option<File>> {
-    refuse_irregular(path)?;
+fn acquire(path: &Path) -> io::Result<Option<File>> {
+    check_regular_file(path)?;
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false);
     let mut file = options.mode(FILE_MODE).open(path)?;
@@ -111,8 +111,8 @@ fn take(path: &Path) -> io::Result<Option<File>> {
     loop {
         match file.try_lock() {
             Ok(()) => break,
-            Err(TryLockError::WouldBlock) if started.elapsed() < RELEASE_PATIENCE => {
-                thread::sleep(LOOK_INTERVAL);
+            Err(TryLockError::WouldBlock) if started.elapsed() < LOCK_TIMEOUT => {
+                thread::sleep(LOCK_RETRY_INTERVAL);
             }
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(error),
@@ -159,8 +159,8 @@ mod tests {
         let path = temporary.path().join("data");
         let test = "file::lock::tests::a_second_process_is_told_who_has_it_and_a_killed_one_has_it_no_longer";
         let mut other = child(test, &path);
-        let said = BufReader::new(other.stdout.take().expect("piped"));
-        let is_held = said
+        let output = BufReader::new(other.stdout.take().expect("piped"));
+        let is_held = output
             .lines()
             .map_while(Result::ok)
             .any(|line| line == "held");
@@ -173,10 +173,10 @@ mod tests {
 
         let pid = other.id();
         let directory = path.display();
-        let must = format!(
+        let expected = format!(
             "data directory {directory} is in use by process {pid}; stop it or choose another --data-dir"
         );
-        assert_eq!(refused.to_string(), must);
+        assert_eq!(refused.to_string(), expected);
         assert_eq!(taken.expect("given back").path(), path);
         let number = fs::read_to_string(path.join(LOCK)).expect("ours");
         assert_eq!(number.trim(), process::id().to_string());
@@ -188,8 +188,8 @@ mod tests {
 
         let refused = DataDirectory::lock(file.path()).expect_err("a file");
 
-        let said = refused.to_string();
-        assert!(matches!(refused, LockError::Unusable { .. }), "{said}");
-        assert!(said.contains("choose another --data-dir"), "{said}");
+        let output = refused.to_string();
+        assert!(matches!(refused, LockError::Unusable { .. }), "{output}");
+        assert!(output.contains("choose another --data-dir"), "{output}");
     }
 }

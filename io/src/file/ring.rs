@@ -20,7 +20,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use io_uring::{IoUring, opcode, squeue, types};
 
-use super::{Ended, Steps};
+use super::{FileSteps, StepResult};
 use crate::sys;
 use crate::sys::build_ring;
 
@@ -28,7 +28,7 @@ use crate::sys::build_ring;
 const ENTRIES: u32 = 2;
 
 /// The operation in the kernel, with the memory that it reads.
-enum UnderWay {
+enum InFlightStep {
     Open { _path: CString },
     Allocate,
     Write { bytes: Vec<u8> },
@@ -38,30 +38,30 @@ enum UnderWay {
 /// A ring for one operation at a time. It is created, used and dropped on the core's thread.
 pub(super) struct FileRing {
     ring: IoUring,
-    under_way: Option<UnderWay>,
+    in_flight: Option<InFlightStep>,
 }
 
 impl FileRing {
     /// Creates a ring that signals the given eventfd after [`Steps::prepare_sleep`].
-    pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
+    pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
         // Kernels before 6.1 lack the network ring's flags, but any ring works here.
         let mut ring = build_ring(ENTRIES, 2 * ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;
-        ring.submitter().register_eventfd(bell.as_raw_fd())?;
+        ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
         ring.completion().disable_eventfd();
         Ok(Self {
             ring,
-            under_way: None,
+            in_flight: None,
         })
     }
 
     #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
-    fn start(&mut self, entry: squeue::Entry, under_way: UnderWay) {
-        assert!(self.under_way.is_none(), "one operation at a time");
+    fn start(&mut self, entry: squeue::Entry, in_flight: InFlightStep) {
+        assert!(self.in_flight.is_none(), "one operation at a time");
         // SAFETY: the entry points to heap memory owned by `in_flight`, which is kept until the
         // completion arrives, or else leaked.
         let pushed = unsafe { self.ring.submission().push(&entry) };
         pushed.expect("room for one entry, as there is never a second");
-        self.under_way = Some(under_way);
+        self.in_flight = Some(in_flight);
         self.enter();
     }
 
@@ -78,36 +78,36 @@ impl FileRing {
     }
 }
 
-impl Steps for FileRing {
+impl FileSteps for FileRing {
     fn open(&mut self, directory: &Arc<OsFile>, name: CString) {
         let entry = opcode::OpenAt::new(types::Fd(directory.as_raw_fd()), name.as_ptr())
             .flags(libc::O_WRONLY | libc::O_CREAT | libc::O_CLOEXEC)
             .mode(super::folder::FILE_MODE);
-        self.start(entry.build(), UnderWay::Open { _path: name });
+        self.start(entry.build(), InFlightStep::Open { _path: name });
     }
 
     fn allocate(&mut self, file: &Arc<OsFile>, at: u64, bytes: u64) {
         let entry = opcode::Fallocate::new(types::Fd(file.as_raw_fd()), bytes)
             .offset(at)
             .mode(libc::FALLOC_FL_KEEP_SIZE);
-        self.start(entry.build(), UnderWay::Allocate);
+        self.start(entry.build(), InFlightStep::Allocate);
     }
 
     fn write(&mut self, file: &Arc<OsFile>, at: u64, bytes: Vec<u8>, from: usize) {
         let rest = &bytes[from..];
         let len = u32::try_from(rest.len()).unwrap_or(u32::MAX);
         let entry = opcode::Write::new(types::Fd(file.as_raw_fd()), rest.as_ptr(), len).offset(at);
-        self.start(entry.build(), UnderWay::Write { bytes });
+        self.start(entry.build(), InFlightStep::Write { bytes });
     }
 
     fn sync(&mut self, file: &Arc<OsFile>) {
         let entry =
             opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC);
-        self.start(entry.build(), UnderWay::Sync);
+        self.start(entry.build(), InFlightStep::Sync);
     }
 
-    fn poll(&mut self) -> Option<Ended> {
-        self.under_way.as_ref()?;
+    fn poll(&mut self) -> Option<StepResult> {
+        self.in_flight.as_ref()?;
         self.ring.completion().disable_eventfd();
         if self.ring.completion().is_empty() {
             self.enter();
@@ -115,22 +115,22 @@ impl Steps for FileRing {
         let result = self.ring.completion().next()?.result();
         let error = || io::Error::from_raw_os_error(-result);
         let done = || if result < 0 { Err(error()) } else { Ok(()) };
-        let ended = match self.under_way.take()? {
-            UnderWay::Open { .. } if result >= 0 => {
-                Ended::Opened(Ok(OsFile::from(sys::own_completed(result))))
+        let ended = match self.in_flight.take()? {
+            InFlightStep::Open { .. } if result >= 0 => {
+                StepResult::Opened(Ok(OsFile::from(sys::own_completed(result))))
             }
-            UnderWay::Open { .. } => Ended::Opened(Err(error())),
-            UnderWay::Write { bytes } => {
-                Ended::Written(usize::try_from(result).map_err(|_| error()), bytes)
+            InFlightStep::Open { .. } => StepResult::Opened(Err(error())),
+            InFlightStep::Write { bytes } => {
+                StepResult::Written(usize::try_from(result).map_err(|_| error()), bytes)
             }
-            UnderWay::Allocate => Ended::Allocated(done()),
-            UnderWay::Sync => Ended::Synced(done()),
+            InFlightStep::Allocate => StepResult::Allocated(done()),
+            InFlightStep::Sync => StepResult::Synced(done()),
         };
         Some(ended)
     }
 
     fn prepare_sleep(&mut self) -> bool {
-        if self.under_way.is_none() {
+        if self.in_flight.is_none() {
             return true;
         }
         self.ring.completion().enable_eventfd();
@@ -151,6 +151,6 @@ impl Steps for FileRing {
 impl Drop for FileRing {
     fn drop(&mut self) {
         // The kernel may still read this memory, so it must be leaked.
-        std::mem::forget(self.under_way.take());
+        std::mem::forget(self.in_flight.take());
     }
 }

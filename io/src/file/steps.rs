@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 /// The result of a step, with the buffer that it was given.
-pub(super) enum Ended {
+pub(super) enum StepResult {
     Opened(io::Result<OsFile>),
     Allocated(io::Result<()>),
     Written(io::Result<usize>, Vec<u8>),
@@ -14,7 +14,7 @@ pub(super) enum Ended {
 }
 
 /// Does one step at a time. The caller keeps the file open until the step has ended.
-pub(super) trait Steps {
+pub(super) trait FileSteps {
     /// Opens a file for writing, and creates it if it is missing.
     fn open(&mut self, directory: &Arc<OsFile>, name: CString);
     /// Reserves `bytes` bytes from offset `at`, without changing the file's length.
@@ -24,7 +24,7 @@ pub(super) trait Steps {
     /// Flushes a file's data to stable storage.
     fn sync(&mut self, file: &Arc<OsFile>);
     /// The result of the current step, if it has ended.
-    fn poll(&mut self) -> Option<Ended>;
+    fn poll(&mut self) -> Option<StepResult>;
     /// Makes the end of the current step wake the core. Returns false if it has already ended.
     fn prepare_sleep(&mut self) -> bool;
 }

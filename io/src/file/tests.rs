@@ -10,49 +10,49 @@ use std::sync::mpsc;
 use tempfile::TempDir;
 
 use super::*;
-use crate::executor::{self, Bell};
+use crate::executor::{self, Wakeup};
 
-const SEGMENT: File = File::Segment(7);
+const SEGMENT: JournalFile = JournalFile::Segment(7);
 const AHEAD: u64 = 4 << 20;
 
-fn write(file: File, at: u64, bytes: &[u8]) -> Operation {
+fn write(file: JournalFile, at: u64, bytes: &[u8]) -> DiskOperation {
     let bytes = bytes.to_vec();
-    Operation::Write { file, at, bytes }
+    DiskOperation::Write { file, at, bytes }
 }
 
 /// A directory on an executor of its own.
-struct Disk {
-    directory: Directory,
-    bell: Bell,
+struct TestDisk {
+    directory: AsyncDirectory,
+    wakeup: Wakeup,
 }
 
-impl Disk {
+impl TestDisk {
     /// Does one operation and waits for its end.
-    async fn run(&mut self, lane: Lane, operation: Operation) -> Finished {
-        self.directory.begin(lane, operation);
+    async fn run(&mut self, queue: DiskQueue, operation: DiskOperation) -> DiskCompletion {
+        self.directory.begin(queue, operation);
         self.end().await
     }
 
-    async fn end(&mut self) -> Finished {
+    async fn end(&mut self) -> DiskCompletion {
         loop {
             if let Some(finished) = self.directory.finished().next() {
                 return finished;
             }
-            self.bell.wait(|| self.directory.prepare_sleep()).await;
+            self.wakeup.wait(|| self.directory.prepare_sleep()).await;
         }
     }
 }
 
-fn on_a_core<T, R>(path: PathBuf, main: impl FnOnce(Disk) -> T + 'static) -> R
+fn on_a_core<T, R>(path: PathBuf, main: impl FnOnce(TestDisk) -> T + 'static) -> R
 where
     T: Future<Output = R> + 'static,
     R: 'static,
 {
-    let ringer = Ringer::new().expect("a descriptor");
-    let rings = ringer.clone();
-    let ran = executor::run_control(&ringer, |bell| async move {
-        let directory = Directory::open(&path, &rings, AHEAD).expect("a directory");
-        main(Disk { directory, bell }).await
+    let wake_handle = WakeHandle::new().expect("a descriptor");
+    let waker = wake_handle.clone();
+    let ran = executor::run_control(&wake_handle, |wakeup| async move {
+        let directory = AsyncDirectory::open(&path, &waker, AHEAD).expect("a directory");
+        main(TestDisk { directory, wakeup }).await
     });
     ran.expect("an executor")
 }
@@ -74,10 +74,12 @@ fn a_file_that_grows_has_room_ahead_and_is_as_long_as_what_was_written() {
             let mut allocated = Vec::new();
             for number in 0..4 {
                 let at = number * bytes.len() as u64;
-                let end = disk.run(Lane::Turn, write(SEGMENT, at, &bytes)).await;
+                let end = disk
+                    .run(DiskQueue::Foreground, write(SEGMENT, at, &bytes))
+                    .await;
                 assert!(end.result.is_ok(), "{end:?}");
                 let end = disk
-                    .run(Lane::Turn, Operation::Sync { file: SEGMENT })
+                    .run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT })
                     .await;
                 assert!(end.result.is_ok(), "{end:?}");
                 let metadata = fs::metadata(&file).expect("a segment");
@@ -104,23 +106,23 @@ fn a_file_that_grows_has_room_ahead_and_is_as_long_as_what_was_written() {
 
 #[test]
 fn what_was_written_is_in_the_file_and_its_buffer_comes_back() {
-    for lane in [Lane::Turn, Lane::Background] {
+    for queue in [DiskQueue::Foreground, DiskQueue::Background] {
         let (_temporary, path) = folder();
         let large = vec![7; 3 << 20];
 
         let ends = on_a_core(path.clone(), {
             let large = large.clone();
             async move |mut disk| {
-                let first = disk.run(lane, write(SEGMENT, 0, b"0123456789")).await;
-                let second = disk.run(lane, write(SEGMENT, 5, &large)).await;
-                let empty = disk.run(lane, write(File::Manifest, 0, b"")).await;
+                let first = disk.run(queue, write(SEGMENT, 0, b"0123456789")).await;
+                let second = disk.run(queue, write(SEGMENT, 5, &large)).await;
+                let empty = disk.run(queue, write(JournalFile::Manifest, 0, b"")).await;
                 [first, second, empty]
             }
         });
 
         assert!(
             ends.iter()
-                .all(|end| end.lane == lane && end.result.is_ok())
+                .all(|end| end.queue == queue && end.result.is_ok())
         );
         let lengths = ends.map(|end| end.buffer.len());
         assert_eq!(lengths, [10, large.len(), 0]);
@@ -131,33 +133,33 @@ fn what_was_written_is_in_the_file_and_its_buffer_comes_back() {
 }
 
 #[test]
-fn each_lane_can_do_everything() {
-    for lane in [Lane::Turn, Lane::Background] {
+fn each_queue_supports_every_operation() {
+    for queue in [DiskQueue::Foreground, DiskQueue::Background] {
         let (_temporary, path) = folder();
 
         let results = on_a_core(path.clone(), async move |mut disk| {
             let bytes = b"whole".to_vec();
-            let file = File::Manifest;
+            let file = JournalFile::Manifest;
             let operations = [
                 write(SEGMENT, 0, b"a"),
-                Operation::Sync { file: SEGMENT },
-                Operation::Sync { file: SEGMENT },
+                DiskOperation::Sync { file: SEGMENT },
+                DiskOperation::Sync { file: SEGMENT },
                 write(file, 0, b"longer than what replaces it"),
-                Operation::Replace { file, bytes },
-                Operation::Sync { file },
+                DiskOperation::Replace { file, bytes },
+                DiskOperation::Sync { file },
                 write(file, 0, b"W"),
-                Operation::Remove {
-                    files: vec![SEGMENT, File::Segment(8)],
+                DiskOperation::Remove {
+                    files: vec![SEGMENT, JournalFile::Segment(8)],
                 },
             ];
             let mut results = Vec::new();
             for operation in operations {
-                results.push(disk.run(lane, operation).await.result);
+                results.push(disk.run(queue, operation).await.result);
             }
             results
         });
 
-        assert!(results.iter().all(Result::is_ok), "{lane:?}: {results:?}");
+        assert!(results.iter().all(Result::is_ok), "{queue:?}: {results:?}");
         assert_eq!(fs::read(path.join("manifest")).expect("there"), b"Whole");
         let names = fs::read_dir(&path).expect("a directory").count();
         assert_eq!(names, 1, "the segment and the temporary file are gone");
@@ -174,34 +176,40 @@ fn a_turn_does_not_wait_for_what_the_background_does() {
             let waited = rt::spawn_blocking(move || stuck.recv()).await;
             assert!(matches!(waited, Ok(Ok(()))));
         });
-        disk.directory
-            .begin(Lane::Background, write(File::Segment(1), 0, b"slow"));
+        disk.directory.begin(
+            DiskQueue::Background,
+            write(JournalFile::Segment(1), 0, b"slow"),
+        );
 
-        let first = disk.run(Lane::Turn, write(SEGMENT, 0, b"a")).await;
+        let first = disk
+            .run(DiskQueue::Foreground, write(SEGMENT, 0, b"a"))
+            .await;
         let second = disk
-            .run(Lane::Turn, Operation::Sync { file: SEGMENT })
+            .run(DiskQueue::Foreground, DiskOperation::Sync { file: SEGMENT })
             .await;
         release.send(()).expect("it waits");
         let third = disk.end().await;
 
-        [first, second, third].map(|end| (end.lane, end.result))
+        [first, second, third].map(|end| (end.queue, end.result))
     });
 
-    let turn = (Lane::Turn, Ok(()));
-    assert_eq!(order, [turn.clone(), turn, (Lane::Background, Ok(()))]);
+    let turn = (DiskQueue::Foreground, Ok(()));
+    assert_eq!(order, [turn.clone(), turn, (DiskQueue::Background, Ok(()))]);
 }
 
 #[test]
-fn an_end_rings_the_bell() {
+fn a_completion_wakes_the_core() {
     let (_temporary, path) = folder();
     let writes = 50;
 
     let mut took = on_a_core(path, async move |mut disk| {
         let mut took = Vec::new();
         for turn in 0..writes {
-            let end = disk.run(Lane::Turn, write(SEGMENT, turn, b"a")).await;
+            let end = disk
+                .run(DiskQueue::Foreground, write(SEGMENT, turn, b"a"))
+                .await;
             end.result.expect("written");
-            took.push(end.took);
+            took.push(end.duration);
         }
         took
     });
@@ -219,38 +227,41 @@ fn what_cannot_be_done_names_the_file_and_the_reason() {
     let errors = on_a_core(path.clone(), async move |mut disk| {
         fs::remove_dir(&path).expect("an empty directory");
         let bytes = b"x".to_vec();
-        let file = File::Manifest;
+        let file = JournalFile::Manifest;
         let operations = [
-            (Lane::Turn, write(SEGMENT, 0, b"a")),
-            (Lane::Background, write(SEGMENT, 0, b"a")),
-            (Lane::Background, Operation::Sync { file: SEGMENT }),
-            (Lane::Background, Operation::Replace { file, bytes }),
+            (DiskQueue::Foreground, write(SEGMENT, 0, b"a")),
+            (DiskQueue::Background, write(SEGMENT, 0, b"a")),
+            (DiskQueue::Background, DiskOperation::Sync { file: SEGMENT }),
+            (
+                DiskQueue::Background,
+                DiskOperation::Replace { file, bytes },
+            ),
         ];
         let mut errors = Vec::new();
-        for (lane, operation) in operations {
-            errors.push(disk.run(lane, operation).await.result.expect_err("gone"));
+        for (queue, operation) in operations {
+            errors.push(disk.run(queue, operation).await.result.expect_err("gone"));
         }
         errors
     });
 
-    for (error, doing) in errors
+    for (error, action) in errors
         .iter()
         .zip(["writing", "opening", "opening", "replacing"])
     {
-        let said = error.to_string();
-        assert_eq!(error.trouble, Trouble::Other);
+        let message = error.to_string();
+        assert_eq!(error.kind, DiskErrorKind::Other);
         assert!(
-            said.starts_with(doing) && said.contains("No such file"),
-            "{said}"
+            message.starts_with(action) && message.contains("No such file"),
+            "{message}"
         );
     }
     assert!(errors[0].to_string().contains("0000000007.segment"));
 }
 
 /// A file system of 1 MiB.
-struct Tiny(TempDir);
+struct TinyFileSystem(TempDir);
 
-impl Tiny {
+impl TinyFileSystem {
     fn mount() -> Self {
         let tiny = Self(tempfile::tempdir().expect("a temporary directory"));
         let is_mounted = tiny.call("mount", &["-t", "tmpfs", "-o", "size=1m", "tmpfs"]);
@@ -268,7 +279,7 @@ impl Tiny {
     }
 }
 
-impl Drop for Tiny {
+impl Drop for TinyFileSystem {
     fn drop(&mut self) {
         self.call("umount", &["--lazy"]);
     }
@@ -276,17 +287,17 @@ impl Drop for Tiny {
 
 #[test]
 #[ignore = "system tier: needs root to mount a file system"]
-fn a_full_disk_is_told_and_heals() {
-    let tiny = Tiny::mount();
+fn a_full_disk_is_reported_and_recovers() {
+    let tiny = TinyFileSystem::mount();
 
     let results = on_a_core(tiny.0.path().join("shard"), async |mut disk| {
         let mut results = Vec::new();
-        for lane in [Lane::Turn, Lane::Background] {
-            let full = disk.run(lane, write(SEGMENT, 0, &vec![1; 2 << 20])).await;
+        for queue in [DiskQueue::Foreground, DiskQueue::Background] {
+            let full = disk.run(queue, write(SEGMENT, 0, &vec![1; 2 << 20])).await;
             assert_eq!(full.buffer.len(), 2 << 20, "it can be tried again");
             let files = vec![SEGMENT];
-            let removed = disk.run(lane, Operation::Remove { files }).await;
-            let again = disk.run(lane, write(SEGMENT, 0, &[1; 1 << 10])).await;
+            let removed = disk.run(queue, DiskOperation::Remove { files }).await;
+            let again = disk.run(queue, write(SEGMENT, 0, &[1; 1 << 10])).await;
             results.push([full, removed, again].map(|end| end.result));
         }
         results
@@ -294,47 +305,60 @@ fn a_full_disk_is_told_and_heals() {
 
     for [full, removed, again] in results {
         let full = full.expect_err("2 MiB do not fit");
-        assert_eq!(full.trouble, Trouble::Full, "{full}");
+        assert_eq!(full.kind, DiskErrorKind::Full, "{full}");
         assert_eq!((removed, again), (Ok(()), Ok(())));
     }
 }
 
 #[test]
 #[ignore = "system tier: needs root to mount a file system"]
-fn a_disk_that_became_read_only_is_told() {
-    let tiny = Tiny::mount();
+fn a_read_only_disk_is_reported() {
+    let tiny = TinyFileSystem::mount();
     let path = tiny.0.path().join("shard");
-    Folder::new(&path).make().expect("room");
+    JournalFolder::new(&path).create().expect("room");
     assert!(tiny.call("mount", &["-o", "remount,ro"]));
 
     let errors = on_a_core(path, async |mut disk| {
-        let turn = disk.run(Lane::Turn, write(SEGMENT, 0, b"a")).await;
-        let (file, bytes) = (File::Manifest, b"x".to_vec());
-        let replace = disk.run(Lane::Background, Operation::Replace { file, bytes });
+        let turn = disk
+            .run(DiskQueue::Foreground, write(SEGMENT, 0, b"a"))
+            .await;
+        let (file, bytes) = (JournalFile::Manifest, b"x".to_vec());
+        let replace = disk.run(
+            DiskQueue::Background,
+            DiskOperation::Replace { file, bytes },
+        );
         [turn.result, replace.await.result]
     });
 
     for error in errors {
-        assert_eq!(error.expect_err("read-only").trouble, Trouble::ReadOnly);
+        assert_eq!(error.expect_err("read-only").kind, DiskErrorKind::ReadOnly);
     }
 }
 
 #[test]
 fn a_folder_is_read_in_chunks_and_cut() {
     let (_temporary, path) = folder();
-    let folder = Folder::new(&path);
+    let folder = JournalFolder::new(&path);
     assert_eq!(folder.list(), Ok(vec![]), "no directory is an empty one");
-    folder.make().expect("room");
-    let content: Vec<u8> = (0..600_000_u32).map(|place| place as u8).collect();
-    folder.replace(File::Segment(12), &content).expect("room");
-    folder.replace(File::Manifest, b"names").expect("room");
-    for stranger in ["manifest.next", "12.segment", "00000000012.segment", "x"] {
-        fs::write(path.join(stranger), "").expect("room");
+    folder.create().expect("room");
+    let content: Vec<u8> = (0..600_000_u32).map(|index| index as u8).collect();
+    folder
+        .replace(JournalFile::Segment(12), &content)
+        .expect("room");
+    folder
+        .replace(JournalFile::Manifest, b"names")
+        .expect("room");
+    for other_name in ["manifest.next", "12.segment", "00000000012.segment", "x"] {
+        fs::write(path.join(other_name), "").expect("room");
     }
 
     let mut chunks = Vec::new();
-    let read = folder.read(File::Segment(12), |chunk| chunks.push(chunk.to_vec()));
-    folder.truncate(File::Segment(12), 1_000).expect("there");
+    let read = folder.read(JournalFile::Segment(12), |chunk| {
+        chunks.push(chunk.to_vec())
+    });
+    folder
+        .truncate(JournalFile::Segment(12), 1_000)
+        .expect("there");
 
     assert_eq!(read, Ok(()));
     assert!(
@@ -343,11 +367,14 @@ fn a_folder_is_read_in_chunks_and_cut() {
             .all(|chunk| chunk.len() % (32 << 10) == 0)
     );
     assert_eq!(chunks.concat(), content);
-    assert_eq!(folder.len(File::Segment(12)), Ok(1_000));
-    assert_eq!(folder.len(File::Segment(13)), Ok(0));
-    assert_eq!(folder.list(), Ok(vec![File::Manifest, File::Segment(12)]));
+    assert_eq!(folder.len(JournalFile::Segment(12)), Ok(1_000));
+    assert_eq!(folder.len(JournalFile::Segment(13)), Ok(0));
+    assert_eq!(
+        folder.list(),
+        Ok(vec![JournalFile::Manifest, JournalFile::Segment(12)])
+    );
     folder
-        .remove(&[File::Manifest, File::Segment(13)])
+        .remove(&[JournalFile::Manifest, JournalFile::Segment(13)])
         .expect("what is not there is no error");
-    assert_eq!(folder.list(), Ok(vec![File::Segment(12)]));
+    assert_eq!(folder.list(), Ok(vec![JournalFile::Segment(12)]));
 }

@@ -11,32 +11,32 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-use super::{Ended, Steps, folder};
-use crate::executor::Ringer;
+use super::{FileSteps, StepResult, folder};
+use crate::executor::WakeHandle;
 use crate::sys;
 
-type Job = Box<dyn FnOnce() -> Ended + Send>;
+type Job = Box<dyn FnOnce() -> StepResult + Send>;
 
 /// A thread that does one step at a time. It exits when this is dropped.
 pub(super) struct FileThread {
     jobs: SyncSender<Job>,
-    results: Receiver<Ended>,
+    results: Receiver<StepResult>,
     /// A result that [`Steps::prepare_sleep`] has seen.
-    ended: Option<Ended>,
+    ended: Option<StepResult>,
 }
 
 impl FileThread {
-    pub(super) fn new(ringer: &Ringer) -> io::Result<Self> {
+    pub(super) fn new(wake_handle: &WakeHandle) -> io::Result<Self> {
         let (jobs, queued) = sync_channel::<Job>(1);
         let (done, results) = sync_channel(1);
-        let ringer = ringer.clone();
+        let wake_handle = wake_handle.clone();
         thread::Builder::new()
             .name("journal".to_owned())
             .spawn(move || {
                 for job in queued {
                     // It fails only when the core has stopped.
                     let _ = done.send(job());
-                    ringer.ring_if_asleep();
+                    wake_handle.wake_if_asleep();
                 }
             })?;
         Ok(Self {
@@ -46,34 +46,36 @@ impl FileThread {
         })
     }
 
-    fn start(&self, job: impl FnOnce() -> Ended + Send + 'static) {
+    fn start(&self, job: impl FnOnce() -> StepResult + Send + 'static) {
         let sent = self.jobs.try_send(Box::new(job));
         sent.expect("one step at a time, on a thread that lives as long as its sender");
     }
 }
 
-impl Steps for FileThread {
+impl FileSteps for FileThread {
     fn open(&mut self, directory: &Arc<OsFile>, name: CString) {
         let directory = Arc::clone(directory);
-        self.start(move || Ended::Opened(sys::create_at(&directory, &name, folder::FILE_MODE)));
+        self.start(move || {
+            StepResult::Opened(sys::create_at(&directory, &name, folder::FILE_MODE))
+        });
     }
 
     fn allocate(&mut self, file: &Arc<OsFile>, at: u64, bytes: u64) {
         let file = Arc::clone(file);
-        self.start(move || Ended::Allocated(sys::allocate(&file, at, bytes)));
+        self.start(move || StepResult::Allocated(sys::allocate(&file, at, bytes)));
     }
 
     fn write(&mut self, file: &Arc<OsFile>, at: u64, bytes: Vec<u8>, from: usize) {
         let file = Arc::clone(file);
-        self.start(move || Ended::Written(file.write_at(&bytes[from..], at), bytes));
+        self.start(move || StepResult::Written(file.write_at(&bytes[from..], at), bytes));
     }
 
     fn sync(&mut self, file: &Arc<OsFile>) {
         let file = Arc::clone(file);
-        self.start(move || Ended::Synced(file.sync_data()));
+        self.start(move || StepResult::Synced(file.sync_data()));
     }
 
-    fn poll(&mut self) -> Option<Ended> {
+    fn poll(&mut self) -> Option<StepResult> {
         self.ended.take().or_else(|| self.results.try_recv().ok())
     }
 

@@ -9,22 +9,22 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::Message;
+use rollcall_core::protocol::nacos::GrpcMessage;
 
-use crate::executor::Ringer;
-use crate::net::EndedBy;
+use crate::executor::WakeHandle;
+use crate::net::SocketEndedBy;
 
 /// The connections that need flushing, each listed once.
 #[derive(Debug)]
-pub(super) struct Agenda {
-    ringer: Ringer,
+pub(super) struct FlushList {
+    wake_handle: WakeHandle,
     connections: RefCell<Vec<ConnectId>>,
 }
 
-impl Agenda {
-    pub(super) fn new(ringer: Ringer) -> Self {
+impl FlushList {
+    pub(super) fn new(wake_handle: WakeHandle) -> Self {
         Self {
-            ringer,
+            wake_handle,
             connections: RefCell::default(),
         }
     }
@@ -40,92 +40,93 @@ impl Agenda {
 
 /// A message waiting to be sent.
 #[derive(Debug)]
-pub(super) enum Word {
+pub(super) enum PendingGrpcMessage {
     /// A message on the client's stream, with an optional tag.
-    Told(Message, Option<u32>),
+    Stream(GrpcMessage, Option<u32>),
     /// The response to a call.
-    Answered(u32, Message),
+    Response(u32, GrpcMessage),
 }
 
 /// The send queue of one client.
 #[derive(Debug, Default)]
-pub struct Line {
+pub struct GrpcSendQueue {
     /// Where to schedule a flush. `None` for a client without a connection.
-    agenda: Option<(Rc<Agenda>, ConnectId)>,
-    is_listed: Cell<bool>,
-    waiting: RefCell<Vec<Word>>,
+    flush_list: Option<(Rc<FlushList>, ConnectId)>,
+    is_scheduled: Cell<bool>,
+    waiting: RefCell<Vec<PendingGrpcMessage>>,
     /// The bytes of stream messages not yet written.
-    owed: Cell<usize>,
+    pending_bytes: Cell<usize>,
     was_full: Cell<bool>,
     /// Since when the client has read nothing.
-    waits_since: Cell<Option<Instant>>,
-    cut_by: Cell<Option<EndedBy>>,
+    blocked_since: Cell<Option<Instant>>,
+    closed_by: Cell<Option<SocketEndedBy>>,
     connection: RefCell<Option<Waker>>,
 }
 
-impl Line {
-    pub(super) fn new(agenda: Rc<Agenda>, connection: ConnectId) -> Self {
+impl GrpcSendQueue {
+    pub(super) fn new(flush_list: Rc<FlushList>, connection: ConnectId) -> Self {
         Self {
-            agenda: Some((agenda, connection)),
+            flush_list: Some((flush_list, connection)),
             ..Self::default()
         }
     }
 
     /// Whether another message may be queued. If not, the service is notified when there is room.
     pub fn has_room(&self) -> bool {
-        let has_room = self.owed.get() < limits::OWED_BYTES_MAX;
+        let has_room = self.pending_bytes.get() < limits::SEND_QUEUE_BYTES_MAX;
         self.was_full.set(self.was_full.get() || !has_room);
         has_room
     }
 
     /// Queues a stream message. If it has a `number`, the service is notified when it has been
     /// sent.
-    pub fn say(&self, message: Message, number: Option<u32>) {
-        self.owed.set(self.owed.get() + message.len());
-        self.wait(Word::Told(message, number));
+    pub fn send(&self, message: GrpcMessage, number: Option<u32>) {
+        self.pending_bytes
+            .set(self.pending_bytes.get() + message.len());
+        self.enqueue(PendingGrpcMessage::Stream(message, number));
     }
 
     /// Queues the response to a call.
-    pub(super) fn answer(&self, call: u32, message: Message) {
-        self.wait(Word::Answered(call, message));
+    pub(super) fn respond(&self, call: u32, message: GrpcMessage) {
+        self.enqueue(PendingGrpcMessage::Response(call, message));
     }
 
-    fn wait(&self, word: Word) {
-        if self.cut_by.get().is_none() {
+    fn enqueue(&self, message: PendingGrpcMessage) {
+        if self.closed_by.get().is_none() {
             // Bounded by the senders, which check for room first, and by the limit on calls.
-            self.waiting.borrow_mut().push(word);
-            self.list();
+            self.waiting.borrow_mut().push(message);
+            self.schedule_flush();
         }
     }
 
     /// Schedules this connection for the next flush.
-    pub(super) fn list(&self) {
-        if let Some((agenda, connection)) = &self.agenda
-            && !self.is_listed.replace(true)
+    pub(super) fn schedule_flush(&self) {
+        if let Some((flush_list, connection)) = &self.flush_list
+            && !self.is_scheduled.replace(true)
         {
             // Bounded by the connections: each is in it once.
-            agenda.connections.borrow_mut().push(*connection);
-            agenda.ringer.ring_if_asleep();
+            flush_list.connections.borrow_mut().push(*connection);
+            flush_list.wake_handle.wake_if_asleep();
         }
     }
 
     /// Takes the queued messages and clears the scheduled flag.
-    pub(super) fn take(&self) -> Vec<Word> {
-        self.is_listed.set(false);
+    pub(super) fn take(&self) -> Vec<PendingGrpcMessage> {
+        self.is_scheduled.set(false);
         self.waiting.take()
     }
 
     /// How long the client has read none of its pending output.
     pub fn stalled_for(&self) -> Duration {
-        let since = self.waits_since.get();
+        let since = self.blocked_since.get();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Closes the connection. The first reason is kept.
-    pub fn cut(&self, ended_by: EndedBy) {
-        if self.cut_by.get().is_none() {
-            self.cut_by.set(Some(ended_by));
-            self.list();
+    pub fn close(&self, ended_by: SocketEndedBy) {
+        if self.closed_by.get().is_none() {
+            self.closed_by.set(Some(ended_by));
+            self.schedule_flush();
             if let Some(waker) = self.connection.take() {
                 waker.wake();
             }
@@ -133,19 +134,22 @@ impl Line {
     }
 
     /// Whether the connection is closed or closing.
-    pub fn is_cut(&self) -> bool {
-        self.cut_by.get().is_some()
+    pub fn is_closed(&self) -> bool {
+        self.closed_by.get().is_some()
     }
 
-    pub(super) fn cut_by(&self) -> Option<EndedBy> {
-        self.cut_by.get()
+    pub(super) fn closed_by(&self) -> Option<SocketEndedBy> {
+        self.closed_by.get()
     }
 
     /// The future's output, or the reason if the connection closes first.
-    pub async fn unless_cut<T>(&self, future: impl Future<Output = T>) -> Result<T, EndedBy> {
+    pub async fn unless_closed<T>(
+        &self,
+        future: impl Future<Output = T>,
+    ) -> Result<T, SocketEndedBy> {
         let mut future = pin!(future);
         poll_fn(|context| {
-            if let Some(ended_by) = self.cut_by.get() {
+            if let Some(ended_by) = self.closed_by.get() {
                 return Poll::Ready(Err(ended_by));
             }
             self.connection.replace(Some(context.waker().clone()));
@@ -156,17 +160,17 @@ impl Line {
 
     /// Updates the stall timer from whether output is still pending and whether the client read
     /// any.
-    pub(super) fn waits(&self, waits: bool, has_taken: bool) {
-        match (waits, self.waits_since.get()) {
-            (true, Some(_)) if !has_taken => {}
-            (true, _) => self.waits_since.set(Some(Instant::now())),
-            (false, _) => self.waits_since.set(None),
+    pub(super) fn update_blocked(&self, is_pending: bool, has_written: bool) {
+        match (is_pending, self.blocked_since.get()) {
+            (true, Some(_)) if !has_written => {}
+            (true, _) => self.blocked_since.set(Some(Instant::now())),
+            (false, _) => self.blocked_since.set(None),
         }
     }
 
     /// Records that `bytes` were written. Returns true if a sender was waiting for the room.
-    pub(super) fn took(&self, bytes: usize) -> bool {
-        self.owed.set(self.owed.get() - bytes);
-        self.owed.get() < limits::OWED_BYTES_MAX && self.was_full.replace(false)
+    pub(super) fn on_written(&self, bytes: usize) -> bool {
+        self.pending_bytes.set(self.pending_bytes.get() - bytes);
+        self.pending_bytes.get() < limits::SEND_QUEUE_BYTES_MAX && self.was_full.replace(false)
     }
 }

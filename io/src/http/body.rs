@@ -16,19 +16,19 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
 /// A response body.
-pub struct Body(Kind);
+pub struct HttpBody(BodyKind);
 
-enum Kind {
+enum BodyKind {
     Whole(Option<Bytes>),
     Produced {
-        slot: Slot,
+        slot: PieceSlot,
         producer: Producer,
         is_endless: bool,
     },
 }
 
 /// The piece that waits to be sent.
-type Slot = Rc<RefCell<Option<Bytes>>>;
+type PieceSlot = Rc<RefCell<Option<Bytes>>>;
 /// `None` once the producer has finished.
 type Producer = Option<Pin<Box<dyn Future<Output = Result<(), Interrupted>>>>>;
 
@@ -40,7 +40,7 @@ pub struct Interrupted(pub String);
 
 /// Where a producer puts its pieces.
 #[derive(Debug)]
-pub struct Sink(Slot);
+pub struct Sink(PieceSlot);
 
 impl Sink {
     /// Waits until the previous piece was taken, then hands over this one.
@@ -61,10 +61,10 @@ impl Sink {
     }
 }
 
-impl Body {
+impl HttpBody {
     /// A complete body.
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
-        Self(Kind::Whole(Some(bytes.into())))
+        Self(BodyKind::Whole(Some(bytes.into())))
     }
 
     /// No body.
@@ -79,11 +79,11 @@ impl Body {
     where
         P: Future<Output = Result<(), Interrupted>> + 'static,
     {
-        let slot = Slot::default();
+        let slot = PieceSlot::default();
         let mut producer: Producer = Some(Box::pin(produce(Sink(Rc::clone(&slot)))));
         poll_fn(|context| poll_producer(&mut producer, &slot, context)).await?;
         if producer.is_some() {
-            return Ok(Self(Kind::Produced {
+            return Ok(Self(BodyKind::Produced {
                 slot,
                 producer,
                 is_endless: false,
@@ -97,21 +97,21 @@ impl Body {
     /// and costs little while idle.
     #[must_use]
     pub fn endless(mut self) -> Self {
-        if let Kind::Produced { is_endless, .. } = &mut self.0 {
+        if let BodyKind::Produced { is_endless, .. } = &mut self.0 {
             *is_endless = true;
         }
         self
     }
 
     pub(super) fn is_endless(&self) -> bool {
-        matches!(&self.0, Kind::Produced { is_endless, .. } if *is_endless)
+        matches!(&self.0, BodyKind::Produced { is_endless, .. } if *is_endless)
     }
 }
 
 /// Ready when a piece is available or the producer has finished.
 fn poll_producer(
     producer: &mut Producer,
-    slot: &Slot,
+    slot: &PieceSlot,
     context: &mut Context<'_>,
 ) -> Poll<Result<(), Interrupted>> {
     if let Some(running) = producer
@@ -127,7 +127,7 @@ fn poll_producer(
     }
 }
 
-impl hyper::body::Body for Body {
+impl hyper::body::Body for HttpBody {
     type Data = Bytes;
     type Error = Interrupted;
 
@@ -136,43 +136,47 @@ impl hyper::body::Body for Body {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Interrupted>>> {
         match &mut self.0 {
-            Kind::Whole(bytes) => Poll::Ready(
+            BodyKind::Whole(bytes) => Poll::Ready(
                 bytes
                     .take()
                     .filter(|bytes| !bytes.is_empty())
                     .map(Frame::data)
                     .map(Ok),
             ),
-            Kind::Produced { slot, producer, .. } => match poll_producer(producer, slot, context) {
-                Poll::Pending => Poll::Pending,
-                Poll::Ready(Err(error)) => Poll::Ready(Some(Err(error))),
-                Poll::Ready(Ok(())) => Poll::Ready(slot.take().map(Frame::data).map(Ok)),
-            },
+            BodyKind::Produced { slot, producer, .. } => {
+                match poll_producer(producer, slot, context) {
+                    Poll::Pending => Poll::Pending,
+                    Poll::Ready(Err(error)) => Poll::Ready(Some(Err(error))),
+                    Poll::Ready(Ok(())) => Poll::Ready(slot.take().map(Frame::data).map(Ok)),
+                }
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Kind::Whole(bytes) => bytes.as_ref().is_none_or(Bytes::is_empty),
-            Kind::Produced { slot, producer, .. } => producer.is_none() && slot.borrow().is_none(),
+            BodyKind::Whole(bytes) => bytes.as_ref().is_none_or(Bytes::is_empty),
+            BodyKind::Produced { slot, producer, .. } => {
+                producer.is_none() && slot.borrow().is_none()
+            }
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Kind::Whole(bytes) => {
+            BodyKind::Whole(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            Kind::Produced { .. } => SizeHint::default(),
+            BodyKind::Produced { .. } => SizeHint::default(),
         }
     }
 }
 
-impl fmt::Debug for Body {
+impl fmt::Debug for HttpBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Kind::Whole(bytes) => f.debug_tuple("Whole").field(bytes).finish(),
-            Kind::Produced { .. } => f.write_str("Produced"),
+            BodyKind::Whole(bytes) => f.debug_tuple("Whole").field(bytes).finish(),
+            BodyKind::Produced { .. } => f.write_str("Produced"),
         }
     }
 }

@@ -20,34 +20,34 @@ use hyper::service::service_fn;
 use hyper::{StatusCode, http};
 use rollcall_core::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
-use super::body::{Body, Interrupted};
-use super::passage::{Moving, Passage, written};
-use super::places::{Place, Stop};
+use super::body::{HttpBody, Interrupted};
+use super::passage::{HandoffChannel, TransferredConnection, serialize_request};
+use super::places::{HttpPermit, StopMode};
 use super::telling;
-use super::wire::{Phase, Progress, Stream, Wire};
-use super::{Admitted, Http2, HttpLimits, Request, Response, Service};
+use super::wire::{HttpPhase, HttpProgress, HttpStream, HttpTransport};
+use super::{Admitted, Http2Connection, HttpLimits, HttpRequest, HttpResponse, HttpService};
 use crate::runtime::{TcpStream, Timer};
-use crate::stream::{another_handle, shut_down};
-use crate::tls::{FIRST_BYTE, PortTls, Shown};
+use crate::stream::{duplicate_socket, shut_down};
+use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
 
 /// The addresses and TLS state of a connection.
 #[derive(Clone)]
-pub(super) struct Origin {
+pub(super) struct ConnectionOrigin {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
     /// The port's TLS settings, if this connection uses TLS.
     pub(super) tls: Option<PortTls>,
     /// The client's certificate, if it presented one.
-    pub(super) shown: Option<Arc<Shown>>,
+    pub(super) certificate: Option<Arc<PeerCertificate>>,
 }
 
 /// Serves one accepted connection until it ends.
-pub(super) async fn serve<S: Service>(
+pub(super) async fn serve<S: HttpService>(
     stream: TcpStream,
     tls: Option<PortTls>,
-    place: Place,
-    progress: Rc<Progress>,
-    mut origin: Origin,
+    permit: HttpPermit,
+    progress: Rc<HttpProgress>,
+    mut origin: ConnectionOrigin,
     service: Rc<S>,
 ) {
     let peer = origin.peer;
@@ -55,31 +55,32 @@ pub(super) async fn serve<S: Service>(
         tracing::debug!(target: "rollcall_io::http::connection", %error, %peer, "cannot set TCP_NODELAY");
     }
     let stream = match &tls {
-        None => Stream::Plain(stream),
-        Some(tls) => match Box::pin(meet(stream, tls, &place)).await {
+        None => HttpStream::Plain(stream),
+        Some(tls) => match Box::pin(negotiate_tls(stream, tls, &permit)).await {
             Ok(stream) => stream,
             Err(reason) => {
                 return tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "HTTP connection refused");
             }
         },
     };
-    if let Stream::Tls(stream) = &stream {
+    if let HttpStream::Tls(stream) = &stream {
         origin.tls = tls;
-        origin.shown = Shown::of(stream.get_ref().1.peer_certificates()).map(Arc::new);
+        origin.certificate =
+            PeerCertificate::of(stream.get_ref().1.peer_certificates()).map(Arc::new);
     }
-    go_on(stream, Bytes::new(), place, progress, origin, service).await;
+    serve_stream(stream, Bytes::new(), permit, progress, origin, service).await;
 }
 
 /// Serves a connection that another server handed off.
-pub(super) async fn resume<S: Service>(
-    moving: Moving,
-    place: Place,
-    progress: Rc<Progress>,
+pub(super) async fn resume<S: HttpService>(
+    transferred: TransferredConnection,
+    permit: HttpPermit,
+    progress: Rc<HttpProgress>,
     service: Rc<S>,
 ) {
-    match moving.arrive().await {
+    match transferred.attach().await {
         Ok((stream, unread, origin)) => {
-            go_on(stream, unread, place, progress, origin, service).await
+            serve_stream(stream, unread, permit, progress, origin, service).await
         }
         Err(error) => {
             tracing::debug!(target: "rollcall_io::http::connection", %error, "HTTP connection lost while moving to another core")
@@ -88,86 +89,92 @@ pub(super) async fn resume<S: Service>(
 }
 
 /// Serves a connection, starting with the bytes in `unread`.
-async fn go_on<S: Service>(
-    stream: Stream,
+async fn serve_stream<S: HttpService>(
+    stream: HttpStream,
     unread: Bytes,
-    place: Place,
-    progress: Rc<Progress>,
-    origin: Origin,
+    permit: HttpPermit,
+    progress: Rc<HttpProgress>,
+    origin: ConnectionOrigin,
     service: Rc<S>,
 ) {
     let peer = origin.peer;
-    let wire = Wire {
+    let transport = HttpTransport {
         stream: Rc::new(stream.into()),
         unread: Rc::new(unread.into()),
         progress,
     };
-    let end = converse(&wire, &place, &origin, &*service).await;
+    let end = run_hyper(&transport, &permit, &origin, &*service).await;
     match end {
-        End::Http2(unread) => {
-            drop(place);
+        ConnectionOutcome::Http2(unread) => {
+            drop(permit);
             // The runtime closes its own descriptor, but the duplicate keeps the socket open.
             // HTTP/2 over TLS has a separate port.
-            if let Stream::Plain(stream) = &*wire.stream.borrow()
-                && let Ok(socket) = another_handle(stream)
+            if let HttpStream::Plain(stream) = &*transport.stream.borrow()
+                && let Ok(socket) = duplicate_socket(stream)
             {
-                service.take_over(Http2 { socket, unread });
+                service.take_over(Http2Connection { socket, unread });
             }
             return;
         }
-        End::Elsewhere(passage, unread) => {
-            drop(place);
-            let stream = Rc::into_inner(wire.stream).expect("hyper has let go of it");
-            if let Err(reason) = passage.give(stream.into_inner(), unread, origin) {
+        ConnectionOutcome::Handoff(handoff, unread) => {
+            drop(permit);
+            let stream = Rc::into_inner(transport.stream).expect("hyper has let go of it");
+            if let Err(reason) = handoff.send(stream.into_inner(), unread, origin) {
                 tracing::debug!(target: "rollcall_io::http::connection", %peer, %reason, "closing HTTP connection");
             }
             return;
         }
-        End::Endless(response) => match telling::tell(&wire, &place, *response).await {
-            Ok(()) => {}
-            Err(reason) => {
-                tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")
+        ConnectionOutcome::Endless(response) => {
+            match telling::stream_response(&transport, &permit, *response).await {
+                Ok(()) => {}
+                Err(reason) => {
+                    tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")
+                }
             }
-        },
-        End::Over => {
-            wire.progress.enter(Phase::Over);
-            Box::pin(linger(&wire, &place)).await;
         }
-        End::Cut(reason) => {
+        ConnectionOutcome::Finished => {
+            transport.progress.enter(HttpPhase::Finished);
+            Box::pin(linger(&transport, &permit)).await;
+        }
+        ConnectionOutcome::Aborted(reason) => {
             tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")
         }
     }
-    shut_down(wire.stream.borrow().socket(), Shutdown::Both);
+    shut_down(transport.stream.borrow().socket(), Shutdown::Both);
 }
 
 /// Detects TLS from the first byte and completes the handshake, within the timeout for a request
 /// head.
-async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream, String> {
-    let meeting = async {
+async fn negotiate_tls(
+    stream: TcpStream,
+    tls: &PortTls,
+    permit: &HttpPermit,
+) -> Result<HttpStream, String> {
+    let handshake = async {
         let mut first = [0];
-        let came = stream.peek(&mut first).await;
-        came.map_err(|error| error.to_string())?;
+        let peeked = stream.peek(&mut first).await;
+        peeked.map_err(|error| error.to_string())?;
         if first[0] != FIRST_BYTE {
             return if tls.is_required {
                 Err("the client sent plaintext where TLS is required".to_owned())
             } else {
-                Ok(Stream::Plain(stream))
+                Ok(HttpStream::Plain(stream))
             };
         }
-        let met = tls.acceptor().accept(stream).await;
-        let met = met.map_err(|error| error.to_string())?;
-        Ok(Stream::Tls(Box::new(met)))
+        let accepted = tls.acceptor().accept(stream).await;
+        let accepted = accepted.map_err(|error| error.to_string())?;
+        Ok(HttpStream::Tls(Box::new(accepted)))
     };
-    let mut meeting = pin!(meeting);
-    let places = place.places();
-    let mut timer = Timer::new(places.limits.receive);
+    let mut handshake = pin!(handshake);
+    let permits = permit.permits();
+    let mut timer = Timer::new(permits.limits.receive);
     poll_fn(|context| {
-        place.remember(context.waker());
-        if let Poll::Ready(met) = meeting.as_mut().poll(context) {
-            return Poll::Ready(met);
+        permit.register_waker(context.waker());
+        if let Poll::Ready(accepted) = handshake.as_mut().poll(context) {
+            return Poll::Ready(accepted);
         }
         let is_late = Pin::new(&mut timer).poll(context).is_ready();
-        if is_late || place.is_leaving() || places.is_stopping() {
+        if is_late || permit.is_evicted() || permits.is_stopping() {
             Poll::Ready(Err(
                 "timed out waiting for the first byte or the TLS handshake".to_owned(),
             ))
@@ -179,27 +186,32 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
 }
 
 /// Why hyper stopped serving a connection.
-enum End {
+enum ConnectionOutcome {
     /// hyper has sent its last response, which may be an error for a bad request.
-    Over,
+    Finished,
     /// The client speaks HTTP/2. These bytes were already read.
     Http2(Bytes),
     /// The other server handles the next request, starting with these bytes.
-    Elsewhere(Passage, Bytes),
+    Handoff(HandoffChannel, Bytes),
     /// This response is an endless stream.
-    Endless(Box<Response>),
+    Endless(Box<HttpResponse>),
     /// The connection timed out or was evicted, or the server is stopping.
-    Cut(&'static str),
+    Aborted(&'static str),
 }
 
 /// Set by a request handler to continue the connection without hyper, which keeps two 8 KiB buffers
 /// per connection.
-type Going = Cell<Option<End>>;
+type OutcomeCell = Cell<Option<ConnectionOutcome>>;
 
-async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, service: &S) -> End {
-    let places = place.places();
-    let limits = &places.limits;
-    let going = Going::default();
+async fn run_hyper<S: HttpService>(
+    transport: &HttpTransport,
+    permit: &HttpPermit,
+    origin: &ConnectionOrigin,
+    service: &S,
+) -> ConnectionOutcome {
+    let permits = permit.permits();
+    let limits = &permits.limits;
+    let outcome = OutcomeCell::default();
     // hyper reserves space for the response future for the connection's lifetime. Boxed, it takes
     // memory only during a request.
     let respond = service_fn(|request| {
@@ -207,9 +219,9 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
         Box::pin(respond(
             request,
             origin,
-            &wire.progress,
-            place,
-            &going,
+            &transport.progress,
+            permit,
+            &outcome,
             service,
         ))
     });
@@ -221,61 +233,61 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
         // A client that has closed its write side still awaits the response, and its request must
         // run to completion.
         .half_close(true)
-        .serve_connection(wire.clone(), respond);
-    let mut watch = Watch::over(limits);
-    let mut told_to_stop = false;
+        .serve_connection(transport.clone(), respond);
+    let mut watch = TimeoutWatch::new(limits);
+    let mut is_shutting_down = false;
     let end = poll_fn(|context| {
-        place.remember(context.waker());
-        if places.is_stopping() && !told_to_stop {
-            told_to_stop = true;
+        permit.register_waker(context.waker());
+        if permits.is_stopping() && !is_shutting_down {
+            is_shutting_down = true;
             Pin::new(&mut connection).graceful_shutdown();
         }
         match Pin::new(&mut connection).poll(context) {
             Poll::Ready(Err(error)) if error.is_parse_version_h2() => {
-                return Poll::Ready(End::Http2(Bytes::new()));
+                return Poll::Ready(ConnectionOutcome::Http2(Bytes::new()));
             }
-            Poll::Ready(_) => return Poll::Ready(End::Over),
+            Poll::Ready(_) => return Poll::Ready(ConnectionOutcome::Finished),
             Poll::Pending => {}
         }
-        if let Some(end) = going.take() {
+        if let Some(end) = outcome.take() {
             // Flush earlier responses first.
-            if wire.owes_nothing(context) {
+            if transport.is_flushed(context) {
                 return Poll::Ready(end);
             }
-            going.set(Some(end));
+            outcome.set(Some(end));
         }
-        if place.is_leaving() {
-            return Poll::Ready(End::Cut("evicted for a new connection"));
+        if permit.is_evicted() {
+            return Poll::Ready(ConnectionOutcome::Aborted("evicted for a new connection"));
         }
-        match places.stopping() {
-            Stop::AtOnce => return Poll::Ready(End::Cut("stopping")),
-            Stop::Orderly if wire.progress.phase() == Phase::Opened => {
-                return Poll::Ready(End::Cut("stopping"));
+        match permits.stopping() {
+            StopMode::Immediate => return Poll::Ready(ConnectionOutcome::Aborted("stopping")),
+            StopMode::Graceful if transport.progress.phase() == HttpPhase::Opened => {
+                return Poll::Ready(ConnectionOutcome::Aborted("stopping"));
             }
             _ => (),
         }
-        let cut = watch.poll(context, &wire.progress);
-        cut.map(End::Cut)
+        let cut = watch.poll(context, &transport.progress);
+        cut.map(ConnectionOutcome::Aborted)
     });
     match end.await {
-        End::Http2(_) => End::Http2(connection.into_parts().read_buf),
-        End::Elsewhere(passage, first) => {
+        ConnectionOutcome::Http2(_) => ConnectionOutcome::Http2(connection.into_parts().read_buf),
+        ConnectionOutcome::Handoff(handoff, first) => {
             let behind = connection.into_parts().read_buf;
-            End::Elsewhere(passage, [first, behind].concat().into())
+            ConnectionOutcome::Handoff(handoff, [first, behind].concat().into())
         }
         end => end,
     }
 }
 
 /// Checks a connection's timeouts periodically.
-pub(super) struct Watch<'a> {
+pub(super) struct TimeoutWatch<'a> {
     limits: &'a HttpLimits,
     tick: Duration,
     timer: Timer,
 }
 
-impl<'a> Watch<'a> {
-    pub(super) fn over(limits: &'a HttpLimits) -> Self {
+impl<'a> TimeoutWatch<'a> {
+    pub(super) fn new(limits: &'a HttpLimits) -> Self {
         let shortest = limits.receive.min(limits.idle).min(limits.write_stall);
         let tick = (shortest / 4).clamp(Duration::from_millis(10), Duration::from_secs(1));
         let timer = Timer::new(tick);
@@ -290,7 +302,7 @@ impl<'a> Watch<'a> {
     pub(super) fn poll(
         &mut self,
         context: &mut Context<'_>,
-        progress: &Progress,
+        progress: &HttpProgress,
     ) -> Poll<&'static str> {
         while Pin::new(&mut self.timer).poll(context).is_ready() {
             if let Some(reason) = self.overdue(progress) {
@@ -301,7 +313,7 @@ impl<'a> Watch<'a> {
         Poll::Pending
     }
 
-    fn overdue(&self, progress: &Progress) -> Option<&'static str> {
+    fn overdue(&self, progress: &HttpProgress) -> Option<&'static str> {
         let now = Instant::now();
         let has_lasted = |since: Instant, limit: Duration| now.duration_since(since) >= limit;
         if progress.waited(now) >= self.limits.write_stall {
@@ -309,57 +321,57 @@ impl<'a> Watch<'a> {
         }
         let since = progress.since();
         match progress.phase() {
-            Phase::Opened => has_lasted(since, self.limits.receive).then_some("sent nothing"),
-            Phase::Head => {
+            HttpPhase::Opened => has_lasted(since, self.limits.receive).then_some("sent nothing"),
+            HttpPhase::Head => {
                 has_lasted(since, self.limits.receive).then_some("request headers timed out")
             }
-            Phase::Body => {
+            HttpPhase::Body => {
                 has_lasted(since, self.limits.receive).then_some("request body timed out")
             }
-            Phase::Idle => has_lasted(since, self.limits.idle).then_some("idle"),
-            Phase::Answering(_) | Phase::Telling | Phase::Over => None,
+            HttpPhase::Idle => has_lasted(since, self.limits.idle).then_some("idle"),
+            HttpPhase::Answering(_) | HttpPhase::Streaming | HttpPhase::Finished => None,
         }
     }
 }
 
-async fn respond<S: Service>(
+async fn respond<S: HttpService>(
     request: hyper::Request<Incoming>,
-    origin: Origin,
-    progress: &Rc<Progress>,
-    place: &Place,
-    going: &Going,
+    origin: ConnectionOrigin,
+    progress: &Rc<HttpProgress>,
+    permit: &HttpPermit,
+    outcome: &OutcomeCell,
     service: &S,
-) -> Result<hyper::Response<Sent>, Infallible> {
-    progress.enter(Phase::Body);
-    let mut response = answer(request, origin, place, going, service).await;
+) -> Result<hyper::Response<TrackedBody>, Infallible> {
+    progress.enter(HttpPhase::Body);
+    let mut response = answer(request, origin, permit, outcome, service).await;
     let headers = response.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if response.body().is_endless() {
-        going.set(Some(End::Endless(response.into())));
+        outcome.set(Some(ConnectionOutcome::Endless(response.into())));
         return pending().await;
     }
-    Ok(response.map(|body| Sent {
+    Ok(response.map(|body| TrackedBody {
         body,
         progress: Rc::clone(progress),
     }))
 }
 
 /// Admits on the head alone, so that a refused client sends no body and holds no memory.
-async fn answer<S: Service>(
+async fn answer<S: HttpService>(
     request: hyper::Request<Incoming>,
-    Origin {
+    ConnectionOrigin {
         peer,
         local,
         tls,
-        shown,
-    }: Origin,
-    place: &Place,
-    going: &Going,
+        certificate,
+    }: ConnectionOrigin,
+    permit: &HttpPermit,
+    outcome: &OutcomeCell,
     service: &S,
-) -> Response {
+) -> HttpResponse {
     let (mut head, body) = request.into_parts();
-    if let Some(shown) = shown {
-        head.extensions.insert(shown);
+    if let Some(certificate) = certificate {
+        head.extensions.insert(certificate);
     }
     let admitted = match service.admit(&head, peer) {
         Ok(admitted) => admitted,
@@ -370,40 +382,40 @@ async fn answer<S: Service>(
             return *refusal;
         }
     };
-    let body = match receive(body, place.places().limits.body_bytes).await {
+    let body = match receive(body, permit.permits().limits.body_bytes).await {
         Ok(body) => body,
         Err(refusal) => return refusal,
     };
-    let (known, urgency) = match admitted {
-        Admitted::Here { known, urgency } => (known, urgency),
-        Admitted::There(passage) => {
-            let first = written(&head, &body).into();
-            going.set(Some(End::Elsewhere(passage, first)));
+    let (context, urgency) = match admitted {
+        Admitted::Here { context, urgency } => (context, urgency),
+        Admitted::Handoff(handoff) => {
+            let first = serialize_request(&head, &body).into();
+            outcome.set(Some(ConnectionOutcome::Handoff(handoff, first)));
             // The connection is handed off, so this server sends no response.
             return pending().await;
         }
     };
-    if !place.begin_answer(urgency) {
+    if !permit.begin_request(urgency) {
         let text = "{\"success\":false,\"message\":\"too many HTTP requests at a time, retry\"}";
         return refusal(StatusCode::SERVICE_UNAVAILABLE, text.into());
     }
-    let request = Request {
+    let request = HttpRequest {
         head,
         body,
         peer,
         local,
-        is_sealed: tls.is_some(),
+        is_tls: tls.is_some(),
     };
-    service.answer(known, request).await
+    service.answer(context, request).await
 }
 
 /// A response body being sent. Dropping it marks the connection idle.
-struct Sent {
-    body: Body,
-    progress: Rc<Progress>,
+struct TrackedBody {
+    body: HttpBody,
+    progress: Rc<HttpProgress>,
 }
 
-impl hyper::body::Body for Sent {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = Interrupted;
 
@@ -423,14 +435,14 @@ impl hyper::body::Body for Sent {
     }
 }
 
-impl Drop for Sent {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
-        self.progress.enter(Phase::Idle);
+        self.progress.enter(HttpPhase::Idle);
     }
 }
 
 /// Reads the whole body, or returns the error response.
-async fn receive(body: Incoming, limit: usize) -> Result<Bytes, Response> {
+async fn receive(body: Incoming, limit: usize) -> Result<Bytes, HttpResponse> {
     let too_long = || {
         let text =
             format!("{{\"success\":false,\"message\":\"the body is longer than {limit} bytes\"}}");
@@ -449,8 +461,8 @@ async fn receive(body: Incoming, limit: usize) -> Result<Bytes, Response> {
     }
 }
 
-fn refusal(status: StatusCode, text: String) -> Response {
-    let mut response = http::Response::new(Body::whole(text));
+fn refusal(status: StatusCode, text: String) -> HttpResponse {
+    let mut response = http::Response::new(HttpBody::whole(text));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -460,7 +472,7 @@ fn refusal(status: StatusCode, text: String) -> Response {
 
 /// Closes the connection after the response, because an unread body could not be told apart from
 /// the next request.
-fn close_after(response: &mut Response) {
+fn close_after(response: &mut HttpResponse) {
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }
@@ -470,18 +482,18 @@ const LINGER_READS: usize = 64;
 
 /// Briefly discards input after the last response. Closing with unread bytes sends a reset, which
 /// destroys a response that the client has not read yet. A stopping server does not wait.
-async fn linger(wire: &Wire, place: &Place) {
-    shut_down(wire.stream.borrow().socket(), Shutdown::Write);
+async fn linger(transport: &HttpTransport, permit: &HttpPermit) {
+    shut_down(transport.stream.borrow().socket(), Shutdown::Write);
     let mut timer = Timer::new(LINGER);
     let mut scratch = [0; 4 << 10];
     for _ in 0..LINGER_READS {
         let read = poll_fn(|context| {
-            place.remember(context.waker());
-            let is_over = place.places().is_stopping() || place.is_leaving();
+            permit.register_waker(context.waker());
+            let is_over = permit.permits().is_stopping() || permit.is_evicted();
             if is_over || Pin::new(&mut timer).poll(context).is_ready() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            Pin::new(&mut *wire.stream.borrow_mut()).poll_read(context, &mut scratch)
+            Pin::new(&mut *transport.stream.borrow_mut()).poll_read(context, &mut scratch)
         });
         if !matches!(read.await, Ok(1..)) {
             return;

@@ -18,98 +18,105 @@ use rollcall_core::limits;
 use rustls::ServerConnection;
 
 use super::RequestHead;
-use super::connection::Origin;
-use super::wire::Stream;
+use super::connection::ConnectionOrigin;
+use super::wire::HttpStream;
 use crate::executor::Mailbox;
 use crate::runtime;
-use crate::stream::another_handle;
+use crate::stream::duplicate_socket;
 
 /// One end of a handoff channel. Clones refer to the same end, and one server receives from it.
 #[derive(Clone, Debug)]
-pub struct Passage {
-    here: Mailbox<Moving>,
-    there: Mailbox<Moving>,
+pub struct HandoffChannel {
+    incoming: Mailbox<TransferredConnection>,
+    outgoing: Mailbox<TransferredConnection>,
 }
 
-impl Passage {
+impl HandoffChannel {
     /// Creates both ends.
     pub fn new() -> io::Result<[Self; 2]> {
-        let here = Mailbox::new(limits::HTTP_MOVING_MAX)?;
-        let there = Mailbox::new(limits::HTTP_MOVING_MAX)?;
+        let incoming = Mailbox::new(limits::HTTP_HANDOFFS_MAX)?;
+        let outgoing = Mailbox::new(limits::HTTP_HANDOFFS_MAX)?;
         let other = Self {
-            here: there.clone(),
-            there: here.clone(),
+            incoming: outgoing.clone(),
+            outgoing: incoming.clone(),
         };
-        Ok([Self { here, there }, other])
+        Ok([Self { incoming, outgoing }, other])
     }
 
     /// Hands a connection and its already read bytes to the other server.
-    pub(super) fn give(&self, stream: Stream, unread: Bytes, origin: Origin) -> io::Result<()> {
-        let (socket, keys) = match stream {
-            Stream::Plain(stream) => (another_handle(&stream)?, None),
-            Stream::Tls(stream) => {
-                let (stream, keys) = stream.into_inner();
-                (another_handle(&stream)?, Some(Box::new(keys)))
+    pub(super) fn send(
+        &self,
+        stream: HttpStream,
+        unread: Bytes,
+        origin: ConnectionOrigin,
+    ) -> io::Result<()> {
+        let (socket, tls_session) = match stream {
+            HttpStream::Plain(stream) => (duplicate_socket(&stream)?, None),
+            HttpStream::Tls(stream) => {
+                let (stream, tls_session) = stream.into_inner();
+                (duplicate_socket(&stream)?, Some(Box::new(tls_session)))
             }
         };
-        let moving = Moving {
+        let transferred = TransferredConnection {
             socket: socket.into(),
-            keys,
+            tls_session,
             unread,
             origin,
         };
-        let given = self.there.put(moving);
+        let given = self.outgoing.put(transferred);
         given.map_err(|_| io::Error::other("the handoff queue is full"))
     }
 
-    pub(super) async fn next(&self) -> VecDeque<Moving> {
-        self.here.next().await
+    pub(super) async fn next(&self) -> VecDeque<TransferredConnection> {
+        self.incoming.next().await
     }
 }
 
 /// A connection in transit between executors.
-pub(super) struct Moving {
+pub(super) struct TransferredConnection {
     socket: TcpStream,
     /// The TLS session, if there is one.
-    keys: Option<Box<ServerConnection>>,
+    tls_session: Option<Box<ServerConnection>>,
     unread: Bytes,
-    origin: Origin,
+    origin: ConnectionOrigin,
 }
 
-impl Moving {
+impl TransferredConnection {
     pub(super) fn peer(&self) -> IpAddr {
         self.origin.peer.ip()
     }
 
     /// Registers the connection with this executor.
-    pub(super) async fn arrive(self) -> io::Result<(Stream, Bytes, Origin)> {
+    pub(super) async fn attach(self) -> io::Result<(HttpStream, Bytes, ConnectionOrigin)> {
         let Self {
             socket,
-            keys,
+            tls_session,
             unread,
             origin,
         } = self;
         let socket = runtime::TcpStream::from_std(socket)?;
-        let stream = match (keys, &origin.tls) {
-            (Some(keys), Some(tls)) => {
+        let stream = match (tls_session, &origin.tls) {
+            (Some(tls_session), Some(tls)) => {
                 // Replace the new TLS session with the established one before it sends anything.
-                let met = tls.acceptor().accept_with(socket, |begun| *begun = *keys);
-                Stream::Tls(Box::new(met.await?))
+                let accepted = tls
+                    .acceptor()
+                    .accept_with(socket, |session| *session = *tls_session);
+                HttpStream::Tls(Box::new(accepted.await?))
             }
-            _ => Stream::Plain(socket),
+            _ => HttpStream::Plain(socket),
         };
         Ok((stream, unread, origin))
     }
 
     /// Sends a refusal to a plaintext client, without blocking.
     pub(super) fn refuse(mut self, why: &[u8]) {
-        if self.keys.is_none() && self.socket.set_nonblocking(true).is_ok() {
+        if self.tls_session.is_none() && self.socket.set_nonblocking(true).is_ok() {
             let _ = self.socket.write_all(why);
         }
     }
 }
 
-impl fmt::Debug for Moving {
+impl fmt::Debug for TransferredConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Moving")
             .field("peer", &self.origin.peer)
@@ -118,18 +125,18 @@ impl fmt::Debug for Moving {
 }
 
 /// Serializes a complete request for the other server to parse.
-pub(super) fn written(head: &RequestHead, body: &[u8]) -> Vec<u8> {
+pub(super) fn serialize_request(head: &RequestHead, body: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
-    let mut say = |parts: [&[u8]; 4]| parts.iter().for_each(|part| text.extend_from_slice(part));
+    let mut append = |parts: [&[u8]; 4]| parts.iter().for_each(|part| text.extend_from_slice(part));
     let first = format!("{} {} {:?}", head.method, head.uri, head.version);
-    say([first.as_bytes(), b"\r\n", b"", b""]);
+    append([first.as_bytes(), b"\r\n", b"", b""]);
     for (name, value) in &head.headers {
         // The body is already complete, so its framing headers are replaced.
         if ![CONTENT_LENGTH, TRANSFER_ENCODING, EXPECT].contains(name) {
-            say([name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
+            append([name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
         }
     }
     let length = format!("content-length: {}\r\n\r\n", body.len());
-    say([length.as_bytes(), body, b"", b""]);
+    append([length.as_bytes(), body, b"", b""]);
     text
 }

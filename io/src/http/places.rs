@@ -14,83 +14,85 @@ use std::time::Instant;
 
 use slab::Slab;
 
-use super::wire::{Phase, Progress};
+use super::wire::{HttpPhase, HttpProgress};
 use super::{HttpLimits, Urgency};
 
 /// The connections of one port.
-pub(super) struct Places {
+pub(super) struct HttpPermits {
     pub(super) limits: HttpLimits,
-    stop: Cell<Stop>,
-    open: RefCell<Slab<Open>>,
-    all: Rc<Tally>,
-    crowds: RefCell<BTreeMap<IpAddr, Rc<Tally>>>,
+    stop: Cell<StopMode>,
+    open: RefCell<Slab<PermitEntry>>,
+    all: Rc<ConnectionCounts>,
+    by_address: RefCell<BTreeMap<IpAddr, Rc<ConnectionCounts>>>,
 }
 
 /// Running counts, which would be slow to recompute for each request.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct ConnectionCounts {
     /// Connections, excluding those being evicted.
-    staying: Cell<usize>,
+    open: Cell<usize>,
     /// Connections with an ordinary request in progress.
-    at_work: Cell<usize>,
+    busy: Cell<usize>,
 }
 
-impl Tally {
+impl ConnectionCounts {
     pub(super) fn begin(&self) {
-        self.at_work.set(self.at_work.get() + 1);
+        self.busy.set(self.busy.get() + 1);
     }
 
     pub(super) fn end(&self) {
-        self.at_work.set(self.at_work.get() - 1);
+        self.busy.set(self.busy.get() - 1);
     }
 }
 
 /// How a server is being stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stop {
+pub(super) enum StopMode {
     /// The server is running.
-    No,
+    Running,
     /// Requests in progress may finish.
-    Orderly,
+    Graceful,
     /// The timeout for a graceful stop has expired.
-    AtOnce,
+    Immediate,
 }
 
 /// One open connection.
-struct Open {
-    crowd: IpAddr,
-    of_crowd: Rc<Tally>,
-    progress: Rc<Progress>,
+struct PermitEntry {
+    address: IpAddr,
+    address_counts: Rc<ConnectionCounts>,
+    progress: Rc<HttpProgress>,
     /// How to wake it when it has to end.
     waker: Option<Waker>,
-    is_leaving: bool,
+    is_evicted: bool,
 }
 
-impl Open {
+impl PermitEntry {
     /// The sort key for eviction: waiting connections before slow readers, and the oldest first.
     /// `None` for a busy or already evicted connection.
-    fn turn_to_go(&self) -> Option<(bool, Instant)> {
+    fn eviction_rank(&self) -> Option<(bool, Instant)> {
         let progress = &self.progress;
         let stalled = progress.stalled_since();
         match progress.phase() {
-            _ if self.is_leaving => None,
+            _ if self.is_evicted => None,
             _ if stalled.is_some() => stalled.map(|since| (true, since)),
-            Phase::Answering(_) | Phase::Telling => None,
-            Phase::Opened | Phase::Idle | Phase::Head | Phase::Body | Phase::Over => {
-                Some((false, progress.since()))
-            }
+            HttpPhase::Answering(_) | HttpPhase::Streaming => None,
+            HttpPhase::Opened
+            | HttpPhase::Idle
+            | HttpPhase::Head
+            | HttpPhase::Body
+            | HttpPhase::Finished => Some((false, progress.since())),
         }
     }
 }
 
-impl Places {
+impl HttpPermits {
     pub(super) fn new(limits: HttpLimits) -> Rc<Self> {
         Rc::new(Self {
             limits,
-            stop: Cell::new(Stop::No),
+            stop: Cell::new(StopMode::Running),
             open: RefCell::default(),
             all: Rc::default(),
-            crowds: RefCell::default(),
+            by_address: RefCell::default(),
         })
     }
 
@@ -98,15 +100,15 @@ impl Places {
         self.open.borrow().len()
     }
 
-    pub(super) fn stopping(&self) -> Stop {
+    pub(super) fn stopping(&self) -> StopMode {
         self.stop.get()
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.stop.get() != Stop::No
+        self.stop.get() != StopMode::Running
     }
 
-    pub(super) fn stop(&self, how: Stop) {
+    pub(super) fn stop(&self, how: StopMode) {
         self.stop.set(how);
         for (_, open) in &mut *self.open.borrow_mut() {
             if let Some(waker) = open.waker.take() {
@@ -117,47 +119,51 @@ impl Places {
 
     /// A permit for a connection from `peer`, possibly by evicting another. `None` if all
     /// connections are busy.
-    pub(super) fn take(self: &Rc<Self>, peer: IpAddr, progress: &Rc<Progress>) -> Option<Place> {
-        let crowd = crowd(peer);
-        let of_crowd = Rc::clone(self.crowds.borrow_mut().entry(crowd).or_default());
+    pub(super) fn acquire(
+        self: &Rc<Self>,
+        peer: IpAddr,
+        progress: &Rc<HttpProgress>,
+    ) -> Option<HttpPermit> {
+        let address = address_key(peer);
+        let address_counts = Rc::clone(self.by_address.borrow_mut().entry(address).or_default());
         // An address at its limit evicts one of its own connections, so that it does not displace
         // other clients.
-        if of_crowd.staying.get() >= self.limits.connections_per_address {
-            self.send_away(|open| open.crowd == crowd);
+        if address_counts.open.get() >= self.limits.connections_per_address {
+            self.evict(|open| open.address == address);
         }
-        let is_full = self.all.staying.get() >= self.limits.connections;
-        if is_full && !self.send_away(|_| true) {
-            self.forget_if_gone(crowd);
+        let is_full = self.all.open.get() >= self.limits.connections;
+        if is_full && !self.evict(|_| true) {
+            self.remove_if_unused(address);
             return None;
         }
-        let tallies = [&self.all, &of_crowd].map(Rc::clone);
-        for tally in &tallies {
-            tally.staying.set(tally.staying.get() + 1);
+        let counters = [&self.all, &address_counts].map(Rc::clone);
+        for counts in &counters {
+            counts.open.set(counts.open.get() + 1);
         }
-        progress.count_in(tallies);
-        let key = self.open.borrow_mut().insert(Open {
-            crowd,
-            of_crowd,
+        progress.count_in(counters);
+        let key = self.open.borrow_mut().insert(PermitEntry {
+            address,
+            address_counts,
             progress: Rc::clone(progress),
             waker: None,
-            is_leaving: false,
+            is_evicted: false,
         });
-        let places = Rc::clone(self);
-        Some(Place { places, key })
+        let permits = Rc::clone(self);
+        Some(HttpPermit { permits, key })
     }
 
     /// Evicts the first candidate that matches the filter. Returns whether there was one.
-    fn send_away(&self, of: impl Fn(&Open) -> bool) -> bool {
+    fn evict(&self, filter: impl Fn(&PermitEntry) -> bool) -> bool {
         let mut open = self.open.borrow_mut();
-        let candidates = open.iter_mut().filter(|(_, open)| of(open));
+        let candidates = open.iter_mut().filter(|(_, open)| filter(open));
         let first = candidates
-            .filter_map(|(_, open)| Some((open.turn_to_go()?, open)))
-            .min_by_key(|(turn, _)| *turn);
+            .filter_map(|(_, open)| Some((open.eviction_rank()?, open)))
+            .min_by_key(|(rank, _)| *rank);
         let Some((_, first)) = first else {
             return false;
         };
-        first.is_leaving = true;
-        self.no_longer_stays(first);
+        first.is_evicted = true;
+        self.uncount(first);
         if let Some(waker) = first.waker.take() {
             waker.wake();
         }
@@ -165,24 +171,24 @@ impl Places {
     }
 
     /// Removes an address's counts with its last connection.
-    fn forget_if_gone(&self, crowd: IpAddr) {
-        if let Entry::Occupied(tally) = self.crowds.borrow_mut().entry(crowd)
-            && (tally.get().staying.get(), tally.get().at_work.get()) == (0, 0)
+    fn remove_if_unused(&self, address: IpAddr) {
+        if let Entry::Occupied(counts) = self.by_address.borrow_mut().entry(address)
+            && (counts.get().open.get(), counts.get().busy.get()) == (0, 0)
         {
-            tally.remove();
+            counts.remove();
         }
     }
 
-    fn no_longer_stays(&self, open: &Open) {
-        for tally in [&self.all, &open.of_crowd] {
-            tally.staying.set(tally.staying.get() - 1);
+    fn uncount(&self, open: &PermitEntry) {
+        for counts in [&self.all, &open.address_counts] {
+            counts.open.set(counts.open.get() - 1);
         }
     }
 }
 
 /// The key for per-address limits. IPv6 addresses are grouped by /64, which one client usually
 /// controls.
-fn crowd(peer: IpAddr) -> IpAddr {
+fn address_key(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
         ip => ip,
@@ -190,52 +196,55 @@ fn crowd(peer: IpAddr) -> IpAddr {
 }
 
 /// A connection's permit, released on drop.
-pub(super) struct Place {
-    places: Rc<Places>,
+pub(super) struct HttpPermit {
+    permits: Rc<HttpPermits>,
     key: usize,
 }
 
-impl Place {
-    pub(super) fn places(&self) -> &Places {
-        &self.places
+impl HttpPermit {
+    pub(super) fn permits(&self) -> &HttpPermits {
+        &self.permits
     }
 
     /// Registers the waker to call when the connection must end.
-    pub(super) fn remember(&self, waker: &Waker) {
-        let known = &mut self.places.open.borrow_mut()[self.key].waker;
-        if !known.as_ref().is_some_and(|known| known.will_wake(waker)) {
-            *known = Some(waker.clone());
+    pub(super) fn register_waker(&self, waker: &Waker) {
+        let registered = &mut self.permits.open.borrow_mut()[self.key].waker;
+        if !registered
+            .as_ref()
+            .is_some_and(|registered| registered.will_wake(waker))
+        {
+            *registered = Some(waker.clone());
         }
     }
 
     /// Whether this connection is being evicted for a new one.
-    pub(super) fn is_leaving(&self) -> bool {
-        self.places.open.borrow()[self.key].is_leaving
+    pub(super) fn is_evicted(&self) -> bool {
+        self.permits.open.borrow()[self.key].is_evicted
     }
 
     /// Starts handling a request. Returns false if too many of its kind are in progress.
-    pub(super) fn begin_answer(&self, urgency: Urgency) -> bool {
-        let open = self.places.open.borrow();
+    pub(super) fn begin_request(&self, urgency: Urgency) -> bool {
+        let open = self.permits.open.borrow();
         let me = &open[self.key];
-        let limits = &self.places.limits;
+        let limits = &self.permits.limits;
         let has_room = urgency == Urgency::Vital
-            || self.places.all.at_work.get() < limits.ordinary
-                && me.of_crowd.at_work.get() < limits.ordinary_per_address;
+            || self.permits.all.busy.get() < limits.ordinary
+                && me.address_counts.busy.get() < limits.ordinary_per_address;
         if has_room {
-            me.progress.enter(Phase::Answering(urgency));
+            me.progress.enter(HttpPhase::Answering(urgency));
         }
         has_room
     }
 }
 
-impl Drop for Place {
+impl Drop for HttpPermit {
     fn drop(&mut self) {
-        let places = &self.places;
-        let open = places.open.borrow_mut().remove(self.key);
-        open.progress.enter(Phase::Over);
-        if !open.is_leaving {
-            places.no_longer_stays(&open);
+        let permits = &self.permits;
+        let open = permits.open.borrow_mut().remove(self.key);
+        open.progress.enter(HttpPhase::Finished);
+        if !open.is_evicted {
+            permits.uncount(&open);
         }
-        places.forget_if_gone(open.crowd);
+        permits.remove_if_unused(open.address);
     }
 }

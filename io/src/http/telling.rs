@@ -10,48 +10,48 @@ use hyper::body::Body as _;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::rt::Write as _;
 
-use super::Response;
-use super::body::Body;
-use super::connection::Watch;
-use super::places::{Place, Stop};
-use super::wire::{Phase, Wire};
+use super::HttpResponse;
+use super::body::HttpBody;
+use super::connection::TimeoutWatch;
+use super::places::{HttpPermit, StopMode};
+use super::wire::{HttpPhase, HttpTransport};
 
 /// Streams the response until it ends or the client disconnects. An error is the reason for closing
 /// earlier.
-pub(super) async fn tell(
-    wire: &Wire,
-    place: &Place,
-    response: Response,
+pub(super) async fn stream_response(
+    transport: &HttpTransport,
+    permit: &HttpPermit,
+    response: HttpResponse,
 ) -> Result<(), &'static str> {
-    wire.progress.enter(Phase::Telling);
-    let (unsent, body) = begin(response);
-    let mut telling = Telling {
-        wire: wire.clone(),
+    transport.progress.enter(HttpPhase::Streaming);
+    let (unsent, body) = serialize_head(response);
+    let mut stream = ResponseStream {
+        transport: transport.clone(),
         body,
         unsent,
-        is_heard: true,
+        is_readable: true,
     };
-    let places = place.places();
-    let mut watch = Watch::over(&places.limits);
+    let permits = permit.permits();
+    let mut watch = TimeoutWatch::new(&permits.limits);
     poll_fn(|context| {
-        place.remember(context.waker());
-        if telling.poll(context).is_ready() {
+        permit.register_waker(context.waker());
+        if stream.poll(context).is_ready() {
             return Poll::Ready(Ok(()));
         }
-        if place.is_leaving() {
+        if permit.is_evicted() {
             return Poll::Ready(Err("evicted for a new connection"));
         }
         // The client then reconnects to another node.
-        if places.stopping() != Stop::No {
+        if permits.stopping() != StopMode::Running {
             return Poll::Ready(Err("stopping"));
         }
-        watch.poll(context, &wire.progress).map(Err)
+        watch.poll(context, &transport.progress).map(Err)
     })
     .await
 }
 
 /// Serializes the head. The body ends when the connection closes.
-fn begin(mut response: Response) -> (Bytes, Body) {
+fn serialize_head(mut response: HttpResponse) -> (Bytes, HttpBody) {
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
     let mut head = format!("HTTP/1.1 {}\r\n", response.status());
@@ -63,25 +63,25 @@ fn begin(mut response: Response) -> (Bytes, Body) {
     (head.into(), response.into_body())
 }
 
-struct Telling {
-    wire: Wire,
-    body: Body,
+struct ResponseStream {
+    transport: HttpTransport,
+    body: HttpBody,
     /// The unsent rest of the current piece.
     unsent: Bytes,
     /// Whether the client's write side is still open.
-    is_heard: bool,
+    is_readable: bool,
 }
 
-impl Telling {
+impl ResponseStream {
     /// Ready when the stream has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if self.is_heard
-            && let Poll::Ready(said) = self.wire.poll_next(context, &mut [0])
+        if self.is_readable
+            && let Poll::Ready(read) = self.transport.poll_next(context, &mut [0])
         {
             // A client that half-closes may still be listening. One that sends another request is
             // not.
-            self.is_heard = false;
-            if !matches!(said, Ok(0)) {
+            self.is_readable = false;
+            if !matches!(read, Ok(0)) {
                 return Poll::Ready(());
             }
         }
@@ -94,12 +94,12 @@ impl Telling {
                     Poll::Ready(_) => return Poll::Ready(()),
                     Poll::Pending => {
                         // A failure here recurs with the next piece.
-                        let _ = Pin::new(&mut self.wire).poll_flush(context);
+                        let _ = Pin::new(&mut self.transport).poll_flush(context);
                         return Poll::Pending;
                     }
                 }
             }
-            match Pin::new(&mut self.wire).poll_write(context, &self.unsent) {
+            match Pin::new(&mut self.transport).poll_write(context, &self.unsent) {
                 Poll::Ready(Ok(sent @ 1..)) => self.unsent.advance(sent),
                 Poll::Ready(_) => return Poll::Ready(()),
                 Poll::Pending => return Poll::Pending,

@@ -8,17 +8,17 @@ use std::thread::JoinHandle;
 use socket2::{Domain, Socket, Type};
 
 use super::*;
-use crate::executor::{Ringer, run_control};
+use crate::executor::{WakeHandle, run_control};
 
 /// A server on a thread of its own.
-struct Server {
+struct TestHttpServer {
     address: SocketAddr,
     /// Dropped to stop it.
     running: mpsc::Sender<()>,
     thread: JoinHandle<usize>,
 }
 
-impl Server {
+impl TestHttpServer {
     fn start(limits: HttpLimits) -> Self {
         Self::with(|port| vec![HttpServer::start(vec![port], limits, Echo).expect("a server")])
     }
@@ -30,8 +30,8 @@ impl Server {
         let address = listener.local_addr();
         let (running, stop) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let ringer = Ringer::new().expect("a descriptor");
-            let ran = run_control(&ringer, |_| async move {
+            let wake_handle = WakeHandle::new().expect("a descriptor");
+            let ran = run_control(&wake_handle, |_| async move {
                 let servers = begin(listener);
                 while stop.try_recv() == Err(mpsc::TryRecvError::Empty) {
                     sleep(Duration::from_millis(2)).await;
@@ -94,28 +94,31 @@ fn read_all(stream: &mut TcpStream) -> String {
 
 struct Echo;
 
-impl Service for Echo {
-    type Known = ();
+impl HttpService for Echo {
+    type Context = ();
 
-    fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
+    fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<HttpResponse>> {
         let urgency = match head.uri.path() {
-            "/denied" => return Err(Box::new(Response::new(Body::whole("not you")))),
+            "/denied" => return Err(Box::new(HttpResponse::new(HttpBody::whole("not you")))),
             "/vital" => Urgency::Vital,
             _ => Urgency::Ordinary,
         };
-        Ok(Admitted::Here { known: (), urgency })
+        Ok(Admitted::Here {
+            context: (),
+            urgency,
+        })
     }
 
-    async fn answer(&self, (): (), request: Request) -> Response {
+    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
         echo(request).await
     }
 }
 
 /// Describes the request. `/many` streams, `/endless` never ends, `/broken` fails midway, and
 /// `/refused` fails before its first piece.
-async fn echo(request: Request) -> Response {
+async fn echo(request: HttpRequest) -> HttpResponse {
     let body = match request.head.uri.path() {
-        "/many" => Body::produced(async |mut sink: Sink| {
+        "/many" => HttpBody::produced(async |mut sink: Sink| {
             for number in 0..1000 {
                 sink.send(Bytes::from(format!("line {number}\n"))).await;
             }
@@ -123,15 +126,15 @@ async fn echo(request: Request) -> Response {
         })
         .await
         .expect("no failure"),
-        "/huge" => Body::whole(vec![b'x'; 64 << 20]),
-        "/broken" => Body::produced(async |mut sink: Sink| {
+        "/huge" => HttpBody::whole(vec![b'x'; 64 << 20]),
+        "/broken" => HttpBody::produced(async |mut sink: Sink| {
             sink.send(Bytes::from_static(b"begun")).await;
             sink.send(Bytes::from_static(b"more")).await;
             Err(Interrupted("a core went away".into()))
         })
         .await
         .expect("the first piece"),
-        "/endless" => Body::produced(async |mut sink: Sink| {
+        "/endless" => HttpBody::produced(async |mut sink: Sink| {
             sink.send(Bytes::from_static(b"one, ")).await;
             sink.send(Bytes::from_static(b"two.")).await;
             std::future::pending().await
@@ -141,44 +144,49 @@ async fn echo(request: Request) -> Response {
         .endless(),
         "/slow" => {
             sleep(Duration::from_millis(50)).await;
-            Body::whole("late")
+            HttpBody::whole("late")
         }
         "/never" => std::future::pending().await,
-        "/refused" => match Body::produced(async |_| Err(Interrupted("nobody there".into()))).await
-        {
-            Ok(_) => Body::whole("unexpected"),
-            Err(Interrupted(why)) => Body::whole(why),
-        },
+        "/refused" => {
+            match HttpBody::produced(async |_| Err(Interrupted("nobody there".into()))).await {
+                Ok(_) => HttpBody::whole("unexpected"),
+                Err(Interrupted(why)) => HttpBody::whole(why),
+            }
+        }
         path => {
             let local = request.peer.ip().is_loopback() && request.local.ip().is_loopback();
-            Body::whole(format!(
+            HttpBody::whole(format!(
                 "{} {path} {} {local}",
                 request.head.method,
                 request.body.len()
             ))
         }
     };
-    Response::new(body)
+    HttpResponse::new(body)
 }
 
 /// Handles its own paths, and hands all others to the other server.
 struct Half {
     name: &'static str,
-    other: Passage,
+    other: HandoffChannel,
 }
 
-impl Service for Half {
-    type Known = ();
+impl HttpService for Half {
+    type Context = ();
 
-    fn admit(&self, head: &RequestHead, peer: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
+    fn admit(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Admitted<()>, Box<HttpResponse>> {
         if head.uri.path().starts_with("/there") == (self.name == "there") {
             Echo.admit(head, peer)
         } else {
-            Ok(Admitted::There(self.other.clone()))
+            Ok(Admitted::Handoff(self.other.clone()))
         }
     }
 
-    async fn answer(&self, (): (), request: Request) -> Response {
+    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
         let mut response = echo(request).await;
         let name = hyper::header::HeaderValue::from_static(self.name);
         response.headers_mut().insert("server", name);
@@ -188,14 +196,14 @@ impl Service for Half {
 
 /// Two servers, of which only the first has a port.
 fn halves(port: HttpListener) -> Vec<HttpServer> {
-    let [here, there] = Passage::new().expect("descriptors");
-    let start = |name, ports, other: Passage| {
+    let [here, there] = HandoffChannel::new().expect("descriptors");
+    let start = |name, ports, other: HandoffChannel| {
         let half = || Half {
             name,
             other: other.clone(),
         };
         let server = HttpServer::start(ports, HttpLimits::default(), half()).expect("a server");
-        server.take_in(other.clone(), half());
+        server.accept_handoffs(other.clone(), half());
         server
     };
     vec![
@@ -214,25 +222,25 @@ fn quick() -> HttpLimits {
 
 #[test]
 fn pipelined_requests_are_answered_in_order_on_one_connection() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(
         b"GET /a HTTP/1.1\r\nhost: x\r\n\r\nPOST /b HTTP/1.1\r\nhost: x\r\ncontent-length: 3\r\n\r\nabc\
           GET /c HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
     );
 
-    let places =
+    let positions =
         ["GET /a 0 true", "POST /b 3 true", "GET /c 0 true"].map(|answer| text.find(answer));
     assert!(
-        places.iter().all(Option::is_some) && places.is_sorted(),
+        positions.iter().all(Option::is_some) && positions.is_sorted(),
         "{text}"
     );
     assert_eq!(server.stop(), 0);
 }
 
 #[test]
-fn a_connection_goes_to_whoever_answers_what_it_asks_next() {
-    let server = Server::with(halves);
+fn a_connection_moves_to_the_server_of_its_next_request() {
+    let server = TestHttpServer::with(halves);
 
     let text = server.exchange(
         b"GET /many HTTP/1.1\r\nhost: x\r\n\r\n\
@@ -265,8 +273,8 @@ fn a_connection_goes_to_whoever_answers_what_it_asks_next() {
 }
 
 #[test]
-fn whoever_has_nothing_more_to_ask_is_answered() {
-    let server = Server::start(quick());
+fn a_half_closed_client_gets_its_response() {
+    let server = TestHttpServer::start(quick());
     let mut stream = server.connect();
 
     stream
@@ -280,7 +288,7 @@ fn whoever_has_nothing_more_to_ask_is_answered() {
 
 #[test]
 fn a_head_answer_has_the_length_and_no_body() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(b"HEAD /a HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
 
@@ -290,7 +298,7 @@ fn a_head_answer_has_the_length_and_no_body() {
 
 #[test]
 fn a_produced_body_arrives_whole() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(b"GET /many HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
 
@@ -300,8 +308,8 @@ fn a_produced_body_arrives_whole() {
 }
 
 #[test]
-fn an_answer_without_an_end_takes_no_place_of_others_and_lasts_while_somebody_listens() {
-    let server = Server::start(HttpLimits {
+fn an_endless_response_is_exempt_from_the_request_limit_and_lasts_while_read() {
+    let server = TestHttpServer::start(HttpLimits {
         ordinary: 1,
         ..quick()
     });
@@ -309,12 +317,12 @@ fn an_answer_without_an_end_takes_no_place_of_others_and_lasts_while_somebody_li
         let mut stream = server.connect();
         let request = b"GET /endless HTTP/1.1\r\nhost: x\r\n\r\n";
         stream.write_all(request).expect("room in the socket");
-        let mut heard = Vec::new();
-        while !heard.ends_with(b"\r\n\r\none, two.") {
+        let mut received = Vec::new();
+        while !received.ends_with(b"\r\n\r\none, two.") {
             let mut piece = [0; 64];
             let len = stream.read(&mut piece).expect("more of it");
-            assert!(len > 0, "it ended: {}", String::from_utf8_lossy(&heard));
-            heard.extend_from_slice(&piece[..len]);
+            assert!(len > 0, "it ended: {}", String::from_utf8_lossy(&received));
+            received.extend_from_slice(&piece[..len]);
         }
         stream
     };
@@ -333,7 +341,7 @@ fn an_answer_without_an_end_takes_no_place_of_others_and_lasts_while_somebody_li
 
 #[test]
 fn a_body_that_breaks_off_is_not_taken_for_whole() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(b"GET /broken HTTP/1.1\r\nhost: x\r\n\r\n");
 
@@ -342,7 +350,7 @@ fn a_body_that_breaks_off_is_not_taken_for_whole() {
 
 #[test]
 fn a_producer_that_fails_at_once_still_gets_an_answer_of_its_own() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(b"GET /refused HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
 
@@ -351,7 +359,7 @@ fn a_producer_that_fails_at_once_still_gets_an_answer_of_its_own() {
 
 #[test]
 fn an_oversize_head_is_answered_431() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
     let head = format!(
         "GET / HTTP/1.1\r\nhost: x\r\nlong: {}\r\n\r\n",
         "a".repeat(20_000)
@@ -364,7 +372,7 @@ fn an_oversize_head_is_answered_431() {
 
 #[test]
 fn an_oversize_body_is_answered_413_and_the_answer_arrives() {
-    let server = Server::start(HttpLimits {
+    let server = TestHttpServer::start(HttpLimits {
         body_bytes: 1000,
         ..HttpLimits::default()
     });
@@ -396,7 +404,7 @@ fn an_oversize_body_is_answered_413_and_the_answer_arrives() {
 
 #[test]
 fn what_is_not_http_is_answered_400() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     let text = server.exchange(b"\x01\x01\x00\x01rubbish\r\n\r\n");
 
@@ -405,7 +413,7 @@ fn what_is_not_http_is_answered_400() {
 
 #[test]
 fn a_slow_client_is_cut_in_every_phase() {
-    let server = Server::start(quick());
+    let server = TestHttpServer::start(quick());
     let phases: [&[u8]; 4] = [
         b"",
         b"GET /a HT",
@@ -420,9 +428,9 @@ fn a_slow_client_is_cut_in_every_phase() {
 }
 
 /// A connection that was answered and is kept open.
-fn idle_from(server: &Server, ip: [u8; 4]) -> TcpStream {
+fn idle_from(server: &TestHttpServer, ip: [u8; 4]) -> TcpStream {
     let mut stream = server.connect_from(ip);
-    ask(&mut stream, "/a");
+    send_get(&mut stream, "/a");
     let mut answer = Vec::new();
     while !answer.ends_with(b"GET /a 0 true") {
         let mut byte = [0];
@@ -432,14 +440,14 @@ fn idle_from(server: &Server, ip: [u8; 4]) -> TcpStream {
     stream
 }
 
-fn ask(stream: &mut TcpStream, path: &str) {
+fn send_get(stream: &mut TcpStream, path: &str) {
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n");
     stream
         .write_all(request.as_bytes())
         .expect("room in the socket");
 }
 
-fn is_answered(server: &Server, ip: [u8; 4], path: &str) -> String {
+fn get_from(server: &TestHttpServer, ip: [u8; 4], path: &str) -> String {
     let mut stream = server.connect_from(ip);
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("room");
@@ -461,8 +469,8 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn a_newcomer_takes_the_place_of_who_waits_longest() {
-    let server = Server::start(HttpLimits {
+fn a_new_connection_evicts_the_longest_waiting() {
+    let server = TestHttpServer::start(HttpLimits {
         connections: 3,
         ..HttpLimits::default()
     });
@@ -483,8 +491,8 @@ fn a_newcomer_takes_the_place_of_who_waits_longest() {
 }
 
 #[test]
-fn an_address_with_its_share_makes_room_itself() {
-    let server = Server::start(HttpLimits {
+fn an_address_at_its_limit_evicts_its_own_connection() {
+    let server = TestHttpServer::start(HttpLimits {
         connections_per_address: 2,
         ..HttpLimits::default()
     });
@@ -499,20 +507,20 @@ fn an_address_with_its_share_makes_room_itself() {
 }
 
 #[test]
-fn a_request_too_many_is_told_so_and_a_vital_one_is_answered() {
-    let server = Server::start(HttpLimits {
+fn an_excess_request_gets_503_and_a_vital_one_is_served() {
+    let server = TestHttpServer::start(HttpLimits {
         connections: 4,
         ordinary: 2,
         ..HttpLimits::default()
     });
     let held = [1, 2].map(|number| {
         let mut stream = server.connect_from([127, 0, 1, number]);
-        ask(&mut stream, "/never");
+        send_get(&mut stream, "/never");
         stream
     });
 
-    let refused = is_answered(&server, [127, 0, 1, 3], "/a");
-    let vital = is_answered(&server, [127, 0, 1, 3], "/vital");
+    let refused = get_from(&server, [127, 0, 1, 3], "/a");
+    let vital = get_from(&server, [127, 0, 1, 3], "/vital");
 
     assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
     assert!(refused.contains("too many HTTP requests at a time, retry"));
@@ -521,16 +529,16 @@ fn a_request_too_many_is_told_so_and_a_vital_one_is_answered() {
 }
 
 #[test]
-fn an_address_asks_only_so_much_at_a_time() {
-    let server = Server::start(HttpLimits {
+fn concurrent_requests_are_limited_per_address() {
+    let server = TestHttpServer::start(HttpLimits {
         ordinary_per_address: 1,
         ..HttpLimits::default()
     });
     let mut held = server.connect_from([127, 0, 1, 1]);
-    ask(&mut held, "/never");
+    send_get(&mut held, "/never");
 
-    let same = is_answered(&server, [127, 0, 1, 1], "/a");
-    let other = is_answered(&server, [127, 0, 1, 2], "/a");
+    let same = get_from(&server, [127, 0, 1, 1], "/a");
+    let other = get_from(&server, [127, 0, 1, 2], "/a");
 
     assert!(same.starts_with("HTTP/1.1 503 "), "{same}");
     assert!(other.ends_with("GET /a 0 true"), "{other}");
@@ -538,21 +546,21 @@ fn an_address_asks_only_so_much_at_a_time() {
 
 #[test]
 fn a_connection_is_refused_when_all_are_at_work() {
-    let server = Server::start(HttpLimits {
+    let server = TestHttpServer::start(HttpLimits {
         connections: 1,
         ..HttpLimits::default()
     });
     let mut held = server.connect();
-    ask(&mut held, "/never");
+    send_get(&mut held, "/never");
     // The server starts a request it has read before it accepts, so a second connection finds the
     // first busy.
     let refused = loop {
-        let answer = is_answered(&server, [127, 0, 1, 2], "/a");
+        let answer = get_from(&server, [127, 0, 1, 2], "/a");
         if !answer.ends_with("GET /a 0 true") {
             break answer;
         }
         held = server.connect();
-        ask(&mut held, "/never");
+        send_get(&mut held, "/never");
     };
 
     assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
@@ -563,8 +571,8 @@ fn a_connection_is_refused_when_all_are_at_work() {
 }
 
 #[test]
-fn whoever_is_refused_is_told_before_its_body_is_read() {
-    let server = Server::start(HttpLimits::default());
+fn a_refusal_is_sent_before_the_body_is_read() {
+    let server = TestHttpServer::start(HttpLimits::default());
 
     // No byte of the body is ever sent, nor asked for.
     let text = server.exchange(
@@ -580,22 +588,22 @@ fn whoever_is_refused_is_told_before_its_body_is_read() {
 
 #[test]
 fn no_answer_is_sniffed_for_its_type() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
 
     for path in ["/a", "/denied", "/many"] {
-        let text = is_answered(&server, [127, 0, 0, 1], path);
+        let text = get_from(&server, [127, 0, 0, 1], path);
         assert!(text.contains("x-content-type-options: nosniff"), "{text}");
     }
 }
 
 #[test]
 fn a_reader_of_a_byte_now_and_then_is_cut() {
-    let server = Server::start(HttpLimits {
+    let server = TestHttpServer::start(HttpLimits {
         write_stall: Duration::from_millis(300),
         ..HttpLimits::default()
     });
     let mut slow = server.connect();
-    ask(&mut slow, "/huge");
+    send_get(&mut slow, "/huge");
 
     // Each read makes some progress, but far less than the required minimum.
     let begun = Instant::now();
@@ -615,7 +623,7 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
 
 #[test]
 fn a_stop_closes_idle_and_silent_connections_and_the_port() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
     let address = server.address;
     let mut silent = server.connect();
     let mut idle = server.connect();
@@ -644,7 +652,7 @@ fn a_port_in_use_is_an_error() {
 
 #[test]
 fn a_stop_cuts_what_is_not_answered_in_time() {
-    let server = Server::start(HttpLimits::default());
+    let server = TestHttpServer::start(HttpLimits::default());
     let mut waiting = server.connect();
     waiting
         .write_all(b"GET /never HTTP/1.1\r\nhost: x\r\n\r\n")

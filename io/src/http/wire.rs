@@ -18,7 +18,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use rollcall_core::limits;
 
 use super::Urgency;
-use super::places::Tally;
+use super::places::ConnectionCounts;
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
 
@@ -27,7 +27,7 @@ const READ_BYTES: usize = 8 << 10;
 
 /// The phase of a connection, which selects its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum HttpPhase {
     /// No byte has arrived.
     Opened,
     /// Between requests.
@@ -39,57 +39,57 @@ pub(super) enum Phase {
     /// The response is being produced and sent.
     Answering(Urgency),
     /// An endless response is being streamed.
-    Telling,
+    Streaming,
     /// The last response was sent, and the client may close.
-    Over,
+    Finished,
 }
 
 /// The state that a connection's timeouts are checked against.
-pub(super) struct Progress {
-    phase: Cell<Phase>,
+pub(super) struct HttpProgress {
+    phase: Cell<HttpPhase>,
     since: Cell<Instant>,
     /// Since when a write has been blocked.
     stalled: Cell<Option<Instant>>,
     /// How long earlier writes were blocked for the bytes counted below.
     waited: Cell<Duration>,
     /// The bytes written since the client last reached the minimum progress.
-    taken: Cell<usize>,
+    written_bytes: Cell<usize>,
     /// The counts of ordinary requests for the port and for the address.
-    tallies: OnceCell<[Rc<Tally>; 2]>,
+    counters: OnceCell<[Rc<ConnectionCounts>; 2]>,
 }
 
-impl Progress {
+impl HttpProgress {
     pub(super) fn new() -> Self {
         Self {
-            phase: Cell::new(Phase::Opened),
+            phase: Cell::new(HttpPhase::Opened),
             since: Cell::new(Instant::now()),
             stalled: Cell::new(None),
             waited: Cell::default(),
-            taken: Cell::default(),
-            tallies: OnceCell::new(),
+            written_bytes: Cell::default(),
+            counters: OnceCell::new(),
         }
     }
 
     /// Counts this connection's ordinary requests in the given counters.
-    pub(super) fn count_in(&self, tallies: [Rc<Tally>; 2]) {
+    pub(super) fn count_in(&self, counters: [Rc<ConnectionCounts>; 2]) {
         // A connection has one permit, so this is set once.
-        let _ = self.tallies.set(tallies);
+        let _ = self.counters.set(counters);
     }
 
-    pub(super) fn enter(&self, phase: Phase) {
-        let ordinary = Phase::Answering(Urgency::Ordinary);
-        let former = self.phase.replace(phase);
-        for tally in self.tallies.get().into_iter().flatten() {
-            match (former == ordinary, phase == ordinary) {
-                (false, true) => tally.begin(),
-                (true, false) => tally.end(),
+    pub(super) fn enter(&self, phase: HttpPhase) {
+        let ordinary = HttpPhase::Answering(Urgency::Ordinary);
+        let previous = self.phase.replace(phase);
+        for counts in self.counters.get().into_iter().flatten() {
+            match (previous == ordinary, phase == ordinary) {
+                (false, true) => counts.begin(),
+                (true, false) => counts.end(),
                 _ => {}
             }
         }
         self.since.set(Instant::now());
     }
 
-    pub(super) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> HttpPhase {
         self.phase.get()
     }
 
@@ -109,7 +109,7 @@ impl Progress {
         self.waited.get() + waiting.unwrap_or_default()
     }
 
-    fn wait(&self) {
+    fn on_blocked(&self) {
         if self.stalled.get().is_none() {
             self.stalled.set(Some(Instant::now()));
         }
@@ -117,13 +117,13 @@ impl Progress {
 
     /// Records a write. The blocked time resets only after many bytes, so a client cannot stay
     /// alive by reading a trickle.
-    fn take(&self, bytes: usize) {
+    fn on_written(&self, bytes: usize) {
         let now = Instant::now();
         self.waited.set(self.waited(now));
-        self.taken.set(self.taken.get() + bytes);
-        if self.taken.get() >= limits::HTTP_PROGRESS_BYTES_MIN {
+        self.written_bytes.set(self.written_bytes.get() + bytes);
+        if self.written_bytes.get() >= limits::HTTP_PROGRESS_BYTES_MIN {
             self.waited.set(Duration::ZERO);
-            self.taken.set(0);
+            self.written_bytes.set(0);
         }
         self.stalled.set(None);
         // A connection that is sending a response is not idle.
@@ -132,14 +132,14 @@ impl Progress {
 }
 
 /// A connection's byte stream.
-pub(super) enum Stream {
+pub(super) enum HttpStream {
     /// Plaintext.
     Plain(TcpStream),
     /// TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Stream {
+impl HttpStream {
     /// The underlying socket.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
@@ -149,7 +149,7 @@ impl Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for HttpStream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -162,7 +162,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for HttpStream {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -195,16 +195,16 @@ impl AsyncWrite for Stream {
 
 /// The stream as hyper uses it. It is shared with the connection's task, which closes it.
 #[derive(Clone)]
-pub(super) struct Wire {
-    pub(super) stream: Rc<RefCell<Stream>>,
+pub(super) struct HttpTransport {
+    pub(super) stream: Rc<RefCell<HttpStream>>,
     /// Bytes that another server already read from it.
     pub(super) unread: Rc<RefCell<Bytes>>,
-    pub(super) progress: Rc<Progress>,
+    pub(super) progress: Rc<HttpProgress>,
 }
 
-impl Wire {
+impl HttpTransport {
     /// Whether all output so far has reached the kernel.
-    pub(super) fn owes_nothing(&self, context: &mut Context<'_>) -> bool {
+    pub(super) fn is_flushed(&self, context: &mut Context<'_>) -> bool {
         let flushed = Pin::new(&mut *self.stream.borrow_mut()).poll_flush(context);
         self.progress.stalled_since().is_none() && flushed.is_ready()
     }
@@ -226,7 +226,7 @@ impl Wire {
     }
 }
 
-impl Read for Wire {
+impl Read for HttpTransport {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -237,14 +237,14 @@ impl Read for Wire {
         let room = into.remaining().min(READ_BYTES);
         let read = ready!(self.poll_next(context, &mut scratch[..room]))?;
         into.put_slice(&scratch[..read]);
-        if read > 0 && matches!(self.progress.phase(), Phase::Opened | Phase::Idle) {
-            self.progress.enter(Phase::Head);
+        if read > 0 && matches!(self.progress.phase(), HttpPhase::Opened | HttpPhase::Idle) {
+            self.progress.enter(HttpPhase::Head);
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl Write for Wire {
+impl Write for HttpTransport {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -253,9 +253,9 @@ impl Write for Wire {
         let mut stream = self.stream.borrow_mut();
         let written = Pin::new(&mut *stream).poll_write(context, bytes);
         match &written {
-            Poll::Pending => self.progress.wait(),
-            Poll::Ready(Ok(bytes)) => self.progress.take(*bytes),
-            Poll::Ready(Err(_)) => self.progress.take(0),
+            Poll::Pending => self.progress.on_blocked(),
+            Poll::Ready(Ok(bytes)) => self.progress.on_written(*bytes),
+            Poll::Ready(Err(_)) => self.progress.on_written(0),
         }
         written
     }

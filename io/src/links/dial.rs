@@ -10,40 +10,42 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Backoff, Failed, Meant, Reason, Refusal};
+use rollcall_core::cluster::link::{
+    Backoff, DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason,
+};
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
-use super::door::{Unmet, introduce};
-use super::link::{End, Link};
+use super::door::{HandshakeFailure, dial_handshake};
+use super::link::{LinkEnd, NodeLink};
 use super::{Links, relay};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::host::random;
 use crate::reach;
 use crate::runtime::{TcpStream, Timer};
-use crate::wire::Wire;
+use crate::wire::PeerSocket;
 
 /// Maintains the link to one address.
-pub(super) struct Dialling {
+pub(super) struct Dialer {
     address: Box<str>,
-    meant: Meant,
+    target: DialTarget,
     /// The node last reached there.
-    found: Cell<Option<NodeId>>,
-    is_wanted: Cell<bool>,
-    link: RefCell<Option<Rc<Link>>>,
+    last_node: Cell<Option<NodeId>>,
+    is_active: Cell<bool>,
+    link: RefCell<Option<Rc<NodeLink>>>,
     /// A direct connection that was established while the link was relayed.
-    way: RefCell<Option<Way>>,
+    direct: RefCell<Option<PeerRoute>>,
     /// The peer did not accept TLS, and TLS is optional.
-    is_in_clear: Cell<bool>,
+    is_plaintext: Cell<bool>,
     pause: Pause,
     /// The last failure logged since the node was reached, so that a long outage produces one line.
-    told: RefCell<String>,
+    last_logged: RefCell<String>,
 }
 
 /// A connection to a node, direct or relayed.
-pub(super) struct Way {
-    pub(super) wire: Wire,
+pub(super) struct PeerRoute {
+    pub(super) socket: PeerSocket,
     /// The socket's remote address.
     pub(super) address: SocketAddr,
     /// The relaying node, if there is one.
@@ -51,87 +53,92 @@ pub(super) struct Way {
 }
 
 /// Why dialing failed.
-pub(super) enum Unreached {
+pub(super) enum DialError {
     /// The connection attempt failed without being refused, for example by a timeout.
-    NoWay(String),
+    NoRoute(String),
     /// The name did not resolve, or the connection broke during the handshake.
     Network(String),
     /// The connection was refused.
     Closed(String),
     /// One side rejected the handshake.
-    Refused(Failed),
+    Refused(HandshakeError),
 }
 
-impl Unreached {
+impl DialError {
     fn is_about_tls(&self) -> bool {
         matches!(
             self,
-            Self::Refused(Failed::Refused(Refusal::Tls(_)) | Failed::RefusedByPeer(Reason::Tls))
+            Self::Refused(
+                HandshakeError::Refused(LinkRefusal::Tls(_))
+                    | HandshakeError::RefusedByPeer(LinkRefusalReason::Tls)
+            )
         )
     }
 }
 
-impl Dialling {
-    pub(super) fn new(address: &str, meant: Meant) -> Self {
+impl Dialer {
+    pub(super) fn new(address: &str, target: DialTarget) -> Self {
         Self {
             address: address.into(),
-            meant,
-            found: Cell::default(),
-            is_wanted: Cell::new(true),
+            target,
+            last_node: Cell::default(),
+            is_active: Cell::new(true),
             link: RefCell::default(),
-            way: RefCell::default(),
-            is_in_clear: Cell::default(),
+            direct: RefCell::default(),
+            is_plaintext: Cell::default(),
             pause: Pause::default(),
-            told: RefCell::default(),
+            last_logged: RefCell::default(),
         }
     }
 
     /// Closes the link and stops dialing.
-    pub(super) fn let_go(&self) {
-        self.is_wanted.set(false);
+    pub(super) fn release(&self) {
+        self.is_active.set(false);
         if let Some(link) = self.link.take() {
-            link.end(End::LetGo);
+            link.end(LinkEnd::Released);
         }
         self.pause.end();
     }
 
     /// Ends the current backoff pause.
-    pub(super) fn hurry(&self) {
+    pub(super) fn retry_now(&self) {
         self.pause.end();
     }
 
     /// The node at the other end of its link.
-    pub(super) fn reached(&self) -> Option<NodeId> {
+    pub(super) fn node(&self) -> Option<NodeId> {
         let link = self.link.borrow();
         Some(link.as_ref()?.peer().hello.identity.node)
     }
 
-    pub(super) async fn keep(self: Rc<Self>, links: Links) {
+    pub(super) async fn run(self: Rc<Self>, links: Links) {
         let mut backoff = Backoff::default();
         let (mut was_up, mut is_lost) = (false, false);
-        while self.is_wanted.get() {
-            let way = self.way.take();
-            let reached = match way {
-                Some(way) => self.meet(&links, way).await,
-                None => self.reach(&links).await,
+        while self.is_active.get() {
+            let route = self.direct.take();
+            let established = match route {
+                Some(route) => self.handshake(&links, route).await,
+                None => self.establish(&links).await,
             };
-            match reached {
+            match established {
                 Ok(link) => {
-                    self.told.take();
+                    self.last_logged.take();
                     was_up = true;
                     if std::mem::take(&mut is_lost) {
-                        links.0.local.register().count_reconnect();
+                        links.0.local.link_table().count_reconnect();
                     }
                     self.link.replace(Some(Rc::clone(&link)));
                     let since = Clock::monotonic();
                     // A link that was refused right after its handshake does not count as lost.
-                    is_lost = !matches!(links.carry(link).await, End::Refused(_));
+                    is_lost = !matches!(links.run_link(link).await, LinkEnd::Refused(_));
                     self.link.take();
-                    if Clock::monotonic().since(since) >= limits::LINK_SOUND_AFTER {
+                    if Clock::monotonic().since(since) >= limits::LINK_HEALTHY_AFTER {
                         backoff.reset();
                     }
                 }
-                Err(Unreached::Refused(Failed::RefusedByPeer(Reason::Myself))) => {
+                Err(DialError::Refused(HandshakeError::RefusedByPeer(
+                    LinkRefusalReason::SelfConnection,
+                ))) => {
                     tracing::info!(
                         target: "rollcall_io::links::dial",
                         address = &*self.address,
@@ -139,82 +146,86 @@ impl Dialling {
                     );
                     return;
                 }
-                Err(unreached) => {
-                    if was_up && matches!(unreached, Unreached::Closed(_)) {
-                        let listeners = &links.0.listeners;
-                        listeners.iter().for_each(|each| each.gone(&self.address));
+                Err(failure) => {
+                    if was_up && matches!(failure, DialError::Closed(_)) {
+                        let observers = &links.0.observers;
+                        observers
+                            .iter()
+                            .for_each(|each| each.on_peer_exited(&self.address));
                     }
-                    let is_about_tls = unreached.is_about_tls();
-                    self.tell(&links, unreached);
-                    let may_do_without = links.0.local.tls().is_some_and(|tls| !tls.is_required);
-                    if is_about_tls && may_do_without && !self.is_in_clear.replace(true) {
+                    let is_about_tls = failure.is_about_tls();
+                    self.log_failure(&links, failure);
+                    let is_tls_optional = links.0.local.tls().is_some_and(|tls| !tls.is_required);
+                    if is_about_tls && is_tls_optional && !self.is_plaintext.replace(true) {
                         continue;
                     }
                 }
             }
-            self.is_in_clear.set(false);
-            if self.is_wanted.get() {
-                self.pause.wait(backoff.pause(random())).await;
+            self.is_plaintext.set(false);
+            if self.is_active.get() {
+                self.pause.wait(backoff.next_delay(random())).await;
             }
         }
     }
 
-    fn tell(&self, links: &Links, unreached: Unreached) {
+    fn log_failure(&self, links: &Links, failure: DialError) {
         let local = &links.0.local;
-        let why = match &unreached {
-            Unreached::NoWay(why) | Unreached::Network(why) | Unreached::Closed(why) => why.clone(),
-            Unreached::Refused(failed) => failed.to_string(),
+        let why = match &failure {
+            DialError::NoRoute(why) | DialError::Network(why) | DialError::Closed(why) => {
+                why.clone()
+            }
+            DialError::Refused(failed) => failed.to_string(),
         };
-        if let Unreached::Refused(failed) = &unreached {
+        if let DialError::Refused(failed) = &failure {
             local.count(failed);
         }
-        if *self.told.borrow() == why {
+        if *self.last_logged.borrow() == why {
             return;
         }
         let address = &*self.address;
-        match unreached {
-            Unreached::Refused(_) => {
+        match failure {
+            DialError::Refused(_) => {
                 tracing::warn!(target: "rollcall_io::links::dial", address, why, "peer link refused; retrying")
             }
             _ => {
                 tracing::info!(target: "rollcall_io::links::dial", address, why, "peer unreachable; retrying")
             }
         }
-        self.told.replace(why);
+        self.last_logged.replace(why);
     }
 
     /// Connects directly, or else through a relay. Tries the relay first if other links to the node
     /// are already relayed.
-    async fn reach(self: &Rc<Self>, links: &Links) -> Result<Rc<Link>, Unreached> {
-        let meant = match self.found.get() {
-            Some(node) => Meant::Node {
+    async fn establish(self: &Rc<Self>, links: &Links) -> Result<Rc<NodeLink>, DialError> {
+        let target = match self.last_node.get() {
+            Some(node) => DialTarget::Node {
                 node,
                 incarnation: None,
             },
-            None => self.meant.clone(),
+            None => self.target.clone(),
         };
-        if links.0.local.register().is_relayed(&meant)
-            && let Some(link) = self.reach_through_another(links, &meant).await
+        if links.0.local.link_table().is_relayed(&target)
+            && let Some(link) = self.establish_relayed(links, &target).await
         {
             return Ok(link);
         }
-        match self.reach_itself(links).await {
-            Err(Unreached::NoWay(why)) => {
-                let relayed = self.reach_through_another(links, &meant).await;
-                relayed.ok_or(Unreached::NoWay(why))
+        match self.establish_direct(links).await {
+            Err(DialError::NoRoute(why)) => {
+                let relayed = self.establish_relayed(links, &target).await;
+                relayed.ok_or(DialError::NoRoute(why))
             }
-            reached => reached,
+            established => established,
         }
     }
 
-    async fn reach_through_another(
+    async fn establish_relayed(
         self: &Rc<Self>,
         links: &Links,
-        meant: &Meant,
-    ) -> Option<Rc<Link>> {
-        let way = relay::find_way(&links.0.local, meant).await?;
-        let relay = way.relay.clone();
-        let link = self.meet(links, way).await.ok()?;
+        target: &DialTarget,
+    ) -> Option<Rc<NodeLink>> {
+        let route = relay::find_route(&links.0.local, target).await?;
+        let relay = route.relay.clone();
+        let link = self.handshake(links, route).await.ok()?;
         let peer = &*link.peer().hello.identity.name;
         tracing::warn!(
             target: "rollcall_io::links::dial",
@@ -222,20 +233,20 @@ impl Dialling {
             relay,
             "peer reachable only through a relay; check the network between the two nodes"
         );
-        rt::spawn(Rc::clone(self).look_for_its_way(Rc::clone(&link)));
+        rt::spawn(Rc::clone(self).retry_direct(Rc::clone(&link)));
         Some(link)
     }
 
-    async fn reach_itself(&self, links: &Links) -> Result<Rc<Link>, Unreached> {
-        let mut last = Unreached::Network("the host name has no address".to_owned());
+    async fn establish_direct(&self, links: &Links) -> Result<Rc<NodeLink>, DialError> {
+        let mut last = DialError::Network("the host name has no address".to_owned());
         for address in resolve(&self.address).await? {
-            let met = match connect(address).await {
-                Ok(way) => self.meet(links, way).await,
-                Err(unreached) => Err(unreached),
+            let outcome = match connect(address).await {
+                Ok(route) => self.handshake(links, route).await,
+                Err(failure) => Err(failure),
             };
-            match met {
-                Ok(_) | Err(Unreached::Refused(_)) => return met,
-                Err(unreached) => last = unreached,
+            match outcome {
+                Ok(_) | Err(DialError::Refused(_)) => return outcome,
+                Err(failure) => last = failure,
             }
         }
         Err(last)
@@ -243,67 +254,78 @@ impl Dialling {
 
     /// Closes a relayed link once a direct connection succeeds. The new handshake follows only
     /// then, so the peer learns of the new link after the last message on this one.
-    async fn look_for_its_way(self: Rc<Self>, relayed: Rc<Link>) {
+    async fn retry_direct(self: Rc<Self>, relayed: Rc<NodeLink>) {
         while !relayed.has_ended() {
             rt::sleep(limits::LINK_RELAYED_RETRY).await;
             let addresses = resolve(&self.address).await.unwrap_or_default();
             for address in addresses {
-                let way = connect(address).await;
+                let route = connect(address).await;
                 if relayed.has_ended() {
                     return;
                 }
-                if let Ok(way) = way {
-                    self.way.replace(Some(way));
-                    return relayed.end(End::Direct);
+                if let Ok(route) = route {
+                    self.direct.replace(Some(route));
+                    return relayed.end(LinkEnd::Direct);
                 }
             }
         }
     }
 
     /// Performs the handshake on a connection.
-    async fn meet(&self, links: &Links, way: Way) -> Result<Rc<Link>, Unreached> {
+    async fn handshake(&self, links: &Links, route: PeerRoute) -> Result<Rc<NodeLink>, DialError> {
         let local = &links.0.local;
-        let (meant, purpose) = (self.meant.clone(), links.0.purpose);
-        let met = introduce(local, &way.wire, meant, purpose, self.is_in_clear.get());
-        let met = rt::within(limits::LINK_HANDSHAKE_MAX, met).await;
-        let why = match met.unwrap_or(Err(Unmet::Silent)) {
+        let (target, purpose) = (self.target.clone(), links.0.purpose);
+        let outcome = dial_handshake(
+            local,
+            &route.socket,
+            target,
+            purpose,
+            self.is_plaintext.get(),
+        );
+        let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
+        let why = match outcome.unwrap_or(Err(HandshakeFailure::TimedOut)) {
             Ok((peer, unread)) => {
-                local.met(&peer, way.address);
-                self.found.set(Some(peer.hello.identity.node));
-                return Link::dialled(way, peer, unread, &links.0).map_err(Unreached::Refused);
+                local.on_handshake(&peer, route.address);
+                self.last_node.set(Some(peer.hello.identity.node));
+                return NodeLink::dialled(route, peer, unread, &links.0)
+                    .map_err(DialError::Refused);
             }
-            Err(Unmet::Failed(failed)) => Unreached::Refused(failed),
-            Err(Unmet::Gone) => Unreached::Network("the peer closed the connection".to_owned()),
-            Err(Unmet::Silent) => Unreached::Network("the handshake timed out".to_owned()),
+            Err(HandshakeFailure::Failed(failed)) => DialError::Refused(failed),
+            Err(HandshakeFailure::Disconnected) => {
+                DialError::Network("the peer closed the connection".to_owned())
+            }
+            Err(HandshakeFailure::TimedOut) => {
+                DialError::Network("the handshake timed out".to_owned())
+            }
         };
-        way.wire.end();
+        route.socket.end();
         Err(why)
     }
 }
 
 /// Resolves `address`, without caching.
-pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, Unreached> {
+pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, DialError> {
     let resolved = reach::resolve(address).await;
-    resolved.map_err(|error| Unreached::Network(error.to_string()))
+    resolved.map_err(|error| DialError::Network(error.to_string()))
 }
 
 /// Opens a connection with the socket options for peer links.
-pub(super) async fn connect(address: SocketAddr) -> Result<Way, Unreached> {
-    let stream = TcpStream::connect_timeout(address, limits::LINK_CONNECT_MAX);
-    let stream = stream.await.map_err(unreached)?;
-    let wire = Wire::new(stream);
-    wire.tune();
-    Ok(Way {
-        wire,
+pub(super) async fn connect(address: SocketAddr) -> Result<PeerRoute, DialError> {
+    let stream = TcpStream::connect_timeout(address, limits::LINK_CONNECT_TIMEOUT);
+    let stream = stream.await.map_err(classify_connect_error)?;
+    let socket = PeerSocket::new(stream);
+    socket.tune();
+    Ok(PeerRoute {
+        socket,
         address,
         relay: None,
     })
 }
 
-fn unreached(error: std::io::Error) -> Unreached {
+fn classify_connect_error(error: std::io::Error) -> DialError {
     match error.kind() {
-        ErrorKind::ConnectionRefused => Unreached::Closed(error.to_string()),
-        _ => Unreached::NoWay(error.to_string()),
+        ErrorKind::ConnectionRefused => DialError::Closed(error.to_string()),
+        _ => DialError::NoRoute(error.to_string()),
     }
 }
 

@@ -8,40 +8,41 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::cluster::link::{
-    Failed, Handshake, Meant, Peer, Purpose, Reason, Refusal, TlsFault,
+    DialTarget, Handshake, HandshakeError, LinkPurpose, LinkRefusal, LinkRefusalReason, Peer,
+    TlsMismatch,
 };
 use rollcall_core::limits;
 
-use super::inbox::Arrived;
-use super::local::Local;
+use super::inbox::AcceptedLink;
+use super::local::LinkEndpoint;
 use super::relay;
-use super::strangers::{Stranger, Strangers};
+use super::strangers::{PendingHandshake, PendingHandshakes};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::runtime;
 use crate::stream::canonical;
-use crate::wire::Wire;
+use crate::wire::PeerSocket;
 
 /// The listening side of a node. It stays open until the process ends.
 #[derive(Debug)]
-pub struct Door(());
+pub struct PeerListener(());
 
 /// Why a handshake failed.
-pub(super) enum Unmet {
-    Failed(Failed),
+pub(super) enum HandshakeFailure {
+    Failed(HandshakeError),
     /// The peer disconnected, or the connection failed.
-    Gone,
+    Disconnected,
     /// The handshake timed out.
-    Silent,
+    TimedOut,
 }
 
-impl Door {
+impl PeerListener {
     /// Starts accepting on this executor.
-    pub fn open(local: &Arc<Local>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
-        let strangers = Rc::new(RefCell::default());
+    pub fn open(local: &Arc<LinkEndpoint>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
+        let pending = Rc::new(RefCell::default());
         for listener in listeners {
             let listener = runtime::TcpListener::from_std(listener)?;
-            let accepting = accept_all(Arc::clone(local), listener, Rc::clone(&strangers));
+            let accepting = accept_all(Arc::clone(local), listener, Rc::clone(&pending));
             rt::spawn(accepting);
         }
         Ok(Self(()))
@@ -49,9 +50,9 @@ impl Door {
 }
 
 async fn accept_all(
-    local: Arc<Local>,
+    local: Arc<LinkEndpoint>,
     listener: runtime::TcpListener,
-    strangers: Rc<RefCell<Strangers>>,
+    pending: Rc<RefCell<PendingHandshakes>>,
 ) {
     loop {
         let stream = match listener.accept().await {
@@ -67,26 +68,26 @@ async fn accept_all(
         let Ok(from) = stream.peer_addr().map(canonical) else {
             continue;
         };
-        let wire = Rc::new(Wire::new(stream));
-        let (number, given_way) = strangers.borrow_mut().enter(Stranger {
+        let socket = Rc::new(PeerSocket::new(stream));
+        let (number, evicted) = pending.borrow_mut().insert(PendingHandshake {
             from,
-            wire: Rc::clone(&wire),
+            socket: Rc::clone(&socket),
         });
-        if let Some(other) = given_way {
+        if let Some(other) = evicted {
             let why = "too many handshakes are in progress";
-            local.tell_of_stranger(other.from, Reason::Full, why);
-            other.wire.end();
+            local.report_refusal(other.from, LinkRefusalReason::Full, why);
+            other.socket.end();
         }
-        let (local, strangers) = (Arc::clone(&local), Rc::clone(&strangers));
+        let (local, pending) = (Arc::clone(&local), Rc::clone(&pending));
         rt::spawn(async move {
-            let met = hear(&local, &wire, from).await;
-            let stayed = strangers.borrow_mut().leave(number);
-            match met {
-                Ok((peer, unread)) if peer.hello.purpose == Purpose::RELAY => {
-                    relay::serve(&local, wire, peer, unread, from).await;
+            let outcome = accept_handshake(&local, &socket, from).await;
+            let was_pending = pending.borrow_mut().remove(number);
+            match outcome {
+                Ok((peer, unread)) if peer.hello.purpose == LinkPurpose::RELAY => {
+                    relay::serve(&local, socket, peer, unread, from).await;
                 }
-                Ok((peer, unread)) => admit(&local, &wire, peer, unread, from),
-                Err(why) if stayed => turn_away(&local, &wire, from, &why),
+                Ok((peer, unread)) => admit(&local, &socket, peer, unread, from),
+                Err(why) if was_pending => reject(&local, &socket, from, &why),
                 Err(_) => {}
             }
         });
@@ -95,162 +96,185 @@ async fn accept_all(
 
 /// Performs the accepting side's handshake with a timeout. Also returns the bytes received after
 /// it.
-async fn hear(local: &Local, wire: &Wire, from: SocketAddr) -> Result<(Peer, Vec<u8>), Unmet> {
-    wire.tune();
-    let met = async {
+async fn accept_handshake(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    from: SocketAddr,
+) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
+    socket.tune();
+    let outcome = async {
         let mut unread = Vec::new();
-        agree_on_tls(local, wire, &mut unread).await?;
-        let peer = shake_hands(wire, local.answer(), Vec::new(), &mut unread).await?;
+        negotiate_tls(local, socket, &mut unread).await?;
+        let peer = drive_handshake(socket, local.answer(), Vec::new(), &mut unread).await?;
         Ok((peer, unread))
     };
-    let met = rt::within(limits::LINK_HANDSHAKE_MAX, met).await;
-    let (peer, unread) = met.unwrap_or(Err(Unmet::Silent))?;
-    local.met(&peer, from);
+    let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
+    let (peer, unread) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
+    local.on_handshake(&peer, from);
     Ok((peer, unread))
 }
 
 /// Detects TLS from the dialer's first bytes, and performs or refuses the TLS handshake.
-async fn agree_on_tls(local: &Local, wire: &Wire, unread: &mut Vec<u8>) -> Result<(), Unmet> {
-    let is_greeting = loop {
-        if let Some(is_greeting) = Wire::is_greeting(unread) {
-            break is_greeting;
+async fn negotiate_tls(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    unread: &mut Vec<u8>,
+) -> Result<(), HandshakeFailure> {
+    let is_tls = loop {
+        if let Some(is_tls) = PeerSocket::is_tls_handshake(unread) {
+            break is_tls;
         }
-        if wire.read(unread).await.map_err(Unmet::of)? == 0 {
-            return Err(Unmet::Gone);
+        if socket
+            .read(unread)
+            .await
+            .map_err(HandshakeFailure::from_io)?
+            == 0
+        {
+            return Err(HandshakeFailure::Disconnected);
         }
     };
-    match (is_greeting, local.tls()) {
-        (true, Some(tls)) => greet(wire, tls.answer(), unread).await,
-        (true, None) => Err(Unmet::tls(TlsFault::WeHaveNone)),
+    match (is_tls, local.tls()) {
+        (true, Some(tls)) => tls_handshake(socket, tls.accept(), unread).await,
+        (true, None) => Err(HandshakeFailure::tls(TlsMismatch::LocalHasNone)),
         (false, Some(tls)) if tls.is_required => {
-            wire.refuse(Reason::Tls);
-            Err(Unmet::tls(TlsFault::TheyHaveNone))
+            socket.refuse(LinkRefusalReason::Tls);
+            Err(HandshakeFailure::tls(TlsMismatch::PeerHasNone))
         }
         (false, _) => Ok(()),
     }
 }
 
-async fn greet(
-    wire: &Wire,
+async fn tls_handshake(
+    socket: &PeerSocket,
     tls: Result<rustls::Connection, rustls::Error>,
     unread: &mut Vec<u8>,
-) -> Result<(), Unmet> {
-    let unmet = |why: String| Unmet::tls(TlsFault::Unmet(why.into()));
-    let tls = tls.map_err(|error| unmet(error.to_string()))?;
-    let greeted = wire.greet(tls, unread).await;
-    greeted.map_err(|error| match error.get_ref() {
-        Some(why) => unmet(why.to_string()),
-        None => unmet("the peer closed the connection; it probably has no certificate".to_owned()),
+) -> Result<(), HandshakeFailure> {
+    let failure = |why: String| HandshakeFailure::tls(TlsMismatch::Handshake(why.into()));
+    let tls = tls.map_err(|error| failure(error.to_string()))?;
+    let outcome = socket.start_tls(tls, unread).await;
+    outcome.map_err(|error| match error.get_ref() {
+        Some(why) => failure(why.to_string()),
+        None => {
+            failure("the peer closed the connection; it probably has no certificate".to_owned())
+        }
     })
 }
 
-fn turn_away(local: &Local, wire: &Wire, from: SocketAddr, unmet: &Unmet) {
-    match unmet {
-        Unmet::Failed(failed) => local.tell_of_refusal(from, failed),
-        Unmet::Gone => {
+fn reject(local: &LinkEndpoint, socket: &PeerSocket, from: SocketAddr, failure: &HandshakeFailure) {
+    match failure {
+        HandshakeFailure::Failed(failed) => local.report_failed_handshake(from, failed),
+        HandshakeFailure::Disconnected => {
             let why = "the peer closed the connection before the handshake";
-            local.tell_of_stranger(from, Reason::Silence, why);
+            local.report_refusal(from, LinkRefusalReason::Timeout, why);
         }
-        Unmet::Silent => {
-            let patience = limits::LINK_HANDSHAKE_MAX.as_secs();
-            let why = format!("the handshake timed out after {patience} s");
-            local.tell_of_stranger(from, Reason::Silence, &why);
+        HandshakeFailure::TimedOut => {
+            let timeout_s = limits::LINK_HANDSHAKE_TIMEOUT.as_secs();
+            let why = format!("the handshake timed out after {timeout_s} s");
+            local.report_refusal(from, LinkRefusalReason::Timeout, &why);
         }
     }
-    wire.end();
+    socket.end();
 }
 
 /// Hands the connection to the executor for its purpose.
-fn admit(local: &Local, wire: &Wire, peer: Peer, unread: Vec<u8>, from: SocketAddr) {
-    let Ok(wire) = wire.unplug() else {
-        return wire.end();
+fn admit(local: &LinkEndpoint, socket: &PeerSocket, peer: Peer, unread: Vec<u8>, from: SocketAddr) {
+    let Ok(socket) = socket.detach() else {
+        return socket.end();
     };
-    let arrived = Arrived {
-        wire,
+    let accepted = AcceptedLink {
+        socket,
         peer,
         unread,
         from,
     };
-    if let Err(back) = local.hand_over(arrived) {
-        let (arrived, reason) = *back;
-        let why = format!("link purpose {}: {reason}", arrived.peer.hello.purpose);
-        local.tell_of_stranger(from, reason, &why);
-        arrived.wire.refuse(reason);
+    if let Err(back) = local.hand_over(accepted) {
+        let (accepted, reason) = *back;
+        let why = format!("link purpose {}: {reason}", accepted.peer.hello.purpose);
+        local.report_refusal(from, reason, &why);
+        accepted.socket.refuse(reason);
     }
 }
 
 /// Performs the dialing side's handshake. It uses TLS if this node has it, unless the caller asks
 /// for plaintext.
-pub(super) async fn introduce(
-    local: &Local,
-    wire: &Wire,
-    meant: Meant,
-    purpose: Purpose,
-    is_in_clear: bool,
-) -> Result<(Peer, Vec<u8>), Unmet> {
+pub(super) async fn dial_handshake(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    target: DialTarget,
+    purpose: LinkPurpose,
+    is_plaintext: bool,
+) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
     let mut unread = Vec::new();
-    if let Some(tls) = local.tls().filter(|_| !is_in_clear) {
-        greet(wire, tls.dial(), &mut unread).await?;
+    if let Some(tls) = local.tls().filter(|_| !is_plaintext) {
+        tls_handshake(socket, tls.dial(), &mut unread).await?;
     }
     let mut first = Vec::new();
-    let handshake = local.dial(meant, purpose, &mut first);
-    let peer = shake_hands(wire, handshake, first, &mut unread).await?;
+    let handshake = local.dial(target, purpose, &mut first);
+    let peer = drive_handshake(socket, handshake, first, &mut unread).await?;
     Ok((peer, unread))
 }
 
 /// Drives a handshake to completion, and checks that the peer's certificate matches its identity.
 /// `unread` holds the bytes received so far, and afterwards those that follow the handshake.
-async fn shake_hands(
-    wire: &Wire,
+async fn drive_handshake(
+    socket: &PeerSocket,
     mut handshake: Handshake,
     first: Vec<u8>,
     unread: &mut Vec<u8>,
-) -> Result<Peer, Unmet> {
+) -> Result<Peer, HandshakeFailure> {
     let mut out = first;
     loop {
         let received = handshake.receive(Clock::now().wall_ms, unread, &mut out);
-        let sent = send(wire, &mut out).await;
+        let sent = send(socket, &mut out).await;
         // Report a refusal before a send error, because a refused peer may have disconnected.
-        let progress = received.map_err(Unmet::Failed)?;
+        let progress = received.map_err(HandshakeFailure::Failed)?;
         sent?;
         unread.drain(..progress.used);
         if let Some(peer) = progress.peer {
-            return match wire.shown_for_another(&peer.hello.identity) {
-                Some(another) => {
-                    wire.refuse(Reason::Tls);
-                    Err(Unmet::tls(another))
+            return match socket.certificate_mismatch(&peer.hello.identity) {
+                Some(mismatch) => {
+                    socket.refuse(LinkRefusalReason::Tls);
+                    Err(HandshakeFailure::tls(mismatch))
                 }
                 None => Ok(peer),
             };
         }
-        if wire.read(unread).await.map_err(Unmet::of)? == 0 {
-            return Err(Unmet::Gone);
+        if socket
+            .read(unread)
+            .await
+            .map_err(HandshakeFailure::from_io)?
+            == 0
+        {
+            return Err(HandshakeFailure::Disconnected);
         }
     }
 }
 
-async fn send(wire: &Wire, out: &mut Vec<u8>) -> Result<(), Unmet> {
+async fn send(socket: &PeerSocket, out: &mut Vec<u8>) -> Result<(), HandshakeFailure> {
     let mut sent = 0;
     while sent < out.len() {
-        sent += wire.write(&out[sent..]).await.map_err(Unmet::of)?;
+        sent += socket
+            .write(&out[sent..])
+            .await
+            .map_err(HandshakeFailure::from_io)?;
     }
     out.clear();
     Ok(())
 }
 
-impl Unmet {
-    fn tls(fault: TlsFault) -> Self {
-        Self::Failed(Refusal::Tls(fault).into())
+impl HandshakeFailure {
+    fn tls(fault: TlsMismatch) -> Self {
+        Self::Failed(LinkRefusal::Tls(fault).into())
     }
 
     /// Classifies an I/O error. A peer that distrusts our certificate sends a TLS alert in place of
     /// data.
-    fn of(error: io::Error) -> Self {
+    fn from_io(error: io::Error) -> Self {
         match error.get_ref() {
-            Some(word) if word.is::<rustls::Error>() => {
-                Self::tls(TlsFault::Unmet(word.to_string().into()))
+            Some(cause) if cause.is::<rustls::Error>() => {
+                Self::tls(TlsMismatch::Handshake(cause.to_string().into()))
             }
-            _ => Self::Gone,
+            _ => Self::Disconnected,
         }
     }
 }

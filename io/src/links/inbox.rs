@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use rollcall_core::cluster::link::Peer;
 
 use crate::executor::Mailbox;
-use crate::wire::Unplugged;
+use crate::wire::DetachedSocket;
 
 /// A link whose handshake is done.
 #[derive(Debug)]
-pub(super) struct Arrived {
-    pub(super) wire: Unplugged,
+pub(super) struct AcceptedLink {
+    pub(super) socket: DetachedSocket,
     pub(super) peer: Peer,
     /// Bytes received after the handshake.
     pub(super) unread: Vec<u8>,
@@ -18,4 +18,4 @@ pub(super) struct Arrived {
 }
 
 /// The accepted links waiting for one executor.
-pub(super) type Inbox = Mailbox<Arrived>;
+pub(super) type LinkInbox = Mailbox<AcceptedLink>;

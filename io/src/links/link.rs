@@ -10,24 +10,25 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::cluster::link::{
-    Failed, Frame, FrameError, HEAD_BYTES, Kind, Peer, Purpose, Reason, Topic, decode,
+    HEADER_BYTES, HandshakeError, LinkFrame, LinkFrameError, LinkFrameKind, LinkPurpose,
+    LinkRefusalReason, LinkTopic, Peer, decode,
 };
-use rollcall_core::cluster::peer_message::{Heard, Told};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
-use super::dial::Way;
-use super::inbox::Arrived;
-use super::register::{Direction, Entry, LinkFacts, Refused};
-use super::{Service, Shared};
+use super::dial::PeerRoute;
+use super::inbox::AcceptedLink;
+use super::register::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
+use super::{LinkService, LinksState};
 use crate::executor::rt;
-use crate::wire::Wire;
+use crate::wire::PeerSocket;
 
 /// The reader yields to other tasks after this many bytes.
 const READ_PER_TURN_BYTES: usize = 256 << 10;
 
 /// The heartbeat timeout for a peer that does no long-running work.
-const SILENCE_MAX: Duration = limits::LINK_LOOK_EVERY.saturating_mul(3);
+const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
 
 /// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,13 +49,13 @@ pub enum SendError {
 
 /// Why a request got no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum LinkRequestError {
     /// It was not sent.
     #[error("{0}")]
     Unsent(SendError),
     /// The request timed out. It may have been carried out.
     #[error("the request timed out")]
-    Silent,
+    TimedOut,
     /// The link ended before the reply came. The request may have been carried out.
     #[error("the link closed before the response arrived")]
     Ended,
@@ -63,7 +64,7 @@ pub enum AskError {
     Unserved,
 }
 
-impl From<SendError> for AskError {
+impl From<SendError> for LinkRequestError {
     fn from(error: SendError) -> Self {
         Self::Unsent(error)
     }
@@ -71,7 +72,7 @@ impl From<SendError> for AskError {
 
 /// Why a link ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum End {
+pub(super) enum LinkEnd {
     /// The other side closed it.
     #[error("closed by the peer")]
     Closed,
@@ -80,41 +81,41 @@ pub(super) enum End {
     Broken(String),
     /// An invalid frame arrived.
     #[error("{0}")]
-    Rubbish(FrameError),
+    InvalidFrame(LinkFrameError),
     /// The peer sent nothing for this long.
     #[error("no heartbeat for {} s", .0.as_secs())]
     Silent(Duration),
     /// The peer read nothing for too long.
-    #[error("the peer read nothing for {} s", limits::LINK_FULL_MAX.as_secs())]
+    #[error("the peer read nothing for {} s", limits::LINK_QUEUE_FULL_TIMEOUT.as_secs())]
     Full,
     /// The peer refused the link after the handshake.
     #[error("refused by the peer: {0}")]
-    Refused(Reason),
+    Refused(LinkRefusalReason),
     /// This node has stopped dialing the peer.
     #[error("no longer needed")]
-    LetGo,
+    Released,
     /// The link was relayed, and a direct connection is available again.
     #[error("replaced by a direct link")]
     Direct,
     /// A message was dropped, so the stream must start over.
     #[error("closed because a message could not be queued")]
-    Cut,
+    Reset,
 }
 
 /// The limits of a link, which depend on its purpose.
 #[derive(Clone, Copy)]
-struct Allowance {
+struct LinkLimits {
     /// How long the peer may be silent.
     silence: Duration,
     /// The largest frame that the peer may send.
     frame_bytes: usize,
 }
 
-impl Allowance {
-    fn of(purpose: Purpose) -> Self {
+impl LinkLimits {
+    fn of(purpose: LinkPurpose) -> Self {
         match purpose.data_core() {
             Some(_) => Self {
-                silence: limits::LINK_STUCK_MAX,
+                silence: limits::LINK_STALL_TIMEOUT,
                 frame_bytes: limits::LINK_STREAM_FRAME_BYTES_MAX,
             },
             None => Self {
@@ -125,110 +126,116 @@ impl Allowance {
     }
 }
 
-impl Allowance {
+impl LinkLimits {
     /// Whether to send a heartbeat after sending nothing for `quiet`. Checks run a second apart or
     /// slightly less, and each may need to send one.
-    fn wants_sign_after(self, quiet: Duration) -> bool {
+    fn is_heartbeat_due(self, quiet: Duration) -> bool {
         quiet >= self.silence / 4
     }
 }
 
-type Waiting = oneshot::Sender<Result<Vec<u8>, AskError>>;
+type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 
 /// A link that is up, or has just ended.
-pub(super) struct Link {
+pub(super) struct NodeLink {
     /// Unique among all links of this node.
     number: u64,
     peer: Rc<Peer>,
     direction: Direction,
     /// Released when the link ends, so that a task still answering a request does not keep it
     /// listed.
-    entry: RefCell<Option<Entry>>,
-    wire: Wire,
-    service: Rc<dyn Service>,
+    entry: RefCell<Option<LinkTableEntry>>,
+    socket: PeerSocket,
+    service: Rc<dyn LinkService>,
     /// Bytes received after the handshake.
     unread: RefCell<Vec<u8>>,
     /// The stream's encoder and decoder state. Each message is encoded relative to earlier ones.
-    told: RefCell<Told>,
-    heard: RefCell<Heard>,
+    encoder: RefCell<PeerEncoder>,
+    decoder: RefCell<PeerDecoder>,
     queue: RefCell<Vec<u8>>,
     /// Bytes that the writer has taken from the queue but not yet written.
     in_flight: Cell<usize>,
     full_since: Cell<Option<Instant>>,
     writer: RefCell<Option<Waker>>,
-    waiting: RefCell<BTreeMap<u64, Waiting>>,
+    waiting: RefCell<BTreeMap<u64, ReplySender>>,
     next_number: Cell<u64>,
     /// The number of the peer's requests in progress. At the limit, the reader waits on the waker
     /// below.
     answering: Cell<usize>,
     reader: RefCell<Option<Waker>>,
     now: Rc<Cell<Instant>>,
-    heard_at: Cell<Instant>,
-    said_at: Cell<Instant>,
-    allowance: Allowance,
-    end: RefCell<Option<End>>,
+    received_at: Cell<Instant>,
+    sent_at: Cell<Instant>,
+    limits: LinkLimits,
+    end: RefCell<Option<LinkEnd>>,
 }
 
-impl Link {
+impl NodeLink {
     /// An accepted link.
-    pub(super) fn arrived(arrived: Arrived, links: &Shared) -> Result<Rc<Self>, Failed> {
-        let Arrived {
-            wire,
+    pub(super) fn accepted(
+        accepted: AcceptedLink,
+        links: &LinksState,
+    ) -> Result<Rc<Self>, HandshakeError> {
+        let AcceptedLink {
+            socket,
             peer,
             unread,
             from,
-        } = arrived;
-        let way = Way {
+        } = accepted;
+        let route = PeerRoute {
             // The reactor refuses a socket only when the host is out of memory or epoll watches.
-            wire: wire
-                .plug()
-                .map_err(|_| Failed::RefusedByPeer(Reason::Full))?,
+            socket: socket
+                .attach()
+                .map_err(|_| HandshakeError::RefusedByPeer(LinkRefusalReason::Full))?,
             address: from,
             relay: None,
         };
-        Self::new(way, peer, unread, Direction::In, links)
+        Self::new(route, peer, unread, Direction::In, links)
     }
 
     /// A dialed link.
     pub(super) fn dialled(
-        way: Way,
+        route: PeerRoute,
         peer: Peer,
         unread: Vec<u8>,
-        links: &Shared,
-    ) -> Result<Rc<Self>, Failed> {
-        Self::new(way, peer, unread, Direction::Out, links)
+        links: &LinksState,
+    ) -> Result<Rc<Self>, HandshakeError> {
+        Self::new(route, peer, unread, Direction::Out, links)
     }
 
     fn new(
-        way: Way,
+        route: PeerRoute,
         peer: Peer,
         unread: Vec<u8>,
         direction: Direction,
-        links: &Shared,
-    ) -> Result<Rc<Self>, Failed> {
-        let Way {
-            wire,
+        links: &LinksState,
+    ) -> Result<Rc<Self>, HandshakeError> {
+        let PeerRoute {
+            socket,
             address,
             relay,
-        } = way;
-        let entry = links.local.register().enter(LinkFacts {
+        } = route;
+        let entry = links.local.link_table().insert(LinkInfo {
             number: 0,
             hello: peer.hello.clone(),
             direction,
             purpose: links.purpose,
             address,
             relay,
-            is_sealed: wire.is_sealed(),
+            is_tls: socket.is_tls(),
             age: Duration::ZERO,
             queue_bytes: 0,
         });
         let entry = entry.map_err(|refused| {
             let (reason, failed) = match refused {
                 // The peer is not at fault. It receives the reason and counts the refusal.
-                Refused::Full => (Reason::Full, Failed::RefusedByPeer(Reason::Full)),
-                Refused::Twin(twin) => (twin.reason(), Failed::Refused(twin)),
+                LinkRejected::Full => (
+                    LinkRefusalReason::Full,
+                    HandshakeError::RefusedByPeer(LinkRefusalReason::Full),
+                ),
+                LinkRejected::Twin(twin) => (twin.reason(), HandshakeError::Refused(twin)),
             };
-            wire.refuse(reason);
+            socket.refuse(reason);
             failed
         })?;
         let now = Rc::clone(&links.now);
@@ -237,11 +244,11 @@ impl Link {
             peer: Rc::new(peer),
             direction,
             entry: RefCell::new(Some(entry)),
-            wire,
+            socket,
             service: Rc::clone(&links.service),
             unread: RefCell::new(unread),
-            told: RefCell::default(),
-            heard: RefCell::default(),
+            encoder: RefCell::default(),
+            decoder: RefCell::default(),
             queue: RefCell::default(),
             in_flight: Cell::default(),
             full_since: Cell::default(),
@@ -250,10 +257,10 @@ impl Link {
             next_number: Cell::new(1),
             answering: Cell::default(),
             reader: RefCell::default(),
-            heard_at: Cell::new(now.get()),
-            said_at: Cell::new(now.get()),
+            received_at: Cell::new(now.get()),
+            sent_at: Cell::new(now.get()),
             now,
-            allowance: Allowance::of(links.purpose),
+            limits: LinkLimits::of(links.purpose),
             end: RefCell::default(),
         }))
     }
@@ -267,21 +274,21 @@ impl Link {
     }
 
     /// The link's entry in the link table. `None` once it has ended.
-    pub(super) fn facts(&self) -> Option<LinkFacts> {
-        self.entry.borrow().as_ref().map(Entry::facts)
+    pub(super) fn info(&self) -> Option<LinkInfo> {
+        self.entry.borrow().as_ref().map(LinkTableEntry::info)
     }
 
-    fn list_queue(&self, bytes: usize) {
+    fn report_queue(&self, bytes: usize) {
         if let Some(entry) = &*self.entry.borrow() {
-            entry.queue_is(bytes);
+            entry.set_queue_bytes(bytes);
         }
     }
 
     /// Sends and receives frames until the link ends, and returns the reason.
-    pub(super) async fn run(self: &Rc<Self>) -> End {
+    pub(super) async fn run(self: &Rc<Self>) -> LinkEnd {
         rt::spawn(Rc::clone(self).write());
         let end = self.read().await;
-        if let (End::Rubbish(error), Some(entry)) = (&end, &*self.entry.borrow()) {
+        if let (LinkEnd::InvalidFrame(error), Some(entry)) = (&end, &*self.entry.borrow()) {
             let peer = &*self.peer.hello.identity.name;
             tracing::warn!(target: "rollcall_io::links::link", peer, %error, "closed because a message cannot be decoded");
             entry.count_unreadable();
@@ -290,13 +297,13 @@ impl Link {
         // Fail the requests that await a reply.
         drop(self.waiting.take());
         drop(self.entry.take());
-        self.end.borrow().clone().unwrap_or(End::Closed)
+        self.end.borrow().clone().unwrap_or(LinkEnd::Closed)
     }
 
     /// Closes the link. The first reason is kept.
-    pub(super) fn end(&self, why: End) {
+    pub(super) fn end(&self, why: LinkEnd) {
         self.end.borrow_mut().get_or_insert(why);
-        self.wire.end();
+        self.socket.end();
         wake(&self.writer);
         wake(&self.reader);
     }
@@ -307,50 +314,48 @@ impl Link {
 
     /// Closes the link if the peer is silent or does not read, and otherwise sends a heartbeat if
     /// one is due.
-    pub(super) fn look_after(&self, now: Instant) {
+    pub(super) fn check(&self, now: Instant) {
         if self.reader.borrow().is_some() {
             // Reading is paused on this side, so the silence is not the peer's.
-            self.heard_at.set(now);
+            self.received_at.set(now);
         }
         let full = self.full_since.get();
-        let silence = now.since(self.heard_at.get());
-        if silence >= self.allowance.silence || silence >= SILENCE_MAX && self.has_lost_its_way() {
-            self.end(End::Silent(silence));
-        } else if full.is_some_and(|since| now.since(since) >= limits::LINK_FULL_MAX) {
-            self.end(End::Full);
+        let silence = now.since(self.received_at.get());
+        if silence >= self.limits.silence || silence >= SILENCE_MAX && self.is_bypassed() {
+            self.end(LinkEnd::Silent(silence));
+        } else if full.is_some_and(|since| now.since(since) >= limits::LINK_QUEUE_FULL_TIMEOUT) {
+            self.end(LinkEnd::Full);
         } else if self.in_flight.get() == 0
-            && self
-                .allowance
-                .wants_sign_after(now.since(self.said_at.get()))
+            && self.limits.is_heartbeat_due(now.since(self.sent_at.get()))
         {
             // If the queue is full, its contents serve as the heartbeat.
-            let _ = self.send(Kind::Alive, Topic::default(), 0, &[]);
+            let _ = self.send(LinkFrameKind::Heartbeat, LinkTopic::default(), 0, &[]);
         }
     }
 
     /// Whether this link is direct although the peer is currently reached through a relay.
-    fn has_lost_its_way(&self) -> bool {
+    fn is_bypassed(&self) -> bool {
         let entry = self.entry.borrow();
-        entry.as_ref().is_some_and(Entry::has_lost_its_way)
+        entry.as_ref().is_some_and(LinkTableEntry::is_bypassed)
     }
 
     /// Wakes the writer, because the service has stream data.
-    pub(super) fn speak(&self) {
+    pub(super) fn wake_writer(&self) {
         wake(&self.writer);
     }
 
     /// Wakes the reader, because the service has room.
-    pub(super) fn listen(&self) {
+    pub(super) fn resume_reading(&self) {
         wake(&self.reader);
     }
 
     /// Sends a request and waits for the reply.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
-        topic: Topic,
+        topic: LinkTopic,
         body: &[u8],
-        within: Duration,
-    ) -> Result<Vec<u8>, AskError> {
+        timeout: Duration,
+    ) -> Result<Vec<u8>, LinkRequestError> {
         if self.waiting.borrow().len() >= limits::LINK_REQUESTS_MAX {
             return Err(SendError::Full.into());
         }
@@ -358,21 +363,27 @@ impl Link {
         let (waiting, reply) = oneshot::channel();
         self.waiting.borrow_mut().insert(number, waiting);
         // Unregisters the request even if the caller drops this future.
-        let _taken_back = TakeBack { link: self, number };
-        self.send(Kind::Request, topic, number, body)?;
-        match rt::within(within, reply).await {
+        let _guard = PendingRequestGuard { link: self, number };
+        self.send(LinkFrameKind::Request, topic, number, body)?;
+        match rt::timeout(timeout, reply).await {
             Some(Ok(reply)) => reply,
-            Some(Err(oneshot::Canceled)) => Err(AskError::Ended),
-            None => Err(AskError::Silent),
+            Some(Err(oneshot::Canceled)) => Err(LinkRequestError::Ended),
+            None => Err(LinkRequestError::TimedOut),
         }
     }
 
     /// Queues a message that has no reply.
-    pub(super) fn tell(&self, topic: Topic, body: &[u8]) -> Result<(), SendError> {
-        self.send(Kind::Notice, topic, 0, body)
+    pub(super) fn notify(&self, topic: LinkTopic, body: &[u8]) -> Result<(), SendError> {
+        self.send(LinkFrameKind::Notice, topic, 0, body)
     }
 
-    fn send(&self, kind: Kind, topic: Topic, number: u64, body: &[u8]) -> Result<(), SendError> {
+    fn send(
+        &self,
+        kind: LinkFrameKind,
+        topic: LinkTopic,
+        number: u64,
+        body: &[u8],
+    ) -> Result<(), SendError> {
         let bytes = body.len();
         if self.has_ended() {
             return Err(SendError::NotConnected);
@@ -382,12 +393,12 @@ impl Link {
         }
         let mut queue = self.queue.borrow_mut();
         let queued = queue.len() + self.in_flight.get();
-        if queued + HEAD_BYTES + bytes > limits::LINK_QUEUE_BYTES_MAX {
+        if queued + HEADER_BYTES + bytes > limits::LINK_QUEUE_BYTES_MAX {
             let since = self.full_since.get().unwrap_or(self.now.get());
             self.full_since.set(Some(since));
             return Err(SendError::Full);
         }
-        let frame = Frame {
+        let frame = LinkFrame {
             version: self.peer.protocol,
             kind,
             topic,
@@ -395,7 +406,7 @@ impl Link {
             body,
         };
         frame.encode(&mut queue);
-        self.list_queue(queued + HEAD_BYTES + bytes);
+        self.report_queue(queued + HEADER_BYTES + bytes);
         drop(queue);
         wake(&self.writer);
         Ok(())
@@ -407,12 +418,12 @@ impl Link {
         while self.next_batch(&mut batch).await {
             let mut sent = 0;
             while sent < batch.len() {
-                match self.wire.write(&batch[sent..]).await {
+                match self.socket.write(&batch[sent..]).await {
                     Ok(bytes) => {
                         sent += bytes;
-                        self.took(bytes, batch.len() - sent);
+                        self.on_written(bytes, batch.len() - sent);
                     }
-                    Err(error) => return self.end(End::Broken(error.to_string())),
+                    Err(error) => return self.end(LinkEnd::Broken(error.to_string())),
                 }
             }
             batch.clear();
@@ -429,52 +440,53 @@ impl Link {
             }
             std::mem::swap(&mut *self.queue.borrow_mut(), batch);
             if batch.is_empty() && self.is_dialled() {
-                self.go_on(batch);
+                self.append_stream(batch);
             }
             if batch.is_empty() {
                 self.writer.replace(Some(context.waker().clone()));
                 return Poll::Pending;
             }
             self.in_flight.set(batch.len());
-            self.said_at.set(self.now.get());
+            self.sent_at.set(self.now.get());
             Poll::Ready(true)
         })
         .await
     }
 
     /// Encodes the service's pending stream data, if any, as one frame directly into `batch`.
-    fn go_on(&self, batch: &mut Vec<u8>) {
-        batch.resize(HEAD_BYTES, 0);
-        let told = &mut *self.told.borrow_mut();
-        self.service.speak(&self.peer, self.number, told, batch);
-        if batch.len() == HEAD_BYTES {
+    fn append_stream(&self, batch: &mut Vec<u8>) {
+        batch.resize(HEADER_BYTES, 0);
+        let encoder = &mut *self.encoder.borrow_mut();
+        self.service
+            .write_stream(&self.peer, self.number, encoder, batch);
+        if batch.len() == HEADER_BYTES {
             return batch.clear();
         }
-        let frame = Frame {
+        let frame = LinkFrame {
             number: self.number,
-            ..Frame::bare(self.peer.protocol, Kind::Stream)
+            ..LinkFrame::bare(self.peer.protocol, LinkFrameKind::Stream)
         };
         frame.seal(batch);
     }
 
     /// Records that `bytes` were written and `left` bytes of the batch remain.
-    fn took(&self, bytes: usize, left: usize) {
+    fn on_written(&self, bytes: usize, left: usize) {
         self.in_flight.set(left);
         let queued = self.queue.borrow().len() + left;
         if let Some(entry) = &*self.entry.borrow() {
             entry.count_sent(bytes);
-            entry.queue_is(queued);
+            entry.set_queue_bytes(queued);
         }
         if queued < limits::LINK_QUEUE_BYTES_MAX / 2 {
             self.full_since.set(None);
         }
     }
 
-    async fn read(self: &Rc<Self>) -> End {
+    async fn read(self: &Rc<Self>) -> LinkEnd {
         let mut unread = self.unread.take();
-        let mut of_turn = 0;
+        let mut turn_bytes = 0;
         loop {
-            let used = match self.take_all(&unread).await {
+            let used = match self.handle_frames(&unread).await {
                 Ok(used) => used,
                 Err(end) => return end,
             };
@@ -482,77 +494,84 @@ impl Link {
             if unread.is_empty() && unread.capacity() > limits::POOLED_BUFFER_BYTES_MAX {
                 unread = Vec::new();
             }
-            match self.wire.read(&mut unread).await {
-                Ok(0) => return End::Closed,
+            match self.socket.read(&mut unread).await {
+                Ok(0) => return LinkEnd::Closed,
                 Ok(bytes) => {
-                    of_turn += bytes;
+                    turn_bytes += bytes;
                     self.on_received(bytes);
                 }
-                Err(error) => return End::Broken(error.to_string()),
+                Err(error) => return LinkEnd::Broken(error.to_string()),
             }
-            if of_turn >= READ_PER_TURN_BYTES {
-                of_turn = 0;
+            if turn_bytes >= READ_PER_TURN_BYTES {
+                turn_bytes = 0;
                 rt::yield_now().await;
             }
         }
     }
 
     fn on_received(&self, bytes: usize) {
-        self.heard_at.set(self.now.get());
+        self.received_at.set(self.now.get());
         if let Some(entry) = &*self.entry.borrow() {
             entry.count_received(bytes);
         }
     }
 
     /// Handles all complete frames, and returns their total length.
-    async fn take_all(self: &Rc<Self>, bytes: &[u8]) -> Result<usize, End> {
+    async fn handle_frames(self: &Rc<Self>, bytes: &[u8]) -> Result<usize, LinkEnd> {
         let mut used = 0;
-        let max = self.allowance.frame_bytes;
-        while let Some((frame, length)) = decode(&bytes[used..], max).map_err(End::Rubbish)? {
+        let max = self.limits.frame_bytes;
+        while let Some((frame, length)) =
+            decode(&bytes[used..], max).map_err(LinkEnd::InvalidFrame)?
+        {
             used += length;
-            self.take(frame)?;
+            self.on_frame(frame)?;
             self.wait_for_room().await;
             if self.has_ended() {
-                return Err(End::Closed);
+                return Err(LinkEnd::Closed);
             }
         }
         Ok(used)
     }
 
-    fn take(self: &Rc<Self>, frame: Frame<'_>) -> Result<(), End> {
+    fn on_frame(self: &Rc<Self>, frame: LinkFrame<'_>) -> Result<(), LinkEnd> {
         let number = frame.number;
         match frame.kind {
-            Kind::Alive => {}
-            Kind::Request => self.answer(frame.topic, number, frame.body.to_vec()),
-            Kind::Reply => self.replied(number, Ok(frame.body.to_vec())),
-            Kind::Unserved => self.replied(number, Err(AskError::Unserved)),
-            Kind::Notice => self
-                .service
-                .hear(&self.peer, frame.topic, frame.body.to_vec()),
-            Kind::Stream => {
-                let (service, heard) = (&self.service, &mut *self.heard.borrow_mut());
-                let taken = service.listen(&self.peer, number, heard, frame.body);
-                taken.map_err(|_| End::Rubbish(FrameError::Body(Kind::Stream)))?;
+            LinkFrameKind::Heartbeat => {}
+            LinkFrameKind::Request => self.on_request(frame.topic, number, frame.body.to_vec()),
+            LinkFrameKind::Reply => self.on_reply(number, Ok(frame.body.to_vec())),
+            LinkFrameKind::Unserved => self.on_reply(number, Err(LinkRequestError::Unserved)),
+            LinkFrameKind::Notice => {
+                self.service
+                    .on_notice(&self.peer, frame.topic, frame.body.to_vec())
             }
-            Kind::Refusal => {
+            LinkFrameKind::Stream => {
+                let (service, decoder) = (&self.service, &mut *self.decoder.borrow_mut());
+                let taken = service.read_stream(&self.peer, number, decoder, frame.body);
+                taken.map_err(|_| {
+                    LinkEnd::InvalidFrame(LinkFrameError::Body(LinkFrameKind::Stream))
+                })?;
+            }
+            LinkFrameKind::Refusal => {
                 let byte = frame.body.first().copied();
-                let reason = byte.and_then(Reason::of);
-                let reason = reason.ok_or(End::Rubbish(FrameError::Body(Kind::Refusal)))?;
-                return Err(End::Refused(reason));
+                let reason = byte.and_then(LinkRefusalReason::from_byte);
+                let reason = reason.ok_or(LinkEnd::InvalidFrame(LinkFrameError::Body(
+                    LinkFrameKind::Refusal,
+                )))?;
+                return Err(LinkEnd::Refused(reason));
             }
-            kind => return Err(End::Rubbish(FrameError::Unexpected(kind))),
+            kind => return Err(LinkEnd::InvalidFrame(LinkFrameError::Unexpected(kind))),
         }
         Ok(())
     }
 
-    fn replied(&self, number: u64, reply: Result<Vec<u8>, AskError>) {
+    fn on_reply(&self, number: u64, reply: Result<Vec<u8>, LinkRequestError>) {
         // The requester may have given up.
         if let Some(waiting) = self.waiting.borrow_mut().remove(&number) {
             let _ = waiting.send(reply);
         }
     }
 
-    fn answer(self: &Rc<Self>, topic: Topic, number: u64, body: Vec<u8>) {
+    fn on_request(self: &Rc<Self>, topic: LinkTopic, number: u64, body: Vec<u8>) {
         let link = Rc::clone(self);
         let reply = self.service.answer(&self.peer, topic, body);
         self.answering.set(self.answering.get() + 1);
@@ -560,8 +579,8 @@ impl Link {
             let reply = reply.await;
             let fits = |reply: &Vec<u8>| reply.len() <= limits::LINK_FRAME_BYTES_MAX;
             let (kind, body) = match reply.filter(fits) {
-                Some(reply) => (Kind::Reply, reply),
-                None => (Kind::Unserved, Vec::new()),
+                Some(reply) => (LinkFrameKind::Reply, reply),
+                None => (LinkFrameKind::Unserved, Vec::new()),
             };
             // If the queue is full, the reply is dropped and the peer's request times out.
             let _ = link.send(kind, topic, number, &body);
@@ -574,8 +593,8 @@ impl Link {
     /// full.
     async fn wait_for_room(&self) {
         poll_fn(|context| {
-            let is_few = self.answering.get() < limits::LINK_ANSWERING_MAX;
-            if is_few && self.service.has_room() || self.has_ended() {
+            let is_below_limit = self.answering.get() < limits::LINK_INBOUND_REQUESTS_MAX;
+            if is_below_limit && self.service.has_room() || self.has_ended() {
                 self.reader.take();
                 return Poll::Ready(());
             }
@@ -587,12 +606,12 @@ impl Link {
 }
 
 /// Unregisters a pending request when dropped.
-struct TakeBack<'a> {
-    link: &'a Link,
+struct PendingRequestGuard<'a> {
+    link: &'a NodeLink,
     number: u64,
 }
 
-impl Drop for TakeBack<'_> {
+impl Drop for PendingRequestGuard<'_> {
     fn drop(&mut self) {
         self.link.waiting.borrow_mut().remove(&self.number);
     }
@@ -609,11 +628,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_a_little_less_than_a_second_apart_each_give_a_sign_of_life() {
-        let allowance = Allowance::of(Purpose::PRESENCE);
-        let a_little_less = limits::LINK_LOOK_EVERY - Duration::from_millis(20);
+    fn checks_slightly_under_a_second_apart_each_send_a_heartbeat() {
+        let allowance = LinkLimits::of(LinkPurpose::PRESENCE);
+        let a_little_less = limits::LINK_CHECK_INTERVAL - Duration::from_millis(20);
 
-        assert!(allowance.wants_sign_after(a_little_less));
-        assert!(!allowance.wants_sign_after(a_little_less / 2));
+        assert!(allowance.is_heartbeat_due(a_little_less));
+        assert!(!allowance.is_heartbeat_due(a_little_less / 2));
     }
 }

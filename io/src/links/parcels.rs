@@ -13,261 +13,275 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::link::{Hello, Meant, Peer, Purpose, Topic};
-use rollcall_core::cluster::peer_message::{Heard, Parcel, Told, Unreadable};
+use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer};
+use rollcall_core::cluster::peer_message::{
+    MalformedPeerFrame, PeerDecoder, PeerEncoder, PeerMessage,
+};
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, NodeId};
 
-use super::{Direction, LinkFacts, Links, Listener, Local, Nobody, Reply, Service};
-use crate::executor::Ringer;
+use super::{
+    Direction, LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, NullLinkService,
+    ReplyFuture,
+};
+use crate::executor::WakeHandle;
 
 /// An event from another node.
 #[derive(Debug)]
-pub enum Arrival {
+pub enum PeerArrival {
     /// A link in this direction is up. Messages sent before it may have been lost.
     Linked(NodeId, Direction),
     /// A message arrived.
-    Parcel(NodeId, Box<Parcel>),
+    Message(NodeId, Box<PeerMessage>),
 }
 
 /// The links of one data core.
-pub struct Parcels {
+pub struct PeerMessenger {
     links: Links,
-    post: Rc<Post>,
+    queues: Rc<PeerQueues>,
     /// The address and incarnation of each peer.
-    kept: BTreeMap<NodeId, (Box<str>, u64)>,
+    peers: BTreeMap<NodeId, (Box<str>, u64)>,
 }
 
 /// The outgoing and incoming queues.
-struct Post {
-    ringer: Ringer,
-    outboxes: RefCell<BTreeMap<NodeId, Outbox>>,
-    inbox: RefCell<Inbox>,
+struct PeerQueues {
+    wake_handle: WakeHandle,
+    outboxes: RefCell<BTreeMap<NodeId, PeerOutbox>>,
+    inbox: RefCell<PeerInbox>,
 }
 
 /// The messages for a node on one link. They are encoded only when the link has room, so a backlog
 /// is cheap.
-struct Outbox {
+struct PeerOutbox {
     link: u64,
-    parcels: VecDeque<Box<Parcel>>,
+    messages: VecDeque<Box<PeerMessage>>,
 }
 
 #[derive(Default)]
-struct Inbox {
-    arrivals: Vec<Arrival>,
+struct PeerInbox {
+    arrivals: Vec<PeerArrival>,
     bytes: usize,
     /// Whether a link may have paused reading until the inbox is drained.
     was_full: bool,
     /// The newest link per remote node, incarnation and core.
-    newest: BTreeMap<(NodeId, u64, CoreId), Newest>,
+    newest: BTreeMap<(NodeId, u64, CoreId), NewestLink>,
 }
 
 /// The newest link that has delivered a message.
 #[derive(Clone, Copy)]
-struct Newest {
+struct NewestLink {
     /// The sender's link number. Later links have higher numbers.
     number: u64,
     /// Whether a newer link is up that has delivered nothing yet.
-    is_left: bool,
+    is_superseded: bool,
 }
 
-impl Parcels {
+impl PeerMessenger {
     /// Starts the links of `core`, one of this node's `cores`. Each arrival wakes the core.
-    pub fn start(local: &Arc<Local>, core: CoreId, cores: u16, ringer: Ringer) -> io::Result<Self> {
-        let post = Rc::new(Post {
-            ringer,
+    pub fn start(
+        local: &Arc<LinkEndpoint>,
+        core: CoreId,
+        cores: u16,
+        wake_handle: WakeHandle,
+    ) -> io::Result<Self> {
+        let queues = Rc::new(PeerQueues {
+            wake_handle,
             outboxes: RefCell::default(),
             inbox: RefCell::default(),
         });
-        let (service, listener) = (Rc::clone(&post), Box::new(Rc::clone(&post)));
-        let links = Links::start(local, Purpose::data(core), service, vec![listener])?;
+        let (service, listener) = (Rc::clone(&queues), Box::new(Rc::clone(&queues)));
+        let links = Links::start(local, LinkPurpose::data(core), service, vec![listener])?;
         for other in (core.index()..limits::CORES_MAX).step_by(usize::from(cores)) {
             let other = u16::try_from(other).expect("cores are numbered in 16 bits");
-            links.take_also(Purpose::data(CoreId(other)));
+            links.accept_also(LinkPurpose::data(CoreId(other)));
         }
         Ok(Self {
             links,
-            post,
-            kept: BTreeMap::new(),
+            queues,
+            peers: BTreeMap::new(),
         })
     }
 
     /// Maintains links to exactly these nodes, each given with its address and incarnation.
-    pub fn keep(&mut self, nodes: impl IntoIterator<Item = (NodeId, Box<str>, u64)>) {
-        let wanted = nodes.into_iter();
-        let wanted: BTreeMap<_, _> = wanted.map(|(id, at, life)| (id, (at, life))).collect();
-        for (node, kept) in &self.kept {
-            if wanted.get(node) != Some(kept) {
-                self.post.outboxes.borrow_mut().remove(node);
-                self.links.let_go(&kept.0);
+    pub fn set_peers(&mut self, nodes: impl IntoIterator<Item = (NodeId, Box<str>, u64)>) {
+        let peers = nodes.into_iter();
+        let peers: BTreeMap<_, _> = peers
+            .map(|(id, at, peer_incarnation)| (id, (at, peer_incarnation)))
+            .collect();
+        for (node, current) in &self.peers {
+            if peers.get(node) != Some(current) {
+                self.queues.outboxes.borrow_mut().remove(node);
+                self.links.release(&current.0);
             }
         }
-        let mut inbox = self.post.inbox.borrow_mut();
+        let mut inbox = self.queues.inbox.borrow_mut();
         inbox
             .newest
-            .retain(|(node, ..), _| wanted.contains_key(node));
-        for (&node, (address, life)) in &wanted {
-            let incarnation = Some(*life);
+            .retain(|(node, ..), _| peers.contains_key(node));
+        for (&node, (address, peer_incarnation)) in &peers {
+            let incarnation = Some(*peer_incarnation);
             self.links
-                .keep_to(address, Meant::Node { node, incarnation });
+                .maintain_to(address, DialTarget::Node { node, incarnation });
         }
-        self.kept = wanted;
+        self.peers = peers;
     }
 
     /// Queues a message. Without a link it is dropped, and the caller is notified when the next
     /// link is up.
-    pub fn tell(&mut self, node: NodeId, parcel: Box<Parcel>) {
-        let mut outboxes = self.post.outboxes.borrow_mut();
+    pub fn send(&mut self, node: NodeId, message: Box<PeerMessage>) {
+        let mut outboxes = self.queues.outboxes.borrow_mut();
         let Some(outbox) = outboxes.get_mut(&node) else {
             return;
         };
-        if outbox.parcels.len() >= limits::OUTBOX_PARCELS_MAX {
+        if outbox.messages.len() >= limits::PEER_OUTBOX_MESSAGES_MAX {
             outboxes.remove(&node);
             let node_id = format!("{:016x}", node.0);
             let link = self.links.link_to(node);
             let peer = link.as_ref().map(|link| &*link.peer().hello.identity.name);
             tracing::warn!(target: "rollcall_io::links::parcels", node = node_id, peer, "closing peer link: send queue full");
-            return self.links.cut(node);
+            return self.links.reset(node);
         }
-        outbox.parcels.push_back(parcel);
-        if outbox.parcels.len() == 1 {
-            self.links.speak(node);
+        outbox.messages.push_back(message);
+        if outbox.messages.len() == 1 {
+            self.links.wake_writer(node);
         }
     }
 
     /// Whether nothing has arrived.
     pub fn is_quiet(&self) -> bool {
-        self.post.inbox.borrow().arrivals.is_empty()
+        self.queues.inbox.borrow().arrivals.is_empty()
     }
 
     /// Takes all arrivals, in order.
-    pub fn take(&mut self) -> Vec<Arrival> {
-        let mut inbox = self.post.inbox.borrow_mut();
+    pub fn take(&mut self) -> Vec<PeerArrival> {
+        let mut inbox = self.queues.inbox.borrow_mut();
         inbox.bytes = 0;
         if std::mem::take(&mut inbox.was_full) {
-            self.links.listen();
+            self.links.resume_reading();
         }
         std::mem::take(&mut inbox.arrivals)
     }
 }
 
-impl Inbox {
+impl PeerInbox {
     /// Marks the previous link of a remote core as superseded, because a newer one is up.
-    fn leave_former(&mut self, from: &Hello) {
-        let newest = speaker(from).and_then(|speaker| self.newest.get_mut(&speaker));
+    fn supersede_previous(&mut self, from: &Hello) {
+        let newest = sender_key(from).and_then(|sender| self.newest.get_mut(&sender));
         if let Some(newest) = newest {
-            newest.is_left = true;
+            newest.is_superseded = true;
         }
     }
 
     /// Whether `link` is the newest link of its remote core.
     fn is_newest(&mut self, from: &Peer, link: u64) -> bool {
-        let Some(speaker) = speaker(&from.hello) else {
+        let Some(sender) = sender_key(&from.hello) else {
             return false;
         };
-        let next = Newest {
+        let next = NewestLink {
             number: link,
-            is_left: false,
+            is_superseded: false,
         };
-        let newest = self.newest.entry(speaker).or_insert(next);
+        let newest = self.newest.entry(sender).or_insert(next);
         if link > newest.number {
             *newest = next;
         }
-        link == newest.number && !newest.is_left
+        link == newest.number && !newest.is_superseded
     }
 }
 
 /// The sender's node, incarnation and core.
-fn speaker(hello: &Hello) -> Option<(NodeId, u64, CoreId)> {
+fn sender_key(hello: &Hello) -> Option<(NodeId, u64, CoreId)> {
     let identity = &hello.identity;
     let core = hello.purpose.data_core()?;
     Some((identity.node, identity.incarnation, core))
 }
 
-impl Service for Post {
-    fn answer(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply {
-        Nobody.answer(from, topic, body)
+impl LinkService for PeerQueues {
+    fn answer(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
+        NullLinkService.answer(from, topic, body)
     }
 
-    fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 
-    fn speak(&self, to: &Peer, link: u64, told: &mut Told, out: &mut Vec<u8>) {
+    fn write_stream(&self, to: &Peer, link: u64, encoder: &mut PeerEncoder, out: &mut Vec<u8>) {
         let mut outboxes = self.outboxes.borrow_mut();
         let outbox = outboxes.get_mut(&to.hello.identity.node);
-        let Some(outbox) = outbox.filter(|it| it.link == link && !it.parcels.is_empty()) else {
+        let Some(outbox) = outbox.filter(|it| it.link == link && !it.messages.is_empty()) else {
             return;
         };
         while out.len() < limits::LINK_BATCH_BYTES
-            && let Some(parcel) = outbox.parcels.pop_front()
+            && let Some(message) = outbox.messages.pop_front()
         {
             let before = out.len();
-            told.put(&parcel, out);
+            encoder.encode(&message, out);
             if out.len() > limits::LINK_STREAM_FRAME_BYTES_MAX {
                 let bytes = out.len() - before;
                 tracing::error!(
                     target: "rollcall_io::links::parcels",
-                    slot = parcel.slot.0,
+                    slot = message.slot.0,
                     bytes,
                     "dropping a peer message that exceeds the size limit"
                 );
                 out.truncate(before);
             }
         }
-        told.end(out);
-        if outbox.parcels.is_empty() && outbox.parcels.capacity() > limits::LANE_BATCH_KEPT_MAX {
-            outbox.parcels = VecDeque::new();
+        encoder.end(out);
+        if outbox.messages.is_empty() && outbox.messages.capacity() > limits::CORE_BATCH_REUSE_MAX {
+            outbox.messages = VecDeque::new();
         }
     }
 
-    fn listen(
+    fn read_stream(
         &self,
         from: &Peer,
         link: u64,
-        heard: &mut Heard,
-        said: &[u8],
-    ) -> Result<(), Unreadable> {
+        decoder: &mut PeerDecoder,
+        bytes: &[u8],
+    ) -> Result<(), MalformedPeerFrame> {
         let node = from.hello.identity.node;
         let inbox = &mut *self.inbox.borrow_mut();
         if !inbox.is_newest(from, link) {
             return Ok(());
         }
-        inbox.bytes += said.len();
-        let read = heard.read(said, |parcel| {
-            let arrival = Arrival::Parcel(node, Box::new(parcel));
+        inbox.bytes += bytes.len();
+        let read = decoder.decode(bytes, |message| {
+            let arrival = PeerArrival::Message(node, Box::new(message));
             inbox.arrivals.push(arrival);
         });
-        self.ringer.ring_if_asleep();
+        self.wake_handle.wake_if_asleep();
         read
     }
 
     fn has_room(&self) -> bool {
         let mut inbox = self.inbox.borrow_mut();
-        let has_room = inbox.arrivals.len() < limits::PARCELS_ARRIVED_MAX
-            && inbox.bytes < limits::PARCELS_ARRIVED_BYTES_MAX;
+        let has_room = inbox.arrivals.len() < limits::PEER_INBOX_MESSAGES_MAX
+            && inbox.bytes < limits::PEER_INBOX_BYTES_MAX;
         inbox.was_full |= !has_room;
         has_room
     }
 }
 
-impl Listener for Rc<Post> {
-    fn up(&self, link: &LinkFacts) {
+impl LinkObserver for Rc<PeerQueues> {
+    fn on_up(&self, link: &LinkInfo) {
         let node = link.hello.identity.node;
         if link.direction == Direction::Out {
-            let outbox = Outbox {
+            let outbox = PeerOutbox {
                 link: link.number,
-                parcels: VecDeque::new(),
+                messages: VecDeque::new(),
             };
             self.outboxes.borrow_mut().insert(node, outbox);
         }
         let mut inbox = self.inbox.borrow_mut();
         if link.direction == Direction::In {
-            inbox.leave_former(&link.hello);
+            inbox.supersede_previous(&link.hello);
         }
-        inbox.arrivals.push(Arrival::Linked(node, link.direction));
-        self.ringer.ring_if_asleep();
+        inbox
+            .arrivals
+            .push(PeerArrival::Linked(node, link.direction));
+        self.wake_handle.wake_if_asleep();
     }
 
-    fn down(&self, link: &LinkFacts, _: &str) {
+    fn on_down(&self, link: &LinkInfo, _: &str) {
         let mut outboxes = self.outboxes.borrow_mut();
         let node = link.hello.identity.node;
         if outboxes.get(&node).is_some_and(|it| it.link == link.number) {
@@ -276,11 +290,11 @@ impl Listener for Rc<Post> {
     }
 }
 
-impl fmt::Debug for Parcels {
+impl fmt::Debug for PeerMessenger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Parcels")
             .field("links", &self.links)
-            .field("kept", &self.kept)
+            .field("kept", &self.peers)
             .finish_non_exhaustive()
     }
 }

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Hello, Meant, Purpose, Reason, Refusal};
+use rollcall_core::cluster::link::{
+    DialTarget, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
+};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
@@ -34,7 +36,7 @@ impl Direction {
 
 /// A snapshot of one link's state.
 #[derive(Clone, Debug)]
-pub struct LinkFacts {
+pub struct LinkInfo {
     /// Numbers this node's links in the order in which they came up.
     pub number: u64,
     /// The peer's hello message.
@@ -42,13 +44,13 @@ pub struct LinkFacts {
     /// Which side dialed.
     pub direction: Direction,
     /// What the link is used for.
-    pub purpose: Purpose,
+    pub purpose: LinkPurpose,
     /// The socket's remote address, which is the relay's if there is one.
     pub address: SocketAddr,
     /// The relaying node, if there is one.
     pub relay: Option<Box<str>>,
     /// Whether the link uses TLS.
-    pub is_sealed: bool,
+    pub is_tls: bool,
     /// How long it has been up.
     pub age: Duration,
     /// Bytes waiting to be sent.
@@ -57,7 +59,7 @@ pub struct LinkFacts {
 
 /// Link counters since the process started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct LinkCounts {
     /// Links that were lost and dialed again.
     pub reconnects: u64,
     /// Bytes sent to other nodes, including over links that have ended.
@@ -74,55 +76,55 @@ pub struct Counts {
 
 /// The links of a node, and their counters.
 #[derive(Debug, Default)]
-pub struct Register {
-    links: Mutex<Links>,
+pub struct LinkTable {
+    links: Mutex<ActiveLinks>,
     reconnects: AtomicU64,
     sent_bytes: AtomicU64,
     received_bytes: AtomicU64,
     unreadable: AtomicU64,
-    refused: [AtomicU64; Reason::ALL.len()],
-    refused_by_peer: [AtomicU64; Reason::ALL.len()],
+    refused: [AtomicU64; LinkRefusalReason::ALL.len()],
+    refused_by_peer: [AtomicU64; LinkRefusalReason::ALL.len()],
 }
 
 #[derive(Debug, Default)]
-struct Links {
+struct ActiveLinks {
     next: u64,
-    up: BTreeMap<u64, Arc<Listed>>,
+    up: BTreeMap<u64, Arc<LinkRecord>>,
 }
 
 #[derive(Debug)]
-struct Listed {
-    facts: LinkFacts,
+struct LinkRecord {
+    info: LinkInfo,
     since: Instant,
     queue_bytes: AtomicUsize,
 }
 
-impl Register {
+impl LinkTable {
     /// All links that are up.
-    pub fn links(&self) -> Vec<LinkFacts> {
+    pub fn links(&self) -> Vec<LinkInfo> {
         let links = self.lock();
-        links.up.values().map(|listed| listed.facts()).collect()
+        links.up.values().map(|record| record.info()).collect()
     }
 
     /// Whether the node is reached through a relay. If so, there is no direct route, even if a
     /// direct link still appears to be up.
-    pub(super) fn is_relayed(&self, meant: &Meant) -> bool {
+    pub(super) fn is_relayed(&self, target: &DialTarget) -> bool {
         let links = self.lock();
-        let mut facts = links.up.values().map(|listed| &listed.facts);
-        facts.any(|facts| facts.relay.is_some() && meant.is(&facts.hello.identity))
+        let mut info = links.up.values().map(|record| &record.info);
+        info.any(|info| info.relay.is_some() && target.matches(&info.hello.identity))
     }
 
     /// A snapshot of the counters.
-    pub fn counts(&self) -> Counts {
-        let by_reason = |counts: &[AtomicU64; Reason::ALL.len()]| {
+    pub fn counts(&self) -> LinkCounts {
+        let by_reason = |counts: &[AtomicU64; LinkRefusalReason::ALL.len()]| {
             let counts = counts.iter().map(|count| count.load(Ordering::Relaxed));
-            Reason::ALL
+            LinkRefusalReason::ALL
                 .iter()
                 .map(|reason| reason.as_str())
                 .zip(counts)
                 .collect()
         };
-        Counts {
+        LinkCounts {
             reconnects: self.reconnects.load(Ordering::Relaxed),
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
             received_bytes: self.received_bytes.load(Ordering::Relaxed),
@@ -134,31 +136,33 @@ impl Register {
 
     /// Lists a link until the returned entry is dropped. Refuses it if the table is full, or if
     /// another incarnation at another address has the same node id.
-    pub(super) fn enter(self: &Arc<Self>, facts: LinkFacts) -> Result<Entry, Refused> {
-        let identity = &facts.hello.identity;
+    pub(super) fn insert(self: &Arc<Self>, info: LinkInfo) -> Result<LinkTableEntry, LinkRejected> {
+        let identity = &info.hello.identity;
         let mut links = self.lock();
         if links.up.len() >= limits::LINKS_MAX {
-            return Err(Refused::Full);
+            return Err(LinkRejected::Full);
         }
-        for listed in links.up.values() {
-            let other = &listed.facts.hello.identity;
-            let is_apart = other.incarnation != identity.incarnation
+        for record in links.up.values() {
+            let other = &record.info.hello.identity;
+            let is_other_process = other.incarnation != identity.incarnation
                 && other.advertised.links != identity.advertised.links;
-            if other.node == identity.node && is_apart {
-                return Err(Refused::Twin(Refusal::twin(other, identity)));
+            if other.node == identity.node && is_other_process {
+                return Err(LinkRejected::Twin(LinkRefusal::duplicate_node_id(
+                    other, identity,
+                )));
             }
         }
         let number = links.next;
         links.next += 1;
-        let listed = Arc::new(Listed {
-            facts: LinkFacts { number, ..facts },
+        let record = Arc::new(LinkRecord {
+            info: LinkInfo { number, ..info },
             since: Clock::monotonic(),
             queue_bytes: AtomicUsize::new(0),
         });
-        links.up.insert(number, Arc::clone(&listed));
-        Ok(Entry {
-            register: Arc::clone(self),
-            listed,
+        links.up.insert(number, Arc::clone(&record));
+        Ok(LinkTableEntry {
+            table: Arc::clone(self),
+            record,
         })
     }
 
@@ -166,91 +170,93 @@ impl Register {
         self.reconnects.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn count_refused(&self, reason: Reason) {
+    pub(super) fn count_refused(&self, reason: LinkRefusalReason) {
         count(&self.refused, reason);
     }
 
-    pub(super) fn count_refused_by_peer(&self, reason: Reason) {
+    pub(super) fn count_refused_by_peer(&self, reason: LinkRefusalReason) {
         count(&self.refused_by_peer, reason);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Links> {
+    fn lock(&self) -> MutexGuard<'_, ActiveLinks> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn count(counts: &[AtomicU64; Reason::ALL.len()], reason: Reason) {
-    let place = Reason::ALL.iter().position(|known| *known == reason);
-    let place = place.expect("all reasons are among all");
-    counts[place].fetch_add(1, Ordering::Relaxed);
+fn count(counts: &[AtomicU64; LinkRefusalReason::ALL.len()], reason: LinkRefusalReason) {
+    let index = LinkRefusalReason::ALL
+        .iter()
+        .position(|candidate| *candidate == reason);
+    let index = index.expect("all reasons are among all");
+    counts[index].fetch_add(1, Ordering::Relaxed);
 }
 
-impl Listed {
-    fn facts(&self) -> LinkFacts {
-        LinkFacts {
+impl LinkRecord {
+    fn info(&self) -> LinkInfo {
+        LinkInfo {
             age: Clock::monotonic().since(self.since),
             queue_bytes: self.queue_bytes.load(Ordering::Relaxed),
-            ..self.facts.clone()
+            ..self.info.clone()
         }
     }
 }
 
 /// Why a link was not added to the table.
 #[derive(Debug)]
-pub(super) enum Refused {
+pub(super) enum LinkRejected {
     /// There are too many links.
     Full,
     /// Another node has the same id.
-    Twin(Refusal),
+    Twin(LinkRefusal),
 }
 
 /// A link's entry in the table, removed on drop.
 #[derive(Debug)]
-pub(super) struct Entry {
-    register: Arc<Register>,
-    listed: Arc<Listed>,
+pub(super) struct LinkTableEntry {
+    table: Arc<LinkTable>,
+    record: Arc<LinkRecord>,
 }
 
-impl Entry {
-    pub(super) fn facts(&self) -> LinkFacts {
-        self.listed.facts()
+impl LinkTableEntry {
+    pub(super) fn info(&self) -> LinkInfo {
+        self.record.info()
     }
 
     pub(super) fn number(&self) -> u64 {
-        self.listed.facts.number
+        self.record.info.number
     }
 
     /// Whether this link is direct although the peer is currently reached through a relay.
-    pub(super) fn has_lost_its_way(&self) -> bool {
-        let facts = &self.listed.facts;
-        let node = Meant::Node {
-            node: facts.hello.identity.node,
+    pub(super) fn is_bypassed(&self) -> bool {
+        let info = &self.record.info;
+        let node = DialTarget::Node {
+            node: info.hello.identity.node,
             incarnation: None,
         };
-        facts.relay.is_none() && self.register.is_relayed(&node)
+        info.relay.is_none() && self.table.is_relayed(&node)
     }
 
-    pub(super) fn queue_is(&self, bytes: usize) {
-        self.listed.queue_bytes.store(bytes, Ordering::Relaxed);
+    pub(super) fn set_queue_bytes(&self, bytes: usize) {
+        self.record.queue_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub(super) fn count_sent(&self, bytes: usize) {
-        let sent = &self.register.sent_bytes;
+        let sent = &self.table.sent_bytes;
         sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub(super) fn count_received(&self, bytes: usize) {
-        let received = &self.register.received_bytes;
+        let received = &self.table.received_bytes;
         received.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub(super) fn count_unreadable(&self) {
-        self.register.unreadable.fetch_add(1, Ordering::Relaxed);
+        self.table.unreadable.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-impl Drop for Entry {
+impl Drop for LinkTableEntry {
     fn drop(&mut self) {
-        self.register.lock().up.remove(&self.number());
+        self.table.lock().up.remove(&self.number());
     }
 }

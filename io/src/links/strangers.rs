@@ -5,48 +5,51 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
-use crate::wire::Wire;
+use crate::wire::PeerSocket;
 use rollcall_core::limits;
 
 /// An unauthenticated connection whose handshake is in progress.
-pub(super) struct Stranger {
+pub(super) struct PendingHandshake {
     pub(super) from: SocketAddr,
-    pub(super) wire: Rc<Wire>,
+    pub(super) socket: Rc<PeerSocket>,
 }
 
 /// All handshakes in progress, in order of arrival.
 #[derive(Default)]
-pub(super) struct Strangers {
-    came: u64,
-    here: BTreeMap<u64, Stranger>,
+pub(super) struct PendingHandshakes {
+    last_number: u64,
+    by_number: BTreeMap<u64, PendingHandshake>,
 }
 
-impl Strangers {
+impl PendingHandshakes {
     /// Adds a handshake. Returns its number, and the one evicted for it, if any.
-    pub(super) fn enter(&mut self, stranger: Stranger) -> (u64, Option<Stranger>) {
-        let given_way = (self.here.len() >= limits::LINK_HANDSHAKES_MAX)
-            .then(|| self.most_crowded())
+    pub(super) fn insert(
+        &mut self,
+        handshake: PendingHandshake,
+    ) -> (u64, Option<PendingHandshake>) {
+        let evicted = (self.by_number.len() >= limits::LINK_HANDSHAKES_MAX)
+            .then(|| self.eviction_candidate())
             .flatten()
-            .and_then(|number| self.here.remove(&number));
-        self.came += 1;
-        self.here.insert(self.came, stranger);
-        (self.came, given_way)
+            .and_then(|number| self.by_number.remove(&number));
+        self.last_number += 1;
+        self.by_number.insert(self.last_number, handshake);
+        (self.last_number, evicted)
     }
 
     /// Removes a finished handshake. Returns false if it was already evicted.
-    pub(super) fn leave(&mut self, number: u64) -> bool {
-        self.here.remove(&number).is_some()
+    pub(super) fn remove(&mut self, number: u64) -> bool {
+        self.by_number.remove(&number).is_some()
     }
 
     /// The oldest handshake of the address with the most.
-    fn most_crowded(&self) -> Option<u64> {
-        let mut of: BTreeMap<IpAddr, (usize, u64)> = BTreeMap::new();
-        for (&number, stranger) in self.here.iter().rev() {
-            let (count, first) = of.entry(stranger.from.ip()).or_default();
+    fn eviction_candidate(&self) -> Option<u64> {
+        let mut by_address: BTreeMap<IpAddr, (usize, u64)> = BTreeMap::new();
+        for (&number, handshake) in self.by_number.iter().rev() {
+            let (count, first) = by_address.entry(handshake.from.ip()).or_default();
             *count += 1;
             *first = number;
         }
-        let most = of.into_values().max_by_key(|&(count, _)| count)?;
+        let most = by_address.into_values().max_by_key(|&(count, _)| count)?;
         Some(most.1)
     }
 }

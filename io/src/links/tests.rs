@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
 use rollcall_core::cluster::link::{
-    Advertised, Frame, HEAD_BYTES, Handshake, Hello, Identity, Kind, Protocols, Reason, Roles,
-    Secret,
+    Advertised, HEADER_BYTES, Handshake, Hello, LinkFrame, LinkFrameKind, LinkRefusalReason,
+    NodeIdentity, ProtocolRange, Roles, Secret,
 };
 
 use socket2::{Domain, Socket, Type};
 
 use super::*;
-use crate::executor::{self, Ringer};
+use crate::executor::{self, WakeHandle};
 use crate::listener;
 use crate::tls::LinkTls;
 
 mod tls;
 
-const ECHO: Topic = Topic(1);
-const SLOW: Topic = Topic(2);
+const ECHO: LinkTopic = LinkTopic(1);
+const SLOW: LinkTopic = LinkTopic(2);
 pub(super) const SECRET: &[u8] = b"correct-horse-battery";
 const SOON: Duration = Duration::from_secs(10);
 
@@ -28,8 +28,8 @@ const SOON: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Echo(Cell<usize>);
 
-impl Service for Echo {
-    fn answer(&self, _: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply {
+impl LinkService for Echo {
+    fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         Box::pin(async move {
             match topic {
                 ECHO => Some(body),
@@ -42,14 +42,14 @@ impl Service for Echo {
         })
     }
 
-    fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {
         self.0.set(self.0.get() + 1);
     }
 }
 
-pub(super) fn identity(node: u64, address: SocketAddr) -> Identity {
+pub(super) fn identity(node: u64, address: SocketAddr) -> NodeIdentity {
     static LIVES: AtomicU64 = AtomicU64::new(1);
-    Identity {
+    NodeIdentity {
         cluster: "prod".into(),
         cluster_id: None,
         generation: 0,
@@ -57,7 +57,7 @@ pub(super) fn identity(node: u64, address: SocketAddr) -> Identity {
         name: format!("n{node}").into(),
         incarnation: LIVES.fetch_add(1, Ordering::Relaxed),
         roles: Roles::ALL,
-        protocols: Protocols::OURS,
+        protocols: ProtocolRange::SUPPORTED,
         advertised: Advertised {
             links: address.to_string().into(),
             clients: None,
@@ -70,29 +70,34 @@ pub(super) fn secret(text: &[u8]) -> Option<Secret> {
 }
 
 /// A node that listens.
-struct Node {
-    local: Arc<Local>,
+struct TestLinkNode {
+    local: Arc<LinkEndpoint>,
     links: Links,
     service: Rc<Echo>,
     address: SocketAddr,
 }
 
-impl Node {
+impl TestLinkNode {
     fn start(id: u64) -> Self {
         Self::with(id, SECRET)
     }
 
     fn with(id: u64, text: &[u8]) -> Self {
-        Self::speaking(id, text, None)
+        Self::with_tls(id, text, None)
     }
 
-    fn speaking(id: u64, text: &[u8], tls: Option<LinkTls>) -> Self {
+    fn with_tls(id: u64, text: &[u8], tls: Option<LinkTls>) -> Self {
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
-        let local = Local::new(identity(id, bound.address), secret(text), tls);
+        let local = LinkEndpoint::new(identity(id, bound.address), secret(text), tls);
         let service = Rc::new(Echo::default());
-        let links = Links::start(&local, Purpose::RAFT, Rc::clone(&service) as _, Vec::new());
-        Door::open(&local, bound.listeners).expect("a listener");
+        let links = Links::start(
+            &local,
+            LinkPurpose::RAFT,
+            Rc::clone(&service) as _,
+            Vec::new(),
+        );
+        PeerListener::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
             links: links.expect("a descriptor"),
@@ -101,12 +106,12 @@ impl Node {
         }
     }
 
-    fn keep(&self, other: &Self) {
-        self.links.keep(&other.address.to_string());
+    fn connect_to(&self, other: &Self) {
+        self.links.maintain(&other.address.to_string());
     }
 
-    fn refused(&self, reason: Reason) -> u64 {
-        self.local.register().counts().refused[reason.as_str()]
+    fn refused(&self, reason: LinkRefusalReason) -> u64 {
+        self.local.link_table().counts().refused[reason.as_str()]
     }
 
     async fn reaches(&self, node: u64) {
@@ -114,44 +119,47 @@ impl Node {
     }
 }
 
-pub(super) async fn until(is_so: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let started = Clock::monotonic();
-    while !is_so() {
+    while !condition() {
         assert!(Clock::monotonic().since(started) < 3 * SOON, "never so");
         rt::sleep(Duration::from_millis(2)).await;
     }
 }
 
 pub(super) fn run<T: Future<Output = ()> + 'static>(test: impl FnOnce() -> T) {
-    let ringer = Ringer::new().expect("a descriptor");
-    let ended = executor::run_control(&ringer, |_| test());
+    let wake_handle = WakeHandle::new().expect("a descriptor");
+    let ended = executor::run_control(&wake_handle, |_| test());
     ended.expect("an executor");
 }
 
 #[test]
-fn a_request_finds_its_reply_and_one_that_has_none_says_so() {
+fn a_request_gets_its_reply_or_an_error() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        let early = one.links.ask(NodeId(2), ECHO, b"early", SOON).await;
-        one.keep(&other);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        let early = one.links.request(NodeId(2), ECHO, b"early", SOON).await;
+        one.connect_to(&other);
         one.reaches(2).await;
         let large = vec![7; 3 << 20];
 
-        let reply = one.links.ask(NodeId(2), ECHO, &large, SOON).await;
-        let unserved = one.links.ask(NodeId(2), Topic(9), b"", SOON).await;
+        let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;
+        let unserved = one.links.request(NodeId(2), LinkTopic(9), b"", SOON).await;
         let slow = one
             .links
-            .ask(NodeId(2), SLOW, b"", Duration::from_millis(20))
+            .request(NodeId(2), SLOW, b"", Duration::from_millis(20))
             .await;
         let long = vec![0; limits::LINK_FRAME_BYTES_MAX + 1];
-        let long = one.links.tell(NodeId(2), ECHO, &long);
-        one.links.tell(NodeId(2), ECHO, b"heard").expect("room");
+        let long = one.links.notify(NodeId(2), ECHO, &long);
+        one.links.notify(NodeId(2), ECHO, b"heard").expect("room");
         until(|| other.service.0.get() == 1).await;
 
-        assert_eq!(early, Err(AskError::Unsent(SendError::NotConnected)));
+        assert_eq!(
+            early,
+            Err(LinkRequestError::Unsent(SendError::NotConnected))
+        );
         assert_eq!(reply, Ok(large));
-        assert_eq!(unserved, Err(AskError::Unserved));
-        assert_eq!(slow, Err(AskError::Silent));
+        assert_eq!(unserved, Err(LinkRequestError::Unserved));
+        assert_eq!(slow, Err(LinkRequestError::TimedOut));
         assert!(matches!(long, Err(SendError::TooLong { .. })));
     });
 }
@@ -159,14 +167,14 @@ fn a_request_finds_its_reply_and_one_that_has_none_says_so() {
 #[test]
 fn what_was_sent_is_counted_also_when_its_link_has_ended() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        one.keep(&other);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        one.connect_to(&other);
         one.reaches(2).await;
-        let sent = |node: &Node| node.local.register().counts().sent_bytes;
+        let sent = |node: &TestLinkNode| node.local.link_table().counts().sent_bytes;
         let large = vec![7; 3 << 20];
 
-        let reply = one.links.ask(NodeId(2), ECHO, &large, SOON).await;
-        one.links.let_go(&other.address.to_string());
+        let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;
+        one.links.release(&other.address.to_string());
         until(|| one.links.nodes().is_empty() && other.links.nodes().is_empty()).await;
 
         assert_eq!(reply, Ok(large));
@@ -194,52 +202,56 @@ fn silent_address() -> (Socket, SocketAddr, Vec<Socket>) {
 }
 
 #[test]
-fn a_node_to_which_there_is_no_way_is_reached_through_another_that_knows_it() {
+fn an_unreachable_node_is_reached_through_a_relay() {
     run(|| async {
-        let (one, relay, other) = (Node::start(1), Node::start(3), Node::start(2));
-        one.keep(&relay);
-        relay.keep(&other);
+        let (one, relay, other) = (
+            TestLinkNode::start(1),
+            TestLinkNode::start(3),
+            TestLinkNode::start(2),
+        );
+        one.connect_to(&relay);
+        relay.connect_to(&other);
         one.reaches(3).await;
         relay.reaches(2).await;
-        let meant = |node| Meant::Node {
+        let target = |node| DialTarget::Node {
             node: NodeId(node),
             incarnation: None,
         };
 
         let silent = silent_address();
         let address = silent.1.to_string();
-        one.links.keep_to(&address, meant(2));
+        one.links.maintain_to(&address, target(2));
         one.reaches(2).await;
-        let reply = one.links.ask(NodeId(2), ECHO, b"around", SOON).await;
-        let nowhere = super::relay::find_way(&one.local, &meant(9)).await;
+        let reply = one.links.request(NodeId(2), ECHO, b"around", SOON).await;
+        let nowhere = super::relay::find_route(&one.local, &target(9)).await;
 
         assert_eq!(reply.as_deref(), Ok(&b"around"[..]));
-        let listed = |node: &Node, purpose| {
-            let links = node.local.register().links();
+        let listed = |node: &TestLinkNode, purpose| {
+            let links = node.local.link_table().links();
             links
                 .into_iter()
                 .find(|link| link.purpose == purpose && link.hello.identity.node != NodeId(3))
         };
-        let relayed = listed(&one, Purpose::RAFT).and_then(|link| link.relay);
+        let relayed = listed(&one, LinkPurpose::RAFT).and_then(|link| link.relay);
         assert_eq!(relayed.as_deref(), Some("n3"));
-        assert!(listed(&relay, Purpose::RELAY).is_some());
+        assert!(listed(&relay, LinkPurpose::RELAY).is_some());
         assert!(nowhere.is_none());
-        one.links.let_go(&address);
-        until(|| listed(&relay, Purpose::RELAY).is_none()).await;
+        one.links.release(&address);
+        until(|| listed(&relay, LinkPurpose::RELAY).is_none()).await;
     });
 }
 
 #[test]
-fn the_dialled_side_asks_over_the_link_that_it_was_given() {
+fn the_accepting_side_sends_requests_over_the_same_link() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        one.keep(&other);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        one.connect_to(&other);
         other.reaches(1).await;
 
-        let reply = other.links.ask(NodeId(1), ECHO, b"back", SOON).await;
+        let reply = other.links.request(NodeId(1), ECHO, b"back", SOON).await;
 
         assert_eq!(reply.as_deref(), Ok(&b"back"[..]));
-        let links = other.local.register().links();
+        let links = other.local.link_table().links();
         assert_eq!(links.len(), 1);
         assert_eq!(links[0].direction, Direction::In);
         assert_eq!(&*links[0].hello.identity.name, "n1");
@@ -247,77 +259,89 @@ fn the_dialled_side_asks_over_the_link_that_it_was_given() {
 }
 
 #[test]
-fn a_link_that_is_let_go_fails_what_waits_and_one_that_is_lost_is_dialled_again() {
+fn a_closed_link_fails_its_requests_and_is_redialed() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        one.keep(&other);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        one.connect_to(&other);
         one.reaches(2).await;
         let links = one.links.clone();
         let outcome = Rc::new(RefCell::new(None));
-        let said = Rc::clone(&outcome);
+        let result = Rc::clone(&outcome);
         rt::spawn(async move {
-            let reply = links.ask(NodeId(2), SLOW, b"", SOON).await;
-            said.replace(Some(reply));
+            let reply = links.request(NodeId(2), SLOW, b"", SOON).await;
+            result.replace(Some(reply));
         });
         rt::sleep(Duration::from_millis(20)).await;
 
         let lost = one.links.link_to(NodeId(2)).expect("up");
-        lost.end(link::End::LetGo);
-        until(|| *outcome.borrow() == Some(Err(AskError::Ended))).await;
-        until(|| one.local.register().counts().reconnects == 1).await;
+        lost.end(link::LinkEnd::Released);
+        until(|| *outcome.borrow() == Some(Err(LinkRequestError::Ended))).await;
+        until(|| one.local.link_table().counts().reconnects == 1).await;
         one.reaches(2).await;
-        one.links.let_go(&other.address.to_string());
+        one.links.release(&other.address.to_string());
         until(|| one.links.nodes().is_empty() && other.links.nodes().is_empty()).await;
 
-        assert!(one.local.register().links().is_empty());
+        assert!(one.local.link_table().links().is_empty());
     });
 }
 
 #[test]
-fn a_link_that_is_refused_at_once_is_none_that_was_lost() {
+fn an_immediately_refused_link_is_not_a_reconnect() {
     run(|| async {
-        let one = Node::start(1);
+        let one = TestLinkNode::start(1);
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
         // This node completes the handshake but serves no purpose.
-        let local = Local::new(identity(2, bound.address), secret(SECRET), None);
-        Door::open(&local, bound.listeners).expect("a listener");
+        let local = LinkEndpoint::new(identity(2, bound.address), secret(SECRET), None);
+        PeerListener::open(&local, bound.listeners).expect("a listener");
 
-        one.links.keep(&bound.address.to_string());
-        let refused = || local.register().counts().refused.into_values().sum::<u64>();
+        one.links.maintain(&bound.address.to_string());
+        let refused = || {
+            local
+                .link_table()
+                .counts()
+                .refused
+                .into_values()
+                .sum::<u64>()
+        };
         until(|| refused() >= 4).await;
 
-        assert_eq!(one.local.register().counts().reconnects, 0);
+        assert_eq!(one.local.link_table().counts().reconnects, 0);
     });
 }
 
 #[test]
 fn a_link_lands_on_the_executor_of_its_purpose() {
     run(|| async {
-        let one = Node::start(1);
+        let one = TestLinkNode::start(1);
         let address = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = address.expect("a free port");
-        let local = Local::new(identity(2, bound.address), secret(SECRET), None);
+        let local = LinkEndpoint::new(identity(2, bound.address), secret(SECRET), None);
         let (ready, is_ready) = mpsc::sync_channel(1);
         let on_core = Arc::clone(&local);
         let seats = executor::plan_cores(Some(1), &executor::available_cpus()).expect("a CPU");
-        let core = executor::start_core(&seats[0], move |mut bell| async move {
+        let core = executor::start_core(&seats[0], move |mut wakeup| async move {
             let service = Rc::new(Echo::default());
-            let started = Links::start(&on_core, Purpose::RAFT, Rc::clone(&service) as _, vec![]);
+            let started = Links::start(
+                &on_core,
+                LinkPurpose::RAFT,
+                Rc::clone(&service) as _,
+                vec![],
+            );
             let _links = started.expect("a descriptor");
             ready.send(()).expect("the test waits");
             while service.0.get() == 0 {
-                bell.pass(Clock::monotonic()).await;
+                wakeup.yield_turn(Clock::monotonic()).await;
             }
         });
         let core = core.expect("an executor");
         is_ready.recv().expect("it starts");
-        Door::open(&local, bound.listeners).expect("a listener");
+        PeerListener::open(&local, bound.listeners).expect("a listener");
 
-        one.links.keep(&bound.address.to_string());
+        one.links.maintain(&bound.address.to_string());
         one.reaches(2).await;
-        let reply = one.links.ask(NodeId(2), ECHO, b"there", SOON).await;
-        one.links.tell(NodeId(2), ECHO, b"stop").expect("room");
+        let reply = one.links.request(NodeId(2), ECHO, b"there", SOON).await;
+        one.links.notify(NodeId(2), ECHO, b"stop").expect("room");
 
         assert_eq!(reply.as_deref(), Ok(&b"there"[..]));
         let ended = rt::spawn_blocking(move || core.join().is_ok()).await;
@@ -326,49 +350,53 @@ fn a_link_lands_on_the_executor_of_its_purpose() {
 }
 
 #[test]
-fn who_knows_another_secret_and_who_speaks_rubbish_is_counted_and_the_others_stay() {
+fn a_wrong_secret_and_garbage_are_counted_and_other_links_stay() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        one.keep(&other);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        one.connect_to(&other);
         one.reaches(2).await;
-        let since = one.local.register().links()[0].address;
+        let since = one.local.link_table().links()[0].address;
 
-        let stranger = Node::with(3, b"another-secret-of-16");
-        stranger.keep(&other);
+        let intruder = TestLinkNode::with(3, b"another-secret-of-16");
+        intruder.connect_to(&other);
         for bytes in [&b"GET / HTTP/1.1\r\n\r\nand some more\r\n"[..], &[255; 64]] {
             let mut rubbish = TcpStream::connect(other.address).expect("it listens");
             rubbish.write_all(bytes).expect("a fresh socket");
-            let told = rt::spawn_blocking(move || rubbish.read(&mut [0; 64])).await;
+            let response = rt::spawn_blocking(move || rubbish.read(&mut [0; 64])).await;
             assert!(
-                matches!(told.expect("no panic"), Ok(0) | Err(_)),
+                matches!(response.expect("no panic"), Ok(0) | Err(_)),
                 "nothing is told"
             );
         }
 
-        until(|| other.refused(Reason::Secret) >= 1 && other.refused(Reason::Rubbish) == 2).await;
-        until(|| stranger.local.register().counts().refused_by_peer["secret"] >= 1).await;
-        let links = one.local.register().links();
+        until(|| {
+            other.refused(LinkRefusalReason::Secret) >= 1
+                && other.refused(LinkRefusalReason::Protocol) == 2
+        })
+        .await;
+        until(|| intruder.local.link_table().counts().refused_by_peer["secret"] >= 1).await;
+        let links = one.local.link_table().links();
         assert_eq!((links.len(), links[0].address), (1, since));
-        assert!(stranger.links.nodes().is_empty());
+        assert!(intruder.links.nodes().is_empty());
     });
 }
 
 #[test]
-fn strangers_that_say_nothing_hold_no_place_against_a_node() {
+fn silent_connections_cannot_lock_out_a_node() {
     run(|| async {
-        let (one, two) = (Node::start(1), Node::start(2));
+        let (one, two) = (TestLinkNode::start(1), TestLinkNode::start(2));
         let connect = || TcpStream::connect(two.address).expect("it listens");
         let silent: Vec<_> = (0..2 * limits::LINK_HANDSHAKES_MAX)
             .map(|_| connect())
             .collect();
         let too_many = limits::LINK_HANDSHAKES_MAX as u64;
-        until(|| two.refused(Reason::Full) >= too_many).await;
+        until(|| two.refused(LinkRefusalReason::Full) >= too_many).await;
 
-        one.keep(&two);
+        one.connect_to(&two);
 
         one.reaches(2).await;
         assert_eq!(
-            two.refused(Reason::Silence),
+            two.refused(LinkRefusalReason::Timeout),
             0,
             "nobody had to wait for that"
         );
@@ -379,29 +407,46 @@ fn strangers_that_say_nothing_hold_no_place_against_a_node() {
 #[test]
 fn two_nodes_with_one_id_are_not_both_taken() {
     run(|| async {
-        let (one, first, second) = (Node::start(1), Node::start(2), Node::start(2));
-        one.keep(&first);
+        let (one, first, second) = (
+            TestLinkNode::start(1),
+            TestLinkNode::start(2),
+            TestLinkNode::start(2),
+        );
+        one.connect_to(&first);
         one.reaches(2).await;
 
-        second.keep(&one);
-        second.keep(&first);
+        second.connect_to(&one);
+        second.connect_to(&first);
 
-        until(|| one.refused(Reason::Twin) >= 1 && first.refused(Reason::Twin) >= 1).await;
-        assert_eq!(one.local.register().links().len(), 1);
-        until(|| second.local.register().counts().refused_by_peer["twin"] >= 2).await;
+        until(|| {
+            one.refused(LinkRefusalReason::DuplicateNodeId) >= 1
+                && first.refused(LinkRefusalReason::DuplicateNodeId) >= 1
+        })
+        .await;
+        assert_eq!(one.local.link_table().links().len(), 1);
+        until(|| second.local.link_table().counts().refused_by_peer["twin"] >= 2).await;
     });
 }
 
 #[test]
 fn a_node_that_finds_itself_dials_no_more_and_a_purpose_that_nobody_serves_is_refused() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        one.keep(&one);
-        let presence = Links::start(&one.local, Purpose(77), Rc::new(Nobody), Vec::new());
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        one.connect_to(&one);
+        let presence = Links::start(
+            &one.local,
+            LinkPurpose(77),
+            Rc::new(NullLinkService),
+            Vec::new(),
+        );
         let presence = presence.expect("a descriptor");
-        presence.keep(&other.address.to_string());
+        presence.maintain(&other.address.to_string());
 
-        until(|| one.refused(Reason::Myself) == 1 && other.refused(Reason::Unserved) >= 1).await;
+        until(|| {
+            one.refused(LinkRefusalReason::SelfConnection) == 1
+                && other.refused(LinkRefusalReason::Unserved) >= 1
+        })
+        .await;
         assert!(one.links.nodes().is_empty());
     });
 }
@@ -412,8 +457,8 @@ fn deaf(address: SocketAddr) -> TcpStream {
     let mut out = Vec::new();
     let hello = Hello {
         identity: identity(3, "10.0.0.3:9614".parse().expect("an address")),
-        meant: Meant::Address("".into()),
-        purpose: Purpose::RAFT,
+        target: DialTarget::Address("".into()),
+        purpose: LinkPurpose::RAFT,
         highest_stamp: 0,
         wall_ms: Clock::now().wall_ms,
     };
@@ -440,7 +485,7 @@ fn deaf(address: SocketAddr) -> TcpStream {
 #[test]
 fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
     run(|| async {
-        let one = Node::start(1);
+        let one = TestLinkNode::start(1);
         let address = one.address;
         let socket = rt::spawn_blocking(move || deaf(address))
             .await
@@ -450,18 +495,18 @@ fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
 
         let mut queued = 0;
         let full = loop {
-            match one.links.tell(NodeId(3), ECHO, &body) {
+            match one.links.notify(NodeId(3), ECHO, &body) {
                 Ok(()) => queued += body.len(),
                 Err(error) => break error,
             }
         };
-        let listed = one.local.register().links()[0].queue_bytes;
-        let asked = one.links.ask(NodeId(3), ECHO, &body, SOON).await;
+        let listed = one.local.link_table().links()[0].queue_bytes;
+        let requested = one.links.request(NodeId(3), ECHO, &body, SOON).await;
         until(|| one.links.nodes().is_empty()).await;
 
         assert_eq!(full, SendError::Full);
         assert!(queued <= limits::LINK_QUEUE_BYTES_MAX && listed >= queued);
-        assert_eq!(asked, Err(AskError::Unsent(SendError::Full)));
+        assert_eq!(requested, Err(LinkRequestError::Unsent(SendError::Full)));
         drop(socket);
     });
 }
@@ -469,8 +514,8 @@ fn a_peer_that_takes_nothing_fills_a_bounded_queue_and_is_cut() {
 #[test]
 fn a_frame_that_is_too_long_or_broken_ends_its_link_alone() {
     run(|| async {
-        let (one, other) = (Node::start(1), Node::start(2));
-        other.keep(&one);
+        let (one, other) = (TestLinkNode::start(1), TestLinkNode::start(2));
+        other.connect_to(&one);
         let address = one.address;
         for flipped in [3, 8] {
             let mut socket = rt::spawn_blocking(move || deaf(address))
@@ -478,16 +523,16 @@ fn a_frame_that_is_too_long_or_broken_ends_its_link_alone() {
                 .expect("no panic");
             one.reaches(3).await;
             let mut frame = Vec::new();
-            Frame::bare(1, Kind::Alive).encode(&mut frame);
+            LinkFrame::bare(1, LinkFrameKind::Heartbeat).encode(&mut frame);
             frame[flipped] ^= 0x80;
-            assert_eq!(frame.len(), HEAD_BYTES);
+            assert_eq!(frame.len(), HEADER_BYTES);
 
             socket.write_all(&frame).expect("it reads");
 
             until(|| !one.links.is_up(NodeId(3))).await;
         }
         one.reaches(2).await;
-        let reply = one.links.ask(NodeId(2), ECHO, b"still", SOON).await;
+        let reply = one.links.request(NodeId(2), ECHO, b"still", SOON).await;
         assert_eq!(reply.as_deref(), Ok(&b"still"[..]));
     });
 }

@@ -11,27 +11,29 @@ use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
 use crate::listener;
-use crate::seldom::Seldom;
+use crate::seldom::LogLimiter;
 
-use super::speech::Speech;
-use super::{Admission, Connection, Deadline, Framing, Key, Net, Refusal, Service};
+use super::speech::ConnectionTls;
+use super::{
+    Admission, AdmissionError, Deadline, FrameService, Framing, Net, NetConnection, SocketKey,
+};
 
 /// At most one refusal is logged per interval.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether this core is accepting, and the limits that it applies.
-pub(super) struct Accepting {
+pub(super) struct AcceptControl {
     admission: Arc<Admission>,
-    state: State,
-    refusal_log: Seldom,
+    state: AcceptState,
+    refusal_log: LogLimiter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Accepts,
+enum AcceptState {
+    Accepting,
     /// The process lacks descriptors or memory. Accepting resumes at `retry_at`, or when a
     /// connection of this core ends.
-    Lacking {
+    OutOfResources {
         retry_at: Instant,
     },
     /// The table is full. Accepting resumes when a connection ends.
@@ -39,27 +41,27 @@ enum State {
     Stopped,
 }
 
-impl Accepting {
+impl AcceptControl {
     pub(super) fn new(admission: Arc<Admission>) -> Self {
         Self {
             admission,
-            state: State::Accepts,
-            refusal_log: Seldom::new(1, REFUSAL_LOG_INTERVAL),
+            state: AcceptState::Accepting,
+            refusal_log: LogLimiter::new(1, REFUSAL_LOG_INTERVAL),
         }
     }
 
     pub(super) fn stop(&mut self) {
-        self.state = State::Stopped;
+        self.state = AcceptState::Stopped;
     }
 
     pub(super) fn retry_at(&self) -> Option<Instant> {
         match self.state {
-            State::Lacking { retry_at } => Some(retry_at),
+            AcceptState::OutOfResources { retry_at } => Some(retry_at),
             _ => None,
         }
     }
 
-    fn log_refusal(&self, now: Instant, peer: SocketAddr, refusal: Refusal) {
+    fn log_refusal(&self, now: Instant, peer: SocketAddr, refusal: AdmissionError) {
         let Some(suppressed) = self.refusal_log.allow_at(now) else {
             return;
         };
@@ -70,39 +72,39 @@ impl Accepting {
 
 impl<F: Framing> Net<F> {
     /// Takes over a connection that was accepted elsewhere, with the bytes already read from it.
-    pub fn adopt<S: Service<F>>(&mut self, socket: OwnedFd, unread: &[u8], service: &mut S) {
+    pub fn adopt<S: FrameService<F>>(&mut self, socket: OwnedFd, unread: &[u8], service: &mut S) {
         let Some(key) = self.on_accepted(socket, service) else {
             return;
         };
         if let Some(connection) = self.slots.find(key) {
             // The previous owner has established that it is plaintext.
-            connection.speech = Speech::Plain;
+            connection.tls_mode = ConnectionTls::Plain;
             connection.partial.extend_from_slice(unread);
             self.partial_bytes += connection.partial.capacity();
             self.offer_again(key, service);
         }
     }
 
-    pub(super) fn on_accepted<S: Service<F>>(
+    pub(super) fn on_accepted<S: FrameService<F>>(
         &mut self,
         socket: OwnedFd,
         service: &mut S,
-    ) -> Option<Key> {
+    ) -> Option<SocketKey> {
         // `None` if the client has already reset it.
         let (peer, local) = addresses(&socket)?;
-        self.untaken.note_accepted(self.now);
-        if self.slots.is_full() || self.accepting.state == State::Stopped {
+        self.deferred_closes.note_accepted(self.now);
+        if self.slots.is_full() || self.accepting.state == AcceptState::Stopped {
             let limit = self.settings.connections_max;
-            self.refuse(&socket, peer, Refusal::Connections { limit });
+            self.refuse(&socket, peer, AdmissionError::Connections { limit });
             return None;
         }
         if let Err(refusal) = self.accepting.admission.enter(peer.ip()) {
             self.refuse(&socket, peer, refusal);
             return None;
         }
-        let mut connection = Connection::new(peer, self.now);
+        let mut connection = NetConnection::new(peer, self.now);
         if self.settings.tls.is_some() {
-            connection.speech = Speech::Unheard;
+            connection.tls_mode = ConnectionTls::Undetected;
         }
         let key = self.slots.insert(connection);
         // This fails only for a dead socket, whose end is reported soon.
@@ -119,61 +121,61 @@ impl<F: Framing> Net<F> {
         self.schedule(key, Deadline::Idle);
         self.update_reading(key);
         if self.slots.is_full() {
-            self.accepting.state = State::Full;
+            self.accepting.state = AcceptState::Full;
             self.transport.accept(false);
-            self.take_unheard_ends();
+            self.finish_stall_recovery();
         }
         Some(key)
     }
 
     /// Resets the connection, so that the client tries another node at once.
-    pub(super) fn refuse(&mut self, socket: &OwnedFd, peer: SocketAddr, refusal: Refusal) {
+    pub(super) fn refuse(&mut self, socket: &OwnedFd, peer: SocketAddr, refusal: AdmissionError) {
         match refusal {
-            Refusal::Connections { .. } => self.traffic.refused += 1,
-            Refusal::Some { .. } => self.traffic.refused_of_address += 1,
+            AdmissionError::Connections { .. } => self.traffic.refused += 1,
+            AdmissionError::PerKey { .. } => self.traffic.refused_of_address += 1,
         }
-        self.take_unheard_ends();
+        self.finish_stall_recovery();
         // If this fails, the client sees a normal close and reacts the same way.
         let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
         self.accepting.log_refusal(self.now, peer, refusal);
     }
 
     pub(super) fn on_accept_stopped(&mut self, error: &io::Error) {
-        if self.accepting.state == State::Stopped {
+        if self.accepting.state == AcceptState::Stopped {
             return;
         }
         tracing::warn!(target: "rollcall_io::net::accepting", %error, connections = self.slots.len(), "accepting stopped: raise the limit of open files");
-        self.accepting.state = State::Lacking {
+        self.accepting.state = AcceptState::OutOfResources {
             retry_at: self.now + self.settings.accept_retry,
         };
-        self.take_unheard_ends();
+        self.finish_stall_recovery();
     }
 
     /// Resumes accepting if the reason for the pause may be gone.
     pub(super) fn retry_accepting(&mut self, connection_ended: bool) -> bool {
         let again = match self.accepting.state {
-            State::Accepts | State::Stopped => false,
-            State::Full => connection_ended && !self.slots.is_full(),
-            State::Lacking { retry_at } => connection_ended || retry_at <= self.now,
+            AcceptState::Accepting | AcceptState::Stopped => false,
+            AcceptState::Full => connection_ended && !self.slots.is_full(),
+            AcceptState::OutOfResources { retry_at } => connection_ended || retry_at <= self.now,
         };
         if again {
-            self.accepting.state = State::Accepts;
+            self.accepting.state = AcceptState::Accepting;
             self.transport.accept(true);
         }
         again
     }
 
-    pub(super) fn on_released(&mut self, key: Key) {
+    pub(super) fn on_released(&mut self, key: SocketKey) {
         let Some(connection) = self.slots.remove(key) else {
             return;
         };
         self.traffic.closed += 1;
         self.accepting.admission.leave(connection.peer.ip());
-        self.partial_bytes -= connection.begun_bytes();
-        let Connection { out, partial, .. } = *connection;
-        self.pool.keep_partial(partial);
+        self.partial_bytes -= connection.partial_bytes();
+        let NetConnection { out, partial, .. } = *connection;
+        self.pool.recycle_partial(partial);
         if let Some(out) = out {
-            self.pool.keep_outgoing(out);
+            self.pool.recycle_outgoing(out);
         }
         self.retry_accepting(true);
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
-pub struct Most {
+pub struct ConnectionLimits {
     /// For the whole process.
     pub connections: usize,
     /// Per address. Loopback is never limited.
@@ -17,29 +17,29 @@ pub struct Most {
     /// Per application, for clients that name theirs when they connect.
     pub per_app: usize,
     /// Overrides for individual addresses and applications, keyed by their text.
-    pub of: BTreeMap<Box<str>, usize>,
+    pub overrides: BTreeMap<Box<str>, usize>,
 }
 
 /// The counts and their limits.
 #[derive(Debug)]
 pub struct Admission {
-    most: Most,
+    limits: ConnectionLimits,
     connections: AtomicUsize,
     /// Counts of the addresses and applications that have a limit. At most two entries per
     /// connection.
-    counted: Mutex<HashMap<Whose, usize>>,
+    counted: Mutex<HashMap<LimitKey, usize>>,
 }
 
 /// A group of connections that share a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Whose {
+pub enum LimitKey {
     /// Those from an address.
     Address(IpAddr),
     /// Those of an application.
     App(Box<str>),
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for LimitKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => write!(f, "from {address}"),
@@ -50,7 +50,7 @@ impl fmt::Display for Whose {
 
 /// Which limit refused a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum AdmissionError {
     /// The process has reached its limit.
     #[error("{limit} connections are open, which is the limit")]
     Connections {
@@ -58,10 +58,10 @@ pub enum Refusal {
         limit: usize,
     },
     /// An address or an application has reached its limit.
-    #[error("{limit} connections {whose} are open, which is the limit")]
-    Some {
+    #[error("{limit} connections {key} are open, which is the limit")]
+    PerKey {
         /// The address or application.
-        whose: Whose,
+        key: LimitKey,
         /// The limit.
         limit: usize,
     },
@@ -69,9 +69,9 @@ pub enum Refusal {
 
 impl Admission {
     /// Starts with no open connections.
-    pub fn new(most: Most) -> Arc<Self> {
+    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         Arc::new(Self {
-            most,
+            limits,
             connections: AtomicUsize::new(0),
             counted: Mutex::default(),
         })
@@ -82,13 +82,13 @@ impl Admission {
         self.connections.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn enter(&self, address: IpAddr) -> Result<(), Refusal> {
+    pub(crate) fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
-        let limit = self.most.connections;
+        let limit = self.limits.connections;
         let result = if limit > 0 && before >= limit {
-            Err(Refusal::Connections { limit })
+            Err(AdmissionError::Connections { limit })
         } else {
-            self.count(&Whose::Address(address))
+            self.count(&LimitKey::Address(address))
         };
         if result.is_err() {
             self.connections.fetch_sub(1, Ordering::Relaxed);
@@ -98,37 +98,37 @@ impl Admission {
 
     pub(crate) fn leave(&self, address: IpAddr) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
-        self.forget(&Whose::Address(address));
+        self.forget(&LimitKey::Address(address));
     }
 
     /// Counts a connection toward an application's limit, or refuses it.
-    pub fn place_of_app(self: &Arc<Self>, app: &str) -> Result<AppPlace, Refusal> {
-        let whose = Whose::App(app.into());
-        self.count(&whose)?;
+    pub fn acquire_for_app(self: &Arc<Self>, app: &str) -> Result<AppPermit, AdmissionError> {
+        let key = LimitKey::App(app.into());
+        self.count(&key)?;
         let admission = Arc::clone(self);
-        Ok(AppPlace { admission, whose })
+        Ok(AppPermit { admission, key })
     }
 
-    fn count(&self, whose: &Whose) -> Result<(), Refusal> {
-        let Some(limit) = self.limit_of(whose) else {
+    fn count(&self, key: &LimitKey) -> Result<(), AdmissionError> {
+        let Some(limit) = self.limit_of(key) else {
             return Ok(());
         };
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = counted.entry(whose.clone()).or_default();
+        let count = counted.entry(key.clone()).or_default();
         if *count >= limit {
-            let whose = whose.clone();
-            return Err(Refusal::Some { whose, limit });
+            let key = key.clone();
+            return Err(AdmissionError::PerKey { key, limit });
         }
         *count += 1;
         Ok(())
     }
 
-    fn forget(&self, whose: &Whose) {
-        if self.limit_of(whose).is_none() {
+    fn forget(&self, key: &LimitKey) {
+        if self.limit_of(key).is_none() {
             return;
         }
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Entry::Occupied(mut count) = counted.entry(whose.clone()) {
+        if let Entry::Occupied(mut count) = counted.entry(key.clone()) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
@@ -136,22 +136,22 @@ impl Admission {
         }
     }
 
-    fn limit_of(&self, whose: &Whose) -> Option<usize> {
-        let Most {
+    fn limit_of(&self, key: &LimitKey) -> Option<usize> {
+        let ConnectionLimits {
             per_address,
             per_app,
-            of,
+            overrides,
             ..
-        } = &self.most;
-        let own = |name: &str| of.get(name).copied();
-        let limit = match whose {
-            Whose::Address(address) if address.to_canonical().is_loopback() => 0,
-            Whose::Address(_) if of.is_empty() => *per_address,
-            Whose::Address(address) => {
+        } = &self.limits;
+        let own = |name: &str| overrides.get(name).copied();
+        let limit = match key {
+            LimitKey::Address(address) if address.to_canonical().is_loopback() => 0,
+            LimitKey::Address(_) if overrides.is_empty() => *per_address,
+            LimitKey::Address(address) => {
                 own(&address.to_canonical().to_string()).unwrap_or(*per_address)
             }
-            Whose::App(app) if app.is_empty() => 0,
-            Whose::App(app) => own(app).unwrap_or(*per_app),
+            LimitKey::App(app) if app.is_empty() => 0,
+            LimitKey::App(app) => own(app).unwrap_or(*per_app),
         };
         (limit > 0).then_some(limit)
     }
@@ -159,34 +159,34 @@ impl Admission {
 
 /// Counts one connection toward an application's limit until dropped.
 #[derive(Debug)]
-pub struct AppPlace {
+pub struct AppPermit {
     admission: Arc<Admission>,
-    whose: Whose,
+    key: LimitKey,
 }
 
-impl Drop for AppPlace {
+impl Drop for AppPermit {
     fn drop(&mut self) {
-        self.admission.forget(&self.whose);
+        self.admission.forget(&self.key);
     }
 }
 
 /// Counts one connection toward the process and address limits until dropped.
 #[derive(Debug)]
-pub struct Place {
+pub struct ConnectionPermit {
     admission: Arc<Admission>,
     address: IpAddr,
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Counts a connection from `address`, or refuses it.
-    pub fn take(admission: &Arc<Admission>, address: IpAddr) -> Result<Self, Refusal> {
+    pub fn acquire(admission: &Arc<Admission>, address: IpAddr) -> Result<Self, AdmissionError> {
         admission.enter(address)?;
         let admission = Arc::clone(admission);
         Ok(Self { admission, address })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.admission.leave(self.address);
     }
@@ -202,10 +202,10 @@ mod tests {
 
     #[test]
     fn an_address_at_its_limit_does_not_hinder_another() {
-        let admission = Admission::new(Most {
+        let admission = Admission::new(ConnectionLimits {
             per_address: 1,
-            of: [("10.0.0.3".into(), 2)].into(),
-            ..Most::default()
+            overrides: [("10.0.0.3".into(), 2)].into(),
+            ..ConnectionLimits::default()
         });
         assert_eq!(admission.enter(address(1)), Ok(()));
 
@@ -213,8 +213,8 @@ mod tests {
 
         assert_eq!(
             again,
-            Err(Refusal::Some {
-                whose: Whose::Address(address(1)),
+            Err(AdmissionError::PerKey {
+                key: LimitKey::Address(address(1)),
                 limit: 1
             })
         );
@@ -228,9 +228,9 @@ mod tests {
 
     #[test]
     fn loopback_has_no_limit_per_address() {
-        let admission = Admission::new(Most {
+        let admission = Admission::new(ConnectionLimits {
             per_address: 1,
-            ..Most::default()
+            ..ConnectionLimits::default()
         });
         let mapped = "::ffff:127.0.0.1".parse().expect("an address");
 
@@ -246,27 +246,27 @@ mod tests {
 
     #[test]
     fn the_limit_of_all_refuses_and_counts_no_refused_one() {
-        let admission = Admission::new(Most {
+        let admission = Admission::new(ConnectionLimits {
             connections: 1,
-            ..Most::default()
+            ..ConnectionLimits::default()
         });
         assert_eq!(admission.enter(address(1)), Ok(()));
 
         assert_eq!(
             admission.enter(address(2)),
-            Err(Refusal::Connections { limit: 1 })
+            Err(AdmissionError::Connections { limit: 1 })
         );
         assert_eq!(admission.connections(), 1);
     }
 
     #[test]
-    fn an_application_has_its_places_wherever_it_connects_from() {
-        let admission = Admission::new(Most {
+    fn an_application_limit_applies_across_addresses() {
+        let admission = Admission::new(ConnectionLimits {
             per_app: 1,
-            of: [("shop".into(), 2)].into(),
-            ..Most::default()
+            overrides: [("shop".into(), 2)].into(),
+            ..ConnectionLimits::default()
         });
-        let take = |app| admission.place_of_app(app).ok();
+        let take = |app| admission.acquire_for_app(app).ok();
 
         let taken = ["pay", "shop", "shop"].map(take);
 

@@ -12,35 +12,38 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
-use super::speech::Speech;
-use super::{Connection, Deadline, EndedBy, Framing, Key, Net, Phase, Reason, Service};
+use super::speech::ConnectionTls;
+use super::{
+    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
+    SocketEndedBy, SocketKey,
+};
 
 impl<F: Framing> Net<F> {
     /// Starts closing an open connection. Queued output is written first if `ended_by` allows it.
-    pub(super) fn end(&mut self, key: Key, ended_by: EndedBy) {
+    pub(super) fn end(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
         if !ended_by.flushes() {
-            return self.cut(key, ended_by);
+            return self.abort(key, ended_by);
         }
         let Some(connection) = self
             .slots
             .find(key)
-            .filter(|connection| connection.phase == Phase::Open)
+            .filter(|connection| connection.phase == ConnectionPhase::Open)
         else {
             return;
         };
-        let untold = if ended_by == EndedBy::Peer {
+        let unreported = if ended_by == SocketEndedBy::Peer {
             // Bounded by the connections: each ends once.
             self.ended.push_back((key, ended_by));
             None
         } else {
             Some(ended_by)
         };
-        connection.stops.paused = false;
-        connection.stops.no_room = false;
-        connection.phase = Phase::Flushing(untold);
-        connection.speech.end();
-        if !connection.owes() {
-            return self.shut(key, untold);
+        connection.pauses.paused = false;
+        connection.pauses.no_room = false;
+        connection.phase = ConnectionPhase::Flushing(unreported);
+        connection.tls_mode.end();
+        if !connection.has_unsent() {
+            return self.shut_down_writes(key, unreported);
         }
         connection.close_by = self.now + self.settings.close_flush_max;
         self.mark_dirty(key);
@@ -50,15 +53,16 @@ impl<F: Framing> Net<F> {
 
     /// Closes the write side after the last byte, and waits for the peer to close. Closing with
     /// unread input would send a reset that destroys the output.
-    pub(super) fn shut(&mut self, key: Key, untold: Option<EndedBy>) {
-        self.ended.extend(untold.map(|ended_by| (key, ended_by)));
+    pub(super) fn shut_down_writes(&mut self, key: SocketKey, unreported: Option<SocketEndedBy>) {
+        self.ended
+            .extend(unreported.map(|ended_by| (key, ended_by)));
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         if connection.peer_ended {
             return self.release(key);
         }
-        connection.phase = Phase::Lingering;
+        connection.phase = ConnectionPhase::Lingering;
         connection.close_by = self.now + self.settings.linger_max;
         self.transport.shutdown(key, Shutdown::Write);
         self.schedule(key, Deadline::Close);
@@ -66,35 +70,35 @@ impl<F: Framing> Net<F> {
     }
 
     /// Closes a connection in any state, discarding queued output.
-    pub(super) fn cut(&mut self, key: Key, ended_by: EndedBy) {
+    pub(super) fn abort(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         match connection.phase {
             // Bounded by the connections: each ends once.
-            Phase::Open => self.ended.push_back((key, ended_by)),
-            Phase::Flushing(Some(untold)) => self.ended.push_back((key, untold)),
-            Phase::Flushing(None) | Phase::Lingering => {}
-            Phase::Releasing => return,
+            ConnectionPhase::Open => self.ended.push_back((key, ended_by)),
+            ConnectionPhase::Flushing(Some(unreported)) => self.ended.push_back((key, unreported)),
+            ConnectionPhase::Flushing(None) | ConnectionPhase::Lingering => {}
+            ConnectionPhase::Releasing => return,
         }
-        if matches!(ended_by, EndedBy::Us(_)) {
+        if matches!(ended_by, SocketEndedBy::Us(_)) {
             self.transport.reset_on_close(key);
         }
         self.release(key);
     }
 
-    pub(super) fn release(&mut self, key: Key) {
+    pub(super) fn release(&mut self, key: SocketKey) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
-        connection.phase = Phase::Releasing;
+        connection.phase = ConnectionPhase::Releasing;
         connection.close_by = self.now + self.settings.release_max;
-        self.partial_bytes -= connection.begun_bytes();
-        connection.speech = Speech::Plain;
+        self.partial_bytes -= connection.partial_bytes();
+        connection.tls_mode = ConnectionTls::Plain;
         self.pool
-            .keep_partial(std::mem::take(&mut connection.partial));
+            .recycle_partial(std::mem::take(&mut connection.partial));
         if let Some(out) = connection.out.take() {
-            self.pool.keep_outgoing(out);
+            self.pool.recycle_outgoing(out);
         }
         self.transport.release(key);
         self.schedule(key, Deadline::Close);
@@ -110,27 +114,27 @@ impl<F: Framing> Net<F> {
         );
         let keys: Vec<_> = self.slots.iter().map(|(key, _)| key).collect();
         for key in keys {
-            self.cut(key, EndedBy::Us(Reason::LocalError));
+            self.abort(key, SocketEndedBy::Us(CloseReason::LocalError));
         }
     }
 
-    pub(super) fn tell_ends<S: Service<F>>(&mut self, service: &mut S) -> bool {
-        let told = !self.ended.is_empty();
+    pub(super) fn report_closes<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
+        let has_closes = !self.ended.is_empty();
         while let Some((key, ended_by)) = self.ended.pop_front() {
             service.closed(self.id(key), ended_by);
         }
-        told
+        has_closes
     }
 
     /// Handles all expired deadlines.
-    pub(super) fn meet_deadlines(&mut self) -> bool {
+    pub(super) fn handle_deadlines(&mut self) -> bool {
         let mut acted = self.retry_accepting(false);
         while let Some((key, deadline)) = self.slots.next_due(self.now) {
             let Some(key) = key else { continue };
             match self.due(key, deadline) {
                 Some(due) if due <= self.now => {
                     acted = true;
-                    self.miss(key, deadline);
+                    self.on_timeout(key, deadline);
                 }
                 Some(_) => self.schedule(key, deadline),
                 None => {}
@@ -140,7 +144,7 @@ impl<F: Framing> Net<F> {
     }
 
     /// When this deadline expires for the connection, if it applies.
-    fn due(&mut self, key: Key, deadline: Deadline) -> Option<Instant> {
+    fn due(&mut self, key: SocketKey, deadline: Deadline) -> Option<Instant> {
         let connection = self.slots.find(key)?;
         connection.due(deadline, &self.settings)
     }
@@ -148,25 +152,25 @@ impl<F: Framing> Net<F> {
     /// Picks a connection to abort when memory is short: the largest of the few that are closest to
     /// missing `deadline`, and so make the least progress. It examines only those few, however many
     /// connections there are.
-    pub(super) fn worst(
+    pub(super) fn pick_victim(
         &mut self,
         deadline: Deadline,
-        size: impl Fn(&Connection) -> usize,
-    ) -> Option<(Key, &Connection)> {
+        size: impl Fn(&NetConnection) -> usize,
+    ) -> Option<(SocketKey, &NetConnection)> {
         let nearest: Vec<_> = std::iter::from_fn(|| self.take_nearest(deadline))
-            .take(limits::LEAST_COMPARED)
+            .take(limits::EVICTION_CANDIDATES)
             .collect();
         for &key in &nearest {
             self.schedule(key, deadline);
         }
         let slots = &mut self.slots;
-        let size_of = |key: &Key| slots.find(*key).map_or(0, |connection| size(connection));
+        let size_of = |key: &SocketKey| slots.find(*key).map_or(0, |connection| size(connection));
         let key = nearest.into_iter().max_by_key(size_of)?;
         self.slots.find(key).map(|connection| (key, &*connection))
     }
 
     /// Removes the heap entry of the connection that is closest to missing `deadline`.
-    fn take_nearest(&mut self, deadline: Deadline) -> Option<Key> {
+    fn take_nearest(&mut self, deadline: Deadline) -> Option<SocketKey> {
         let latest = self.now + self.timeout(deadline);
         loop {
             let (at, key) = self.slots.take_first(deadline)?;
@@ -180,17 +184,17 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    fn miss(&mut self, key: Key, deadline: Deadline) {
+    fn on_timeout(&mut self, key: SocketKey, deadline: Deadline) {
         let phase = self.slots.find(key).map(|connection| connection.phase);
-        if phase == Some(Phase::Releasing) {
+        if phase == Some(ConnectionPhase::Releasing) {
             return self.transport.abandon(key);
         }
         let ended_by = match deadline {
-            Deadline::Idle => EndedBy::Silent,
-            Deadline::Frame => EndedBy::Us(Reason::FrameDeadline),
-            Deadline::Write | Deadline::Close => EndedBy::Us(Reason::Stalled),
+            Deadline::Idle => SocketEndedBy::Silent,
+            Deadline::Frame => SocketEndedBy::Us(CloseReason::FrameDeadline),
+            Deadline::Write | Deadline::Close => SocketEndedBy::Us(CloseReason::Stalled),
         };
-        self.cut(key, ended_by);
+        self.abort(key, ended_by);
     }
 
     pub(super) fn timeout(&self, deadline: Deadline) -> Duration {

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use rollcall_core::machine::Instant;
 
-use super::outgoing::{Flight, Outgoing};
-use super::service::EndedBy;
-use super::settings::Settings;
+use super::outgoing::{InFlightSend, Outgoing};
+use super::service::SocketEndedBy;
+use super::settings::NetOptions;
 use super::slots::Deadline;
-use super::speech::Speech;
+use super::speech::ConnectionTls;
 
 /// A connection's state between turns. An idle connection holds no buffer.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub(crate) struct NetConnection {
     pub(crate) peer: SocketAddr,
-    pub(crate) speech: Speech,
+    pub(crate) tls_mode: ConnectionTls,
     pub(crate) opened_at: Instant,
     pub(crate) received_at: Instant,
     pub(crate) bytes_in: u64,
@@ -24,18 +24,18 @@ pub(crate) struct Connection {
     pub(crate) partial: Vec<u8>,
     /// The length that `partial` must reach before it is parsed again.
     pub(crate) needed: usize,
-    pub(crate) begun_at: Instant,
+    pub(crate) frame_started_at: Instant,
     pub(crate) out: Option<Box<Outgoing>>,
-    pub(crate) flying: bool,
+    pub(crate) is_sending: bool,
     /// The length of the send in flight.
-    pub(crate) flight_bytes: usize,
+    pub(crate) in_flight_bytes: usize,
     pub(crate) progressed_at: Instant,
-    pub(crate) phase: Phase,
+    pub(crate) phase: ConnectionPhase,
     pub(crate) close_by: Instant,
     pub(crate) peer_ended: bool,
     /// Bytes discarded since the connection started closing.
-    pub(crate) thrown_away: usize,
-    pub(crate) stops: Stops,
+    pub(crate) discarded_bytes: usize,
+    pub(crate) pauses: ReadPauses,
     pub(crate) is_dirty: bool,
     /// Turn in which `turn_bytes` were received.
     pub(crate) turn: u64,
@@ -44,12 +44,12 @@ pub(crate) struct Connection {
 
 /// The closing phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum ConnectionPhase {
     /// Frames are received and sent.
     Open,
     /// The connection is closing, and queued output is being written. Holds the cause if the
     /// service has not been notified yet.
-    Flushing(Option<EndedBy>),
+    Flushing(Option<SocketEndedBy>),
     /// The write side is closed, and the peer has yet to close.
     Lingering,
     /// Only the kernel's completions are outstanding.
@@ -58,7 +58,7 @@ pub(crate) enum Phase {
 
 /// The reasons why reading is paused.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Stops {
+pub(crate) struct ReadPauses {
     /// The service declined a frame.
     pub(crate) paused: bool,
     /// The output queue is full.
@@ -66,31 +66,31 @@ pub(crate) struct Stops {
     /// The connection has used its receive budget for this turn.
     pub(crate) over_budget: bool,
     /// The connection is queued for its TLS handshake.
-    pub(crate) in_line: bool,
+    pub(crate) handshake_queued: bool,
 }
 
-impl Connection {
+impl NetConnection {
     /// A connection that was accepted at `now`.
     pub(crate) fn new(peer: SocketAddr, now: Instant) -> Self {
         Self {
             peer,
-            speech: Speech::Plain,
+            tls_mode: ConnectionTls::Plain,
             opened_at: now,
             received_at: now,
             bytes_in: 0,
             bytes_out: 0,
             partial: Vec::new(),
             needed: 1,
-            begun_at: now,
+            frame_started_at: now,
             out: None,
-            flying: false,
-            flight_bytes: 0,
+            is_sending: false,
+            in_flight_bytes: 0,
             progressed_at: now,
-            phase: Phase::Open,
+            phase: ConnectionPhase::Open,
             close_by: now,
             peer_ended: false,
-            thrown_away: 0,
-            stops: Stops::default(),
+            discarded_bytes: 0,
+            pauses: ReadPauses::default(),
             is_dirty: false,
             turn: 0,
             turn_bytes: 0,
@@ -100,48 +100,56 @@ impl Connection {
     /// Whether to receive. A closing connection receives only to discard.
     pub(crate) fn wants_bytes(&self) -> bool {
         match self.phase {
-            Phase::Open => self.takes_frames() && !self.stops.over_budget && !self.peer_ended,
-            Phase::Flushing(_) | Phase::Lingering => !self.stops.over_budget && !self.peer_ended,
-            Phase::Releasing => false,
+            ConnectionPhase::Open => {
+                self.takes_frames() && !self.pauses.over_budget && !self.peer_ended
+            }
+            ConnectionPhase::Flushing(_) | ConnectionPhase::Lingering => {
+                !self.pauses.over_budget && !self.peer_ended
+            }
+            ConnectionPhase::Releasing => false,
         }
     }
 
     /// Whether frames are passed to the service.
     pub(crate) fn takes_frames(&self) -> bool {
-        let Stops {
+        let ReadPauses {
             paused,
             no_room,
-            in_line,
+            handshake_queued,
             ..
-        } = self.stops;
-        self.phase == Phase::Open && !paused && !no_room && !in_line
+        } = self.pauses;
+        self.phase == ConnectionPhase::Open && !paused && !no_room && !handshake_queued
     }
 
     /// Whether something is queued or in flight.
-    pub(crate) fn owes(&self) -> bool {
-        let waits = self.out.as_ref().is_some_and(|out| out.owed() > 0);
-        self.flying || self.speech.owes() || waits && self.speech.is_open()
+    pub(crate) fn has_unsent(&self) -> bool {
+        let waits = self.out.as_ref().is_some_and(|out| out.unsent_bytes() > 0);
+        self.is_sending || self.tls_mode.has_control_records() || waits && self.tls_mode.is_open()
     }
 
     /// The memory held by incomplete frames and TLS records.
-    pub(crate) fn begun_bytes(&self) -> usize {
-        self.partial.capacity() + self.speech.begun_bytes()
+    pub(crate) fn partial_bytes(&self) -> usize {
+        self.partial.capacity() + self.tls_mode.partial_bytes()
     }
 
-    fn has_begun(&self) -> bool {
-        !self.partial.is_empty() || self.speech.has_begun()
+    fn has_partial(&self) -> bool {
+        !self.partial.is_empty() || self.tls_mode.has_partial()
     }
 
     /// Bytes queued and in flight.
-    pub(crate) fn owed(&self) -> usize {
-        let flight = if self.flying { self.flight_bytes } else { 0 };
-        flight + self.out.as_ref().map_or(0, |out| out.owed())
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        let in_flight = if self.is_sending {
+            self.in_flight_bytes
+        } else {
+            0
+        };
+        in_flight + self.out.as_ref().map_or(0, |out| out.unsent_bytes())
     }
 
     /// Records the start of a send.
-    pub(crate) fn fly(&mut self, flight: &Flight, now: Instant) {
-        self.flying = true;
-        self.flight_bytes = flight.len();
+    pub(crate) fn on_send_started(&mut self, in_flight: &InFlightSend, now: Instant) {
+        self.is_sending = true;
+        self.in_flight_bytes = in_flight.len();
         self.progressed_at = now;
     }
 
@@ -157,20 +165,20 @@ impl Connection {
     }
 
     /// Restarts the idle, frame and write timers at `now`.
-    pub(crate) fn hear_anew(&mut self, now: Instant) {
+    pub(crate) fn restart_timers(&mut self, now: Instant) {
         self.received_at = now;
-        self.begun_at = now;
+        self.frame_started_at = now;
         self.progressed_at = now;
     }
 
     /// When `deadline` passes, if it applies in this state.
-    pub(crate) fn due(&self, deadline: Deadline, settings: &Settings) -> Option<Instant> {
-        let open = self.phase == Phase::Open;
+    pub(crate) fn due(&self, deadline: Deadline, settings: &NetOptions) -> Option<Instant> {
+        let open = self.phase == ConnectionPhase::Open;
         match deadline {
             Deadline::Idle => {
                 (open && self.takes_frames()).then(|| self.received_at + settings.idle_close)
             }
-            Deadline::Frame => (open && self.has_begun()).then(|| {
+            Deadline::Frame => (open && self.has_partial()).then(|| {
                 if !self.takes_frames() {
                     // Input that this side has paused never times out. It is also the last to be
                     // dropped when memory is short.
@@ -178,11 +186,12 @@ impl Connection {
                 }
                 let extra = self.partial.len() as u64 * 1000
                     / settings.frame_bytes_per_second_min.max(1) as u64;
-                let whole = self.begun_at + settings.frame_deadline + Duration::from_millis(extra);
+                let whole =
+                    self.frame_started_at + settings.frame_deadline + Duration::from_millis(extra);
                 whole.min(self.received_at + settings.frame_deadline)
             }),
             Deadline::Write => self
-                .flying
+                .is_sending
                 .then(|| self.progressed_at + settings.write_stall_max),
             Deadline::Close => (!open).then_some(self.close_by),
         }

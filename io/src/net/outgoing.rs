@@ -4,16 +4,16 @@
 use std::rc::Rc;
 
 use rollcall_core::limits;
-use rollcall_core::session::pushes::Body;
+use rollcall_core::session::pushes::SharedBody;
 
-use crate::tls::Conversation;
+use crate::tls::TlsSession;
 
 /// The bytes queued for one connection behind the send in flight. Empty ones go back to the core's pool.
 #[derive(Debug, Default)]
 pub struct Outgoing {
-    pub(crate) waiting: Batch,
+    pub(crate) waiting: OutputBatch,
     pub(crate) wants_room: bool,
-    pub(crate) owed_bytes_max: usize,
+    pub(crate) unsent_bytes_max: usize,
 }
 
 impl Outgoing {
@@ -23,7 +23,7 @@ impl Outgoing {
     }
 
     /// Appends a body that many connections send. A large one is written from where it is, without a copy.
-    pub fn shared(&mut self, body: &Rc<Body>) {
+    pub fn shared(&mut self, body: &Rc<SharedBody>) {
         if body.len() < limits::SHARED_COPY_BELOW {
             self.waiting.own.extend_from_slice(body);
         } else {
@@ -39,29 +39,29 @@ impl Outgoing {
 
     /// Whether more may be queued. If not, the service's `writable` is called when there is room.
     pub fn has_room(&mut self) -> bool {
-        let room = self.owed() < self.owed_bytes_max;
+        let room = self.unsent_bytes() < self.unsent_bytes_max;
         self.wants_room |= !room;
         room
     }
 
     /// Bytes queued behind the send in flight.
-    pub fn owed(&self) -> usize {
+    pub fn unsent_bytes(&self) -> usize {
         self.waiting.len()
     }
 
     /// The queued bytes without the longest shared body, so that a single list never exceeds a
     /// limit, whatever its length.
-    pub(crate) fn debt(&self) -> usize {
+    pub(crate) fn backlog_bytes(&self) -> usize {
         self.waiting.len() - self.waiting.longest_body
     }
 }
 
 /// Private bytes with shared bodies between them.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct OutputBatch {
     own: Vec<u8>,
     /// Bodies and the length of `own` before each.
-    shared: Vec<(usize, Rc<Body>)>,
+    shared: Vec<(usize, Rc<SharedBody>)>,
     shared_bytes: usize,
     longest_body: usize,
     /// The part that is counted in the core's total of unsent bytes.
@@ -77,13 +77,13 @@ struct Charged {
     bodies: usize,
 }
 
-impl Batch {
+impl OutputBatch {
     /// Adds what was queued since the last call to the core's total. A body that another connection
     /// has queued is already counted.
-    pub(crate) fn charge(&mut self, owed: &mut usize) {
-        *owed += self.own.len() - self.charged.own;
+    pub(crate) fn charge(&mut self, unsent: &mut usize) {
+        *unsent += self.own.len() - self.charged.own;
         for (_, body) in &self.shared[self.charged.bodies..] {
-            *owed += if body.owe() { body.len() } else { 0 };
+            *unsent += if body.on_queued() { body.len() } else { 0 };
         }
         self.charged = Charged {
             own: self.own.len(),
@@ -92,11 +92,11 @@ impl Batch {
     }
 
     /// Removes this batch from the core's total.
-    pub(crate) fn discharge(&mut self, owed: &mut usize) {
+    pub(crate) fn discharge(&mut self, unsent: &mut usize) {
         let Charged { own, bodies } = std::mem::take(&mut self.charged);
-        *owed -= own;
+        *unsent -= own;
         for (_, body) in &self.shared[..bodies] {
-            *owed -= if body.settle() { body.len() } else { 0 };
+            *unsent -= if body.on_written() { body.len() } else { 0 };
         }
     }
 
@@ -105,7 +105,7 @@ impl Batch {
         self.own.len() + self.shared_bytes
     }
 
-    fn share(&mut self, body: Rc<Body>) {
+    fn share(&mut self, body: Rc<SharedBody>) {
         self.shared_bytes += body.len();
         self.longest_body = self.longest_body.max(body.len());
         self.shared.push((self.own.len(), body));
@@ -113,7 +113,7 @@ impl Batch {
 
     /// The allocated capacity in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
-        let parts = self.shared.capacity() * size_of::<(usize, Rc<Body>)>();
+        let parts = self.shared.capacity() * size_of::<(usize, Rc<SharedBody>)>();
         self.own.capacity() + parts + self.marks.capacity() * size_of::<(usize, u32)>()
     }
 
@@ -138,8 +138,8 @@ impl Batch {
 
 /// A batch being sent, with its progress.
 #[derive(Debug, Default)]
-pub(crate) struct Flight {
-    batch: Batch,
+pub(crate) struct InFlightSend {
+    batch: OutputBatch,
     /// Bytes of `batch.own` that are in the kernel.
     own_done: usize,
     /// Shared bodies that are in the kernel.
@@ -149,22 +149,22 @@ pub(crate) struct Flight {
     done: usize,
     marks_done: usize,
     /// The TLS records to send next. Empty for plaintext.
-    records: Records,
+    records: TlsRecords,
 }
 
 /// The encrypted form of one part of a batch, at most one send long.
 #[derive(Debug, Default)]
-struct Records {
+struct TlsRecords {
     bytes: Vec<u8>,
     /// How much of it is in the kernel.
     done: usize,
     /// The length of the plaintext.
-    text: usize,
+    plaintext_bytes: usize,
 }
 
-impl Flight {
+impl InFlightSend {
     /// Swaps this empty batch with `waiting`.
-    pub(crate) fn load(&mut self, waiting: &mut Batch) {
+    pub(crate) fn load(&mut self, waiting: &mut OutputBatch) {
         std::mem::swap(&mut self.batch, waiting);
     }
 
@@ -179,8 +179,8 @@ impl Flight {
     }
 
     /// Removes this batch from the core's total of unsent bytes.
-    pub(crate) fn discharge(&mut self, owed: &mut usize) {
-        self.batch.discharge(owed);
+    pub(crate) fn discharge(&mut self, unsent: &mut usize) {
+        self.batch.discharge(unsent);
     }
 
     /// Resets it for the next batch.
@@ -194,9 +194,9 @@ impl Flight {
         }
         *self = Self {
             batch,
-            records: Records {
+            records: TlsRecords {
                 bytes: records.bytes,
-                ..Records::default()
+                ..TlsRecords::default()
             },
             ..Self::default()
         };
@@ -217,36 +217,36 @@ impl Flight {
         if records.done == records.bytes.len() {
             records.bytes.clear();
             records.done = 0;
-            let text = std::mem::take(&mut records.text);
+            let text = std::mem::take(&mut records.plaintext_bytes);
             self.advance_text(text);
         }
     }
 
     /// Encrypts the next part, after any TLS control records. Does nothing while earlier records
     /// are unsent.
-    pub(crate) fn seal(&mut self, conversation: &mut Conversation, owed: &mut usize) {
+    pub(crate) fn encrypt(&mut self, session: &mut TlsSession, unsent: &mut usize) {
         if !self.records.bytes.is_empty() {
             return;
         }
         let mut bytes = std::mem::take(&mut self.records.bytes);
-        conversation.say_own(&mut bytes);
-        let mut text = 0;
+        session.write_control(&mut bytes);
+        let mut plaintext_bytes = 0;
         self.for_each_text(limits::TLS_SEND_BYTES, |part| {
-            text += part.len();
-            conversation.say(part, &mut bytes);
+            plaintext_bytes += part.len();
+            session.encrypt(part, &mut bytes);
         });
-        if self.done + text == self.batch.len() {
-            conversation.say_end(&mut bytes);
+        if self.done + plaintext_bytes == self.batch.len() {
+            session.write_close_notify(&mut bytes);
         }
         if self.done == 0 {
             // Only the first records are counted, because later ones reuse their buffer.
             self.batch.charged.own += bytes.len();
-            *owed += bytes.len();
+            *unsent += bytes.len();
         }
-        self.records = Records {
+        self.records = TlsRecords {
             bytes,
             done: 0,
-            text,
+            plaintext_bytes,
         };
     }
 
@@ -294,10 +294,10 @@ impl Flight {
     /// send.
     pub(crate) fn for_each_part<'a>(&'a self, mut part: impl FnMut(&'a [u8])) {
         match &self.records {
-            Records { bytes, .. } if bytes.is_empty() => {
+            TlsRecords { bytes, .. } if bytes.is_empty() => {
                 self.for_each_text(limits::SEND_BYTES_MAX, part);
             }
-            Records { bytes, done, .. } => part(&bytes[*done..]),
+            TlsRecords { bytes, done, .. } => part(&bytes[*done..]),
         }
     }
 
@@ -348,15 +348,15 @@ mod tests {
 
     use super::*;
 
-    fn rest(flight: &Flight) -> Vec<u8> {
+    fn rest(in_flight: &InFlightSend) -> Vec<u8> {
         let mut bytes = Vec::new();
-        flight.for_each_part(|part| bytes.extend_from_slice(part));
+        in_flight.for_each_part(|part| bytes.extend_from_slice(part));
         bytes
     }
 
     #[test]
     fn a_send_cut_at_any_byte_goes_on_with_the_next() {
-        let body = Rc::new(Body::new(Bytes::from(vec![
+        let body = Rc::new(SharedBody::new(Bytes::from(vec![
             b'b';
             limits::SHARED_COPY_BELOW
         ])));
@@ -372,20 +372,20 @@ mod tests {
         expected.extend_from_slice(b"end");
 
         for cut in 1..expected.len() {
-            let mut flight = Flight {
+            let mut in_flight = InFlightSend {
                 batch: copy_of(&out.waiting),
-                ..Flight::default()
+                ..InFlightSend::default()
             };
-            flight.advance(cut);
+            in_flight.advance(cut);
 
-            assert_eq!(rest(&flight), &expected[cut..], "cut={cut}");
-            flight.advance(expected.len() - cut);
-            assert!(flight.is_done());
+            assert_eq!(rest(&in_flight), &expected[cut..], "cut={cut}");
+            in_flight.advance(expected.len() - cut);
+            assert!(in_flight.is_done());
         }
     }
 
-    fn copy_of(batch: &Batch) -> Batch {
-        Batch {
+    fn copy_of(batch: &OutputBatch) -> OutputBatch {
+        OutputBatch {
             own: batch.own.clone(),
             shared: batch.shared.clone(),
             shared_bytes: batch.shared_bytes,
@@ -396,28 +396,34 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_is_told_when_its_last_byte_is_gone() {
+    fn a_tag_is_reported_when_its_last_byte_is_sent() {
         let mut out = Outgoing::default();
         out.bytes().extend_from_slice(b"abc");
         out.mark(1);
         out.bytes().extend_from_slice(b"def");
         out.mark(2);
-        let mut flight = Flight::default();
-        flight.load(&mut out.waiting);
+        let mut in_flight = InFlightSend::default();
+        in_flight.load(&mut out.waiting);
 
-        flight.advance(2);
-        assert_eq!(flight.next_sent(), None);
+        in_flight.advance(2);
+        assert_eq!(in_flight.next_sent(), None);
 
-        flight.advance(1);
-        assert_eq!((flight.next_sent(), flight.next_sent()), (Some(1), None));
+        in_flight.advance(1);
+        assert_eq!(
+            (in_flight.next_sent(), in_flight.next_sent()),
+            (Some(1), None)
+        );
 
-        flight.advance(3);
-        assert_eq!((flight.next_sent(), flight.next_sent()), (Some(2), None));
+        in_flight.advance(3);
+        assert_eq!(
+            (in_flight.next_sent(), in_flight.next_sent()),
+            (Some(2), None)
+        );
     }
 
     #[test]
     fn one_send_takes_a_bounded_number_of_parts_and_the_next_takes_the_rest() {
-        let body = Rc::new(Body::new(Bytes::from(vec![
+        let body = Rc::new(SharedBody::new(Bytes::from(vec![
             b'b';
             limits::SHARED_COPY_BELOW
         ])));
@@ -426,20 +432,20 @@ mod tests {
             out.bytes().push(b'p');
             out.shared(&body);
         }
-        let mut flight = Flight::default();
-        let all = out.owed();
-        flight.load(&mut out.waiting);
+        let mut in_flight = InFlightSend::default();
+        let all = out.unsent_bytes();
+        in_flight.load(&mut out.waiting);
 
         let mut sent = 0;
-        while !flight.is_done() {
+        while !in_flight.is_done() {
             let mut parts = 0;
             let mut bytes = 0;
-            flight.for_each_part(|part| {
+            in_flight.for_each_part(|part| {
                 parts += 1;
                 bytes += part.len();
             });
             assert!(parts <= limits::SEND_PARTS_MAX && bytes > 0);
-            flight.advance(bytes);
+            in_flight.advance(bytes);
             sent += bytes;
         }
 
@@ -447,56 +453,56 @@ mod tests {
     }
 
     #[test]
-    fn one_list_of_any_length_is_no_debt_and_a_second_one_is() {
-        let list = Rc::new(Body::new(Bytes::from(vec![
+    fn the_longest_list_does_not_count_as_backlog() {
+        let list = Rc::new(SharedBody::new(Bytes::from(vec![
             b'l';
             3 * limits::SHARED_COPY_BELOW
         ])));
-        let short = Rc::new(Body::new(Bytes::from(vec![
+        let short = Rc::new(SharedBody::new(Bytes::from(vec![
             b's';
             limits::SHARED_COPY_BELOW
         ])));
         let mut out = Outgoing::default();
         out.bytes().extend_from_slice(b"own");
         out.shared(&list);
-        assert_eq!(out.debt(), 3);
+        assert_eq!(out.backlog_bytes(), 3);
 
         out.shared(&short);
-        assert_eq!(out.debt(), 3 + short.len());
+        assert_eq!(out.backlog_bytes(), 3 + short.len());
 
-        Flight::default().load(&mut out.waiting);
-        assert_eq!((out.owed(), out.debt()), (0, 0));
+        InFlightSend::default().load(&mut out.waiting);
+        assert_eq!((out.unsent_bytes(), out.backlog_bytes()), (0, 0));
     }
 
     #[test]
-    fn a_list_that_many_owe_is_owed_once_until_the_last_has_it() {
-        let list = Rc::new(Body::new(Bytes::from(vec![
+    fn a_shared_list_counts_once_until_its_last_send() {
+        let list = Rc::new(SharedBody::new(Bytes::from(vec![
             b'l';
             limits::SHARED_COPY_BELOW
         ])));
         let (mut first, mut second) = (Outgoing::default(), Outgoing::default());
-        let mut owed = 0;
+        let mut unsent = 0;
         for out in [&mut first, &mut second] {
             out.bytes().extend_from_slice(b"own");
-            out.waiting.charge(&mut owed);
+            out.waiting.charge(&mut unsent);
             out.shared(&list);
-            out.waiting.charge(&mut owed);
+            out.waiting.charge(&mut unsent);
         }
-        assert_eq!(owed, 2 * 3 + list.len());
+        assert_eq!(unsent, 2 * 3 + list.len());
 
-        let mut flight = Flight::default();
-        flight.load(&mut first.waiting);
-        flight.discharge(&mut owed);
-        assert_eq!(owed, 3 + list.len());
+        let mut in_flight = InFlightSend::default();
+        in_flight.load(&mut first.waiting);
+        in_flight.discharge(&mut unsent);
+        assert_eq!(unsent, 3 + list.len());
 
-        second.waiting.discharge(&mut owed);
-        assert_eq!(owed, 0);
+        second.waiting.discharge(&mut unsent);
+        assert_eq!(unsent, 0);
     }
 
     #[test]
-    fn a_full_queue_says_so_and_remembers_who_asked() {
+    fn a_full_queue_remembers_that_room_was_requested() {
         let mut out = Outgoing {
-            owed_bytes_max: 4,
+            unsent_bytes_max: 4,
             ..Outgoing::default()
         };
         assert!(out.has_room());

@@ -12,12 +12,12 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use socket2::Socket as RawSocket;
 
-use super::outgoing::Flight;
-use super::settings::Settings;
-use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
-use crate::runtime::Alarm;
+use super::outgoing::InFlightSend;
+use super::settings::NetOptions;
+use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors, lacks_resource};
+use crate::runtime::ReadinessAlarm;
 use crate::sys::{Epoll, TimerFd};
-use crate::wake_handle::Ringer;
+use crate::wake_handle::WakeHandle;
 
 /// The epoll token of the timer. No slot is this large.
 const TIMER: u64 = u64::MAX;
@@ -35,42 +35,42 @@ const BROKEN: u32 = (libc::EPOLLERR | libc::EPOLLHUP) as u32;
 /// Sockets of a core, by slot.
 pub(crate) struct PlainSockets {
     epoll: Epoll,
-    alarm: Alarm,
+    alarm: ReadinessAlarm,
     timer: TimerFd,
     fires_at: Option<Instant>,
     listeners: Vec<TcpListener>,
     accepts: bool,
-    sockets: Vec<Option<Socket>>,
+    sockets: Vec<Option<EpollSocket>>,
     ready: Vec<libc::epoll_event>,
     ready_count: usize,
     ready_next: usize,
     /// The socket being read until it is drained or has used its budget.
-    reading: Option<Key>,
+    reading: Option<SocketKey>,
     /// The index of the ready listener, and how many more connections it may deliver in this turn.
     accepting: Option<(usize, usize)>,
-    to_send: Vec<Key>,
+    to_send: Vec<SocketKey>,
     events: VecDeque<Event>,
     scratch: Vec<u8>,
-    trouble: Trouble,
+    errors: TransportErrors,
 }
 
-struct Socket {
+struct EpollSocket {
     generation: u32,
     socket: RawSocket,
     wants_bytes: bool,
-    flight: Option<Box<Flight>>,
+    in_flight: Option<Box<InFlightSend>>,
     /// The events registered with epoll.
     watched: u32,
     waits_for_room: bool,
-    is_over: bool,
+    is_read_closed: bool,
 }
 
 impl PlainSockets {
     /// Creates a transport that accepts from `listeners` and wakes the core on I/O.
     pub(crate) fn new(
         listeners: Vec<TcpListener>,
-        ringer: &Ringer,
-        settings: &Settings,
+        wake_handle: &WakeHandle,
+        settings: &NetOptions,
     ) -> io::Result<Self> {
         let epoll = Epoll::new()?;
         let timer = TimerFd::new()?;
@@ -78,7 +78,7 @@ impl PlainSockets {
         for listener in &listeners {
             listener.set_nonblocking(true)?;
         }
-        let alarm = Alarm::new(&epoll, ringer)?;
+        let alarm = ReadinessAlarm::new(&epoll, wake_handle)?;
         let no_event = libc::epoll_event { events: 0, u64: 0 };
         Ok(Self {
             epoll,
@@ -96,30 +96,30 @@ impl PlainSockets {
             to_send: Vec::new(),
             events: VecDeque::new(),
             scratch: vec![0; settings.receive_buffer_bytes as usize],
-            trouble: Trouble::default(),
+            errors: TransportErrors::default(),
         })
     }
 
-    fn socket(&mut self, key: Key) -> Option<&mut Socket> {
+    fn socket(&mut self, key: SocketKey) -> Option<&mut EpollSocket> {
         let socket = self.sockets.get_mut(key.slot as usize)?.as_mut()?;
         (socket.generation == key.generation).then_some(socket)
     }
 
     /// Updates the socket's epoll registration.
-    fn watch(&mut self, key: Key) {
+    fn watch(&mut self, key: SocketKey) {
         let Self { epoll, sockets, .. } = self;
         let Some(socket) = sockets.get_mut(key.slot as usize).and_then(Option::as_mut) else {
             return;
         };
-        let reads = socket.wants_bytes && !socket.is_over;
-        let wanted =
+        let reads = socket.wants_bytes && !socket.is_read_closed;
+        let interest =
             if reads { READABLE } else { 0 } | if socket.waits_for_room { WRITABLE } else { 0 };
-        if wanted == socket.watched {
+        if interest == socket.watched {
             return;
         }
-        socket.watched = wanted;
+        socket.watched = interest;
         // It fails only for a broken socket that is no longer watched, and a deadline closes that one.
-        let _ = epoll.modify(socket.socket.as_fd(), wanted, mark(key));
+        let _ = epoll.modify(socket.socket.as_fd(), interest, token_of(key));
     }
 
     fn take_ready(&mut self) -> Option<Event> {
@@ -176,7 +176,7 @@ impl PlainSockets {
         }
     }
 
-    fn on_ready(&mut self, key: Key, events: u32) -> Option<Event> {
+    fn on_ready(&mut self, key: SocketKey, events: u32) -> Option<Event> {
         let socket = self.socket(key)?;
         if socket.waits_for_room && events & (WRITABLE | BROKEN) != 0 {
             socket.waits_for_room = false;
@@ -184,12 +184,12 @@ impl PlainSockets {
             self.watch(key);
         }
         let socket = self.socket(key)?;
-        if events & (READABLE | BROKEN) != 0 && !socket.is_over && socket.wants_bytes {
+        if events & (READABLE | BROKEN) != 0 && !socket.is_read_closed && socket.wants_bytes {
             self.reading = Some(key);
             return self.read_some();
         }
-        if events & BROKEN != 0 && !socket.is_over {
-            socket.is_over = true;
+        if events & BROKEN != 0 && !socket.is_read_closed {
+            socket.is_read_closed = true;
             let error = socket.socket.take_error().ok().flatten();
             self.stop_watching(key);
             return Some(Event::ReceiveEnded(
@@ -205,7 +205,7 @@ impl PlainSockets {
     }
 
     /// Removes a socket from epoll, which would report a broken, unread socket forever.
-    fn stop_watching(&mut self, key: Key) {
+    fn stop_watching(&mut self, key: SocketKey) {
         let Self { epoll, sockets, .. } = self;
         if let Some(socket) = sockets.get_mut(key.slot as usize).and_then(Option::as_mut) {
             // This fails only if it was already removed.
@@ -221,7 +221,7 @@ impl PlainSockets {
         } = self;
         let socket = sockets.get_mut(key.slot as usize).and_then(Option::as_mut);
         let Some(socket) =
-            socket.filter(|s| s.generation == key.generation && s.wants_bytes && !s.is_over)
+            socket.filter(|s| s.generation == key.generation && s.wants_bytes && !s.is_read_closed)
         else {
             self.reading = None;
             return None;
@@ -242,20 +242,20 @@ impl PlainSockets {
             }
             Err(error) => Some(error),
         };
-        socket.is_over = true;
+        socket.is_read_closed = true;
         self.reading = None;
         self.watch(key);
         Some(Event::ReceiveEnded(key, end))
     }
 
-    fn send_some(&mut self, key: Key) {
+    fn send_some(&mut self, key: SocketKey) {
         let Some(socket) = self.socket(key) else {
             return;
         };
-        let Some(flight) = socket.flight.as_deref() else {
+        let Some(in_flight) = socket.in_flight.as_deref() else {
             return;
         };
-        let result = write_parts(&socket.socket, flight);
+        let result = write_parts(&socket.socket, in_flight);
         if result
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
@@ -263,9 +263,9 @@ impl PlainSockets {
             socket.waits_for_room = true;
             return self.watch(key);
         }
-        let flight = socket.flight.take().expect("just borrowed");
+        let in_flight = socket.in_flight.take().expect("just borrowed");
         // Bounded by the sockets: each has one send in flight.
-        self.events.push_back(Event::Sent(key, flight, result));
+        self.events.push_back(Event::Sent(key, in_flight, result));
     }
 
     fn set_timer(&mut self, now: Instant, deadline: Option<Instant>) {
@@ -280,28 +280,28 @@ impl PlainSockets {
     }
 }
 
-fn mark(key: Key) -> u64 {
+fn token_of(key: SocketKey) -> u64 {
     u64::from(key.slot) << 32 | u64::from(key.generation)
 }
 
-fn key_of(mark: u64) -> Key {
-    Key {
-        slot: (mark >> 32) as u32,
-        generation: mark as u32,
+fn key_of(token: u64) -> SocketKey {
+    SocketKey {
+        slot: (token >> 32) as u32,
+        generation: token as u32,
     }
 }
 
-fn write_parts(socket: &RawSocket, flight: &Flight) -> io::Result<usize> {
+fn write_parts(socket: &RawSocket, in_flight: &InFlightSend) -> io::Result<usize> {
     let mut parts = [IoSlice::new(&[]); limits::SEND_PARTS_MAX];
     let mut count = 0;
-    flight.for_each_part(|part| {
+    in_flight.for_each_part(|part| {
         parts[count] = IoSlice::new(part);
         count += 1;
     });
     socket.send_vectored_with_flags(&parts[..count], libc::MSG_NOSIGNAL)
 }
 
-impl Transport for PlainSockets {
+impl SocketTransport for PlainSockets {
     fn poll(&mut self) {
         self.alarm.acknowledge();
         self.ready_next = 0;
@@ -328,7 +328,7 @@ impl Transport for PlainSockets {
         &self.scratch[..chunk.len]
     }
 
-    fn give_back(&mut self, _: Chunk) {}
+    fn recycle(&mut self, _: Chunk) {}
 
     fn accept(&mut self, on: bool) {
         if std::mem::replace(&mut self.accepts, on) == on {
@@ -342,7 +342,8 @@ impl Transport for PlainSockets {
             return;
         }
         let mut listeners = self.listeners.iter().zip(LISTENER..);
-        let added = listeners.try_for_each(|(it, mark)| self.epoll.add(it.as_fd(), READABLE, mark));
+        let added =
+            listeners.try_for_each(|(it, token)| self.epoll.add(it.as_fd(), READABLE, token));
         if let Err(error) = added {
             self.accept(false);
             // Bounded by the retries: the next one comes after this event.
@@ -355,7 +356,7 @@ impl Transport for PlainSockets {
         self.listeners.clear();
     }
 
-    fn adopt(&mut self, key: Key, fd: OwnedFd) -> io::Result<()> {
+    fn adopt(&mut self, key: SocketKey, fd: OwnedFd) -> io::Result<()> {
         let slot = key.slot as usize;
         if slot >= self.sockets.len() {
             self.sockets.resize_with(slot + 1, || None);
@@ -366,44 +367,47 @@ impl Transport for PlainSockets {
         );
         let socket = RawSocket::from(fd);
         socket.set_nonblocking(true)?;
-        self.epoll.add(socket.as_fd(), 0, mark(key))?;
-        self.sockets[slot] = Some(Socket {
+        self.epoll.add(socket.as_fd(), 0, token_of(key))?;
+        self.sockets[slot] = Some(EpollSocket {
             generation: key.generation,
             socket,
             wants_bytes: false,
-            flight: None,
+            in_flight: None,
             watched: 0,
             waits_for_room: false,
-            is_over: false,
+            is_read_closed: false,
         });
         Ok(())
     }
 
-    fn receive(&mut self, key: Key, on: bool) {
+    fn receive(&mut self, key: SocketKey, on: bool) {
         let Some(socket) = self.socket(key) else {
             return;
         };
-        if !socket.is_over && socket.wants_bytes != on {
+        if !socket.is_read_closed && socket.wants_bytes != on {
             socket.wants_bytes = on;
             self.watch(key);
         }
     }
 
-    fn send(&mut self, key: Key, flight: Box<Flight>) {
+    fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
         let socket = self.socket(key).expect("only open connections send");
-        assert!(socket.flight.is_none(), "one send per connection at a time");
-        socket.flight = Some(flight);
+        assert!(
+            socket.in_flight.is_none(),
+            "one send per connection at a time"
+        );
+        socket.in_flight = Some(in_flight);
         self.to_send.push(key);
     }
 
-    fn shutdown(&mut self, key: Key, how: Shutdown) {
+    fn shutdown(&mut self, key: SocketKey, how: Shutdown) {
         if let Some(socket) = self.socket(key) {
             // This fails only if the peer has reset the connection, which a read reports.
             let _ = socket.socket.shutdown(how);
         }
     }
 
-    fn reset_on_close(&mut self, key: Key) {
+    fn reset_on_close(&mut self, key: SocketKey) {
         if let Some(socket) = self.socket(key) {
             // If this fails, the peer sees a normal close after the buffered data, which is
             // harmless.
@@ -411,21 +415,22 @@ impl Transport for PlainSockets {
         }
     }
 
-    fn release(&mut self, key: Key) {
+    fn release(&mut self, key: SocketKey) {
         if self.socket(key).is_none() {
             return;
         }
         self.stop_watching(key);
         let socket = self.sockets[key.slot as usize].take();
         // Bounded by the sockets: each has one send in flight and is released once.
-        if let Some(flight) = socket.and_then(|socket| socket.flight) {
+        if let Some(in_flight) = socket.and_then(|socket| socket.in_flight) {
             let ended = io::Error::from(ErrorKind::ConnectionAborted);
-            self.events.push_back(Event::Sent(key, flight, Err(ended)));
+            self.events
+                .push_back(Event::Sent(key, in_flight, Err(ended)));
         }
         self.events.push_back(Event::Released(key));
     }
 
-    fn abandon(&mut self, key: Key) {
+    fn abandon(&mut self, key: SocketKey) {
         // This transport never has operations in the kernel.
         self.release(key);
     }
@@ -442,7 +447,7 @@ impl Transport for PlainSockets {
         self.events.is_empty() && self.reading.is_none() && self.alarm.arm()
     }
 
-    fn trouble(&self) -> Trouble {
-        self.trouble
+    fn errors(&self) -> TransportErrors {
+        self.errors
     }
 }

@@ -3,65 +3,65 @@
 
 use rollcall_core::limits;
 
-use super::outgoing::{Flight, Outgoing};
-use crate::tls::Conversation;
+use super::outgoing::{InFlightSend, Outgoing};
+use crate::tls::TlsSession;
 
 /// Empty buffers by kind, bounded in number and in bytes.
 #[derive(Default)]
 pub(crate) struct Pool {
-    outgoing: Shelf<Box<Outgoing>>,
-    flights: Shelf<Box<Flight>>,
-    partials: Shelf<Vec<u8>>,
+    outgoing: FreeList<Box<Outgoing>>,
+    sends: FreeList<Box<InFlightSend>>,
+    partials: FreeList<Vec<u8>>,
     /// The bytes in all output queues and sends in flight.
-    owed: usize,
+    unsent_bytes: usize,
 }
 
 impl Pool {
     /// An empty queue.
-    pub(crate) fn outgoing(&mut self, owed_bytes_max: usize) -> Box<Outgoing> {
+    pub(crate) fn outgoing(&mut self, unsent_bytes_max: usize) -> Box<Outgoing> {
         let mut out = self.outgoing.take();
-        out.owed_bytes_max = owed_bytes_max;
+        out.unsent_bytes_max = unsent_bytes_max;
         out
     }
 
     /// The unsent bytes of all connections, as of their last `charge`.
-    pub(crate) fn owed(&self) -> usize {
-        self.owed
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
     }
 
     /// The bytes of the pooled buffers.
-    pub(crate) fn kept(&self) -> usize {
-        self.outgoing.bytes + self.flights.bytes + self.partials.bytes
+    pub(crate) fn pooled_bytes(&self) -> usize {
+        self.outgoing.bytes + self.sends.bytes + self.partials.bytes
     }
 
     /// Counts newly queued output.
     pub(crate) fn charge(&mut self, out: &mut Outgoing) {
-        out.waiting.charge(&mut self.owed);
+        out.waiting.charge(&mut self.unsent_bytes);
     }
 
     /// Returns a queue to the pool.
-    pub(crate) fn keep_outgoing(&mut self, mut out: Box<Outgoing>) {
-        out.waiting.discharge(&mut self.owed);
+    pub(crate) fn recycle_outgoing(&mut self, mut out: Box<Outgoing>) {
+        out.waiting.discharge(&mut self.unsent_bytes);
         out.waiting.clear();
         out.wants_room = false;
-        self.outgoing.keep(out);
+        self.outgoing.put(out);
     }
 
     /// An empty send.
-    pub(crate) fn flight(&mut self) -> Box<Flight> {
-        self.flights.take()
+    pub(crate) fn empty_send(&mut self) -> Box<InFlightSend> {
+        self.sends.take()
     }
 
     /// Encrypts the next part of a send, unless earlier records are unsent.
-    pub(crate) fn seal(&mut self, flight: &mut Flight, conversation: &mut Conversation) {
-        flight.seal(conversation, &mut self.owed);
+    pub(crate) fn encrypt(&mut self, in_flight: &mut InFlightSend, session: &mut TlsSession) {
+        in_flight.encrypt(session, &mut self.unsent_bytes);
     }
 
     /// Returns a send to the pool.
-    pub(crate) fn keep_flight(&mut self, mut flight: Box<Flight>) {
-        flight.discharge(&mut self.owed);
-        flight.clear();
-        self.flights.keep(flight);
+    pub(crate) fn recycle_send(&mut self, mut in_flight: Box<InFlightSend>) {
+        in_flight.discharge(&mut self.unsent_bytes);
+        in_flight.clear();
+        self.sends.put(in_flight);
     }
 
     /// An empty buffer for an incomplete frame.
@@ -70,10 +70,10 @@ impl Pool {
     }
 
     /// Returns a frame buffer to the pool.
-    pub(crate) fn keep_partial(&mut self, mut partial: Vec<u8>) {
+    pub(crate) fn recycle_partial(&mut self, mut partial: Vec<u8>) {
         partial.clear();
         if partial.capacity() > 0 && partial.capacity() <= limits::POOLED_BUFFER_BYTES_MAX {
-            self.partials.keep(partial);
+            self.partials.put(partial);
         }
     }
 }
@@ -89,9 +89,9 @@ impl Reusable for Box<Outgoing> {
     }
 }
 
-impl Reusable for Box<Flight> {
+impl Reusable for Box<InFlightSend> {
     fn held_bytes(&self) -> usize {
-        Flight::held_bytes(self)
+        InFlightSend::held_bytes(self)
     }
 }
 
@@ -103,23 +103,23 @@ impl Reusable for Vec<u8> {
 
 /// Buffers of one kind.
 #[derive(Default)]
-struct Shelf<T> {
-    kept: Vec<T>,
+struct FreeList<T> {
+    buffers: Vec<T>,
     bytes: usize,
 }
 
-impl<T: Reusable> Shelf<T> {
+impl<T: Reusable> FreeList<T> {
     fn take(&mut self) -> T {
-        let buffer = self.kept.pop().unwrap_or_default();
+        let buffer = self.buffers.pop().unwrap_or_default();
         self.bytes = self.bytes.saturating_sub(buffer.held_bytes());
         buffer
     }
 
-    fn keep(&mut self, buffer: T) {
+    fn put(&mut self, buffer: T) {
         let bytes = self.bytes + buffer.held_bytes();
-        if self.kept.len() < limits::POOLED_BUFFERS_MAX && bytes <= limits::POOLED_BYTES_MAX {
+        if self.buffers.len() < limits::POOLED_BUFFERS_MAX && bytes <= limits::POOLED_BYTES_MAX {
             self.bytes = bytes;
-            self.kept.push(buffer);
+            self.buffers.push(buffer);
         }
     }
 }
@@ -133,11 +133,11 @@ mod tests {
         let mut pool = Pool::default();
         let mut out = pool.outgoing(10);
         out.bytes().extend_from_slice(&[1; 1_000]);
-        pool.keep_outgoing(out);
+        pool.recycle_outgoing(out);
 
         let mut again = pool.outgoing(20);
 
-        assert_eq!((again.owed(), again.owed_bytes_max), (0, 20));
+        assert_eq!((again.unsent_bytes(), again.unsent_bytes_max), (0, 20));
         assert!(again.bytes().capacity() >= 1_000);
     }
 
@@ -146,11 +146,11 @@ mod tests {
         let mut pool = Pool::default();
         let large = || Vec::with_capacity(limits::POOLED_BUFFER_BYTES_MAX);
 
-        (0..limits::POOLED_BUFFERS_MAX).for_each(|_| pool.keep_partial(large()));
-        pool.keep_partial(Vec::with_capacity(limits::POOLED_BUFFER_BYTES_MAX + 1));
+        (0..limits::POOLED_BUFFERS_MAX).for_each(|_| pool.recycle_partial(large()));
+        pool.recycle_partial(Vec::with_capacity(limits::POOLED_BUFFER_BYTES_MAX + 1));
 
         assert!(pool.partials.bytes <= limits::POOLED_BYTES_MAX);
-        let held: usize = pool.partials.kept.iter().map(Vec::capacity).sum();
+        let held: usize = pool.partials.buffers.iter().map(Vec::capacity).sum();
         assert_eq!(held, pool.partials.bytes);
     }
 }

@@ -10,68 +10,74 @@ use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use super::pool::Pool;
-use super::speech::Speech;
+use super::speech::ConnectionTls;
 use super::transport::{Chunk, lacks_resource};
 use super::{
-    Connection, Deadline, EndedBy, Flow, FrameLen, Framing, Key, Net, Phase, Reason, Service,
+    CloseReason, ConnectionPhase, Deadline, Flow, FrameLen, FrameService, Framing, Net,
+    NetConnection, SocketEndedBy, SocketKey,
 };
 
 /// Why frame parsing stopped.
-enum Rest<E> {
+enum ParseStop<E> {
     /// The next frame needs this many bytes.
-    Begun { needed: usize },
+    Incomplete { needed: usize },
     /// The service declined the frame.
     Paused,
     /// The output queue is full.
     NoRoom,
     /// The service closed the connection.
-    Closed(EndedBy),
+    Closed(SocketEndedBy),
     /// The bytes are not a valid frame.
     Bad(E),
 }
 
 impl<F: Framing> Net<F> {
-    pub(super) fn on_received<S: Service<F>>(&mut self, key: Key, chunk: Chunk, service: &mut S) {
+    pub(super) fn on_received<S: FrameService<F>>(
+        &mut self,
+        key: SocketKey,
+        chunk: Chunk,
+        service: &mut S,
+    ) {
         self.traffic.bytes_in += chunk.len as u64;
         let Some(connection) = self.slots.find(key) else {
-            return self.transport.give_back(chunk);
+            return self.transport.recycle(chunk);
         };
         connection.count_received(self.now, self.turn, chunk.len);
         if connection.turn_bytes >= self.settings.receive_bytes_per_turn_max
-            && !connection.stops.over_budget
+            && !connection.pauses.over_budget
         {
-            connection.stops.over_budget = true;
+            connection.pauses.over_budget = true;
             self.over_budget.push(key);
             let wants_bytes = connection.wants_bytes();
             self.transport.receive(key, wants_bytes);
         }
-        if connection.phase != Phase::Open {
-            connection.thrown_away += chunk.len;
-            let lingers_on = connection.phase != Phase::Lingering
-                || connection.thrown_away <= self.settings.linger_bytes_max;
-            self.transport.give_back(chunk);
+        if connection.phase != ConnectionPhase::Open {
+            connection.discarded_bytes += chunk.len;
+            let lingers_on = connection.phase != ConnectionPhase::Lingering
+                || connection.discarded_bytes <= self.settings.linger_bytes_max;
+            self.transport.recycle(chunk);
             if !lingers_on {
-                self.cut(key, EndedBy::Us(Reason::BadFrame));
+                self.abort(key, SocketEndedBy::Us(CloseReason::BadFrame));
             }
             return;
         }
-        if matches!(connection.speech, Speech::Unheard) {
+        if matches!(connection.tls_mode, ConnectionTls::Undetected) {
             let first = self.transport.bytes(&chunk)[0];
-            if !self.meet(key, first) {
-                return self.transport.give_back(chunk);
+            if !self.detect_tls(key, first) {
+                return self.transport.recycle(chunk);
             }
         }
-        if self.put_off(key, &chunk) {
-            self.transport.give_back(chunk)
+        if self.defer_handshake(key, &chunk) {
+            self.transport.recycle(chunk)
         } else {
-            self.take_in(key, Some(chunk), service)
+            self.process_input(key, Some(chunk), service)
         }
     }
 
     /// Passes the frames in the buffered input and `chunk` to the service.
-    pub(super) fn take_in<S: Service<F>>(
+    pub(super) fn process_input<S: FrameService<F>>(
         &mut self,
-        key: Key,
+        key: SocketKey,
         chunk: Option<Chunk>,
         service: &mut S,
     ) {
@@ -79,66 +85,66 @@ impl<F: Framing> Net<F> {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
-        let came = chunk.as_ref().map(|chunk| self.transport.bytes(chunk));
-        let came = came.unwrap_or_default();
-        let held = connection.begun_bytes();
-        let (bytes, records) = match &mut connection.speech {
-            Speech::Tls(conversation) => {
-                let is_new = conversation.is_greeting();
-                let outcome = conversation.hear(came, &mut self.tls.room);
+        let received = chunk.as_ref().map(|chunk| self.transport.bytes(chunk));
+        let received = received.unwrap_or_default();
+        let held = connection.partial_bytes();
+        let (bytes, records) = match &mut connection.tls_mode {
+            ConnectionTls::Tls(session) => {
+                let is_new = session.is_handshaking();
+                let outcome = session.receive(received, &mut self.tls.buffers);
                 if is_new
-                    && conversation.is_open()
-                    && let Some(shown) = conversation.shown()
+                    && session.is_open()
+                    && let Some(certificate) = session.peer_certificate()
                 {
-                    service.introduced(id, &shown);
+                    service.on_certificate(id, &certificate);
                 }
-                (self.tls.room.heard(), Some(outcome))
+                (self.tls.buffers.plaintext(), Some(outcome))
             }
-            _ => (came, None),
+            _ => (received, None),
         };
-        let heard = if connection.takes_frames() {
+        let parsed = if connection.takes_frames() {
             let is_new = connection.partial.is_empty();
             let mut out = connection
                 .out
                 .take()
-                .unwrap_or_else(|| self.pool.outgoing(self.settings.owed_bytes_max));
+                .unwrap_or_else(|| self.pool.outgoing(self.settings.unsent_bytes_max));
             let (frames, rest) =
-                hear::<F, S>(id, connection, bytes, &mut out, &mut self.pool, service);
+                parse_frames::<F, S>(id, connection, bytes, &mut out, &mut self.pool, service);
             self.traffic.frames_in += frames;
             connection.out = Some(out);
             Some((rest, is_new || frames > 0))
         } else {
-            keep_rest(connection, bytes, &mut self.pool);
+            buffer_rest(connection, bytes, &mut self.pool);
             None
         };
-        self.partial_bytes = self.partial_bytes + connection.begun_bytes() - held;
+        self.partial_bytes = self.partial_bytes + connection.partial_bytes() - held;
         if let Some(chunk) = chunk {
-            self.transport.give_back(chunk);
+            self.transport.recycle(chunk);
         }
-        if let Some((rest, is_new)) = heard {
+        if let Some((rest, is_new)) = parsed {
             self.after_offer(key, rest, is_new, service);
         }
         if let Some(outcome) = records {
             self.after_records(key, outcome);
         }
-        self.bound_partials();
+        self.limit_partial_frames();
     }
 
     /// Offers a paused connection's buffered frames, then resumes reading.
-    pub(super) fn offer_again<S: Service<F>>(&mut self, key: Key, service: &mut S) {
+    pub(super) fn offer_again<S: FrameService<F>>(&mut self, key: SocketKey, service: &mut S) {
         let now = self.now;
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         connection.needed = 1;
-        connection.begun_at = now;
+        connection.frame_started_at = now;
         self.offer_partial(key, service);
         self.update_reading(key);
         self.schedule(key, Deadline::Idle);
         self.schedule(key, Deadline::Frame);
     }
 
-    fn offer_partial<S: Service<F>>(&mut self, key: Key, service: &mut S) {
+    fn offer_partial<S: FrameService<F>>(&mut self, key: SocketKey, service: &mut S) {
         let id = self.id(key);
         let Some(connection) = self.slots.find(key) else {
             return;
@@ -152,7 +158,7 @@ impl<F: Framing> Net<F> {
         let mut out = connection
             .out
             .take()
-            .unwrap_or_else(|| self.pool.outgoing(self.settings.owed_bytes_max));
+            .unwrap_or_else(|| self.pool.outgoing(self.settings.unsent_bytes_max));
         let (taken, frames, rest) = offer::<F, S>(id, &connection.partial, &mut out, service);
         self.traffic.frames_in += frames;
         connection.out = Some(out);
@@ -162,10 +168,10 @@ impl<F: Framing> Net<F> {
         self.after_offer(key, rest, taken > 0, service);
     }
 
-    fn after_offer<S: Service<F>>(
+    fn after_offer<S: FrameService<F>>(
         &mut self,
-        key: Key,
-        rest: Rest<F::Error>,
+        key: SocketKey,
+        rest: ParseStop<F::Error>,
         is_new: bool,
         service: &mut S,
     ) {
@@ -173,25 +179,25 @@ impl<F: Framing> Net<F> {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
-        let stops = matches!(rest, Rest::Paused | Rest::NoRoom);
+        let stops = matches!(rest, ParseStop::Paused | ParseStop::NoRoom);
         match rest {
-            Rest::Begun { needed } => {
+            ParseStop::Incomplete { needed } => {
                 connection.needed = needed;
                 if is_new {
-                    connection.begun_at = self.now;
+                    connection.frame_started_at = self.now;
                 }
                 if !connection.partial.is_empty() {
                     self.schedule(key, Deadline::Frame);
                 }
             }
-            Rest::Paused => connection.stops.paused = true,
-            Rest::NoRoom => connection.stops.no_room = true,
-            Rest::Closed(ended_by) => return self.end_after_frame(key, ended_by),
-            Rest::Bad(error) => {
+            ParseStop::Paused => connection.pauses.paused = true,
+            ParseStop::NoRoom => connection.pauses.no_room = true,
+            ParseStop::Closed(ended_by) => return self.end_after_frame(key, ended_by),
+            ParseStop::Bad(error) => {
                 if let Some(out) = connection.out.as_deref_mut() {
                     service.bad_frame(id, &error, out);
                 }
-                return self.end_after_frame(key, EndedBy::Us(Reason::BadFrame));
+                return self.end_after_frame(key, SocketEndedBy::Us(CloseReason::BadFrame));
             }
         }
         self.after_append(key);
@@ -201,84 +207,84 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    fn end_after_frame(&mut self, key: Key, ended_by: EndedBy) {
+    fn end_after_frame(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
         self.after_append(key);
         self.end(key, ended_by);
     }
 
     /// Schedules a flush if there is output, and otherwise returns the queue to the pool.
-    fn after_append(&mut self, key: Key) {
+    fn after_append(&mut self, key: SocketKey) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         let Some(out) = connection.out.take() else {
             return;
         };
-        if out.owed() == 0 {
-            return self.pool.keep_outgoing(out);
+        if out.unsent_bytes() == 0 {
+            return self.pool.recycle_outgoing(out);
         }
         connection.out = Some(out);
         self.mark_dirty(key);
     }
 
-    pub(super) fn on_receive_ended(&mut self, key: Key, error: Option<io::Error>) {
+    pub(super) fn on_receive_ended(&mut self, key: SocketKey, error: Option<io::Error>) {
         if let Some(error) = error {
             return self.on_broken(key, &error);
         }
-        if self.put_off_end(key, false) {
+        if self.defer_close(key, false) {
             return;
         }
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         connection.peer_ended = true;
-        if connection.phase == Phase::Lingering {
+        if connection.phase == ConnectionPhase::Lingering {
             self.release(key);
         }
     }
 
     /// Handles a socket error: either the peer is gone, or this host lacks a resource, which is not
     /// the peer's fault.
-    pub(super) fn on_broken(&mut self, key: Key, error: &io::Error) {
+    pub(super) fn on_broken(&mut self, key: SocketKey, error: &io::Error) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         if lacks_resource(error) {
             tracing::warn!(target: "rollcall_io::net::receiving", peer = %connection.peer, %error, "connection failed because of a local error");
-            self.cut(key, EndedBy::Us(Reason::LocalError));
+            self.abort(key, SocketEndedBy::Us(CloseReason::LocalError));
             return;
         }
         tracing::trace!(target: "rollcall_io::net::receiving", peer = %connection.peer, %error, "connection broken");
-        if !self.put_off_end(key, true) {
-            self.cut(key, EndedBy::Peer);
+        if !self.defer_close(key, true) {
+            self.abort(key, SocketEndedBy::Peer);
         }
     }
 
     /// Aborts the connections whose incomplete frames make the least progress, until all fit the
     /// limit. Neither many small frames nor a few large abandoned ones can then block other
     /// clients.
-    pub(super) fn bound_partials(&mut self) {
+    pub(super) fn limit_partial_frames(&mut self) {
         while self.partial_bytes > self.settings.partial_bytes_max {
-            let size = Connection::begun_bytes;
-            let Some((key, connection)) = self.worst(Deadline::Frame, size) else {
+            let size = NetConnection::partial_bytes;
+            let Some((key, connection)) = self.pick_victim(Deadline::Frame, size) else {
                 return;
             };
             tracing::warn!(target: "rollcall_io::net::receiving", peer = %connection.peer, bytes = connection.partial.len(), "closing connection: incomplete frames exceed this core's memory limit");
-            self.cut(key, EndedBy::Us(Reason::PartialLimit));
+            self.abort(key, SocketEndedBy::Us(CloseReason::PartialLimit));
         }
     }
 }
 
 /// Completes the buffered frame, then passes on the following frames in place. Returns the number
 /// accepted. Copies only the rest of the buffered frame and what the service did not accept.
-fn hear<F: Framing, S: Service<F>>(
+fn parse_frames<F: Framing, S: FrameService<F>>(
     id: ConnectId,
-    connection: &mut Connection,
+    connection: &mut NetConnection,
     bytes: &[u8],
     out: &mut Outgoing,
     pool: &mut Pool,
     service: &mut S,
-) -> (u64, Rest<F::Error>) {
+) -> (u64, ParseStop<F::Error>) {
     let mut bytes = bytes;
     let mut frames = 0;
     let mut needed = connection.needed;
@@ -288,59 +294,59 @@ fn hear<F: Framing, S: Service<F>>(
         connection.partial.extend_from_slice(lacked);
         bytes = behind;
         if connection.partial.len() < needed {
-            return (frames, Rest::Begun { needed });
+            return (frames, ParseStop::Incomplete { needed });
         }
         let (taken, offered, rest) = offer::<F, S>(id, &connection.partial, out, service);
         frames += offered;
         drop_taken(connection, taken, pool);
         match rest {
-            Rest::Begun { needed: more } => needed = more,
+            ParseStop::Incomplete { needed: more } => needed = more,
             rest => {
-                keep_rest(connection, bytes, pool);
+                buffer_rest(connection, bytes, pool);
                 return (frames, rest);
             }
         }
     }
     let (taken, offered, rest) = offer::<F, S>(id, bytes, out, service);
-    keep_rest(connection, &bytes[taken..], pool);
+    buffer_rest(connection, &bytes[taken..], pool);
     (frames + offered, rest)
 }
 
 /// Passes frames to the service until one is incomplete or declined. Returns the bytes and frames
 /// accepted.
-fn offer<F: Framing, S: Service<F>>(
+fn offer<F: Framing, S: FrameService<F>>(
     id: ConnectId,
     bytes: &[u8],
     out: &mut Outgoing,
     service: &mut S,
-) -> (usize, u64, Rest<F::Error>) {
+) -> (usize, u64, ParseStop<F::Error>) {
     let mut taken = 0;
     let mut frames = 0;
     let rest = loop {
         let left = &bytes[taken..];
         if left.is_empty() {
-            break Rest::Begun { needed: 1 };
+            break ParseStop::Incomplete { needed: 1 };
         }
         let len = match F::frame_len(left) {
             Ok(FrameLen::Complete(len)) => len,
-            Ok(FrameLen::Incomplete { needed }) => break Rest::Begun { needed },
-            Err(error) => break Rest::Bad(error),
+            Ok(FrameLen::Incomplete { needed }) => break ParseStop::Incomplete { needed },
+            Err(error) => break ParseStop::Bad(error),
         };
         assert!(
             0 < len && len <= left.len(),
             "a complete frame of {len} bytes in {}",
             left.len()
         );
-        if out.debt() >= out.owed_bytes_max {
-            break Rest::NoRoom;
+        if out.backlog_bytes() >= out.unsent_bytes_max {
+            break ParseStop::NoRoom;
         }
         match service.frame(id, &left[..len], out) {
-            Flow::Pause => break Rest::Paused,
+            Flow::Pause => break ParseStop::Paused,
             flow => {
                 taken += len;
                 frames += 1;
                 if let Flow::Close(ended_by) = flow {
-                    break Rest::Closed(ended_by);
+                    break ParseStop::Closed(ended_by);
                 }
             }
         }
@@ -348,7 +354,7 @@ fn offer<F: Framing, S: Service<F>>(
     (taken, frames, rest)
 }
 
-fn keep_rest(connection: &mut Connection, rest: &[u8], pool: &mut Pool) {
+fn buffer_rest(connection: &mut NetConnection, rest: &[u8], pool: &mut Pool) {
     if rest.is_empty() {
         return;
     }
@@ -358,9 +364,9 @@ fn keep_rest(connection: &mut Connection, rest: &[u8], pool: &mut Pool) {
     connection.partial.extend_from_slice(rest);
 }
 
-fn drop_taken(connection: &mut Connection, taken: usize, pool: &mut Pool) {
+fn drop_taken(connection: &mut NetConnection, taken: usize, pool: &mut Pool) {
     if taken == connection.partial.len() {
-        pool.keep_partial(std::mem::take(&mut connection.partial));
+        pool.recycle_partial(std::mem::take(&mut connection.partial));
     } else {
         connection.partial.drain(..taken);
     }

@@ -20,33 +20,33 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
-use super::outgoing::Flight;
-use super::settings::Settings;
-use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
+use super::outgoing::InFlightSend;
+use super::settings::NetOptions;
+use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors, lacks_resource};
 use buffers::SharedBuffers;
-use operation::{Completion, Operation, key_of, user_data};
-use queues::Queues;
-use sending::Sending;
+use operation::{Completion, RingOperation, key_of, user_data};
+use queues::RingQueues;
+use sending::SendMessage;
 
 /// A core's ring. It is created, used and dropped on the core's thread.
 pub(crate) struct NetRing {
-    queues: Queues,
+    queues: RingQueues,
     buffers: SharedBuffers,
-    listeners: Vec<Listening>,
+    listeners: Vec<RingListener>,
     accepts: bool,
-    sockets: Vec<Socket>,
+    sockets: Vec<RingSocket>,
     /// Receives to start with the next submit, after buffers were returned.
-    to_arm: Vec<Key>,
-    released: VecDeque<Key>,
+    to_arm: Vec<SocketKey>,
+    released: VecDeque<SocketKey>,
     #[expect(
         clippy::vec_box,
         reason = "the kernel knows the address of a sending, so it must not move"
     )]
-    idle_sendings: Vec<Box<Sending>>,
-    timer: Timer,
+    idle_messages: Vec<Box<SendMessage>>,
+    timer: RingTimer,
 }
 
-struct Listening {
+struct RingListener {
     socket: Option<TcpListener>,
     is_armed: bool,
     /// How often this listener's accept may have been lost. It serves as the generation of its key.
@@ -54,25 +54,25 @@ struct Listening {
 }
 
 #[derive(Default)]
-struct Socket {
+struct RingSocket {
     generation: u32,
     fd: Option<OwnedFd>,
     wants_bytes: bool,
-    receive: Receive,
+    receive: ReceiveState,
     is_to_arm: bool,
-    sending: Option<Box<Sending>>,
+    sending: Option<Box<SendMessage>>,
     is_releasing: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Receive {
+enum ReceiveState {
     #[default]
     Idle,
     Armed,
     Cancelled,
 }
 
-struct Timer {
+struct RingTimer {
     /// Read by the kernel when the operation is submitted, so it has a fixed address.
     duration: Box<types::Timespec>,
     fires_at: Option<Instant>,
@@ -82,16 +82,16 @@ impl NetRing {
     /// Creates a ring that accepts from `listeners` and signals the given eventfd.
     pub(crate) fn new(
         listeners: Vec<TcpListener>,
-        bell: BorrowedFd<'_>,
-        settings: &Settings,
+        eventfd: BorrowedFd<'_>,
+        settings: &NetOptions,
     ) -> io::Result<Self> {
-        let queues = Queues::new(bell)?;
+        let queues = RingQueues::new(eventfd)?;
         let (count, bytes) = (settings.receive_buffers, settings.receive_buffer_bytes);
         let buffers = SharedBuffers::register(&queues.submitter(), count, bytes)?;
         for listener in &listeners {
             listener.set_nonblocking(false)?;
         }
-        let listening = |socket| Listening {
+        let listening = |socket| RingListener {
             socket: Some(socket),
             is_armed: false,
             times_lost: 0,
@@ -104,20 +104,20 @@ impl NetRing {
             sockets: Vec::new(),
             to_arm: Vec::new(),
             released: VecDeque::new(),
-            idle_sendings: Vec::new(),
-            timer: Timer {
+            idle_messages: Vec::new(),
+            timer: RingTimer {
                 duration: Box::default(),
                 fires_at: None,
             },
         })
     }
 
-    fn socket(&mut self, key: Key) -> Option<&mut Socket> {
+    fn socket(&mut self, key: SocketKey) -> Option<&mut RingSocket> {
         let socket = self.sockets.get_mut(key.slot as usize)?;
         (socket.generation == key.generation && socket.fd.is_some()).then_some(socket)
     }
 
-    fn want_armed(&mut self, key: Key) {
+    fn want_armed(&mut self, key: SocketKey) {
         if let Some(socket) = self.socket(key)
             && !socket.is_to_arm
         {
@@ -132,19 +132,19 @@ impl NetRing {
                 continue;
             };
             socket.is_to_arm = false;
-            if socket.receive != Receive::Idle || !socket.wants_bytes || socket.is_releasing {
+            if socket.receive != ReceiveState::Idle || !socket.wants_bytes || socket.is_releasing {
                 continue;
             }
-            socket.receive = Receive::Armed;
+            socket.receive = ReceiveState::Armed;
             let fd = fd_of(socket);
             let entry = opcode::RecvMulti::new(types::Fd(fd), buffers::GROUP).build();
             self.queues
-                .push(entry.user_data(user_data(Operation::Receive, key)));
+                .push(entry.user_data(user_data(RingOperation::Receive, key)));
         }
     }
 
-    fn listener_key(&self, index: usize) -> Key {
-        Key {
+    fn listener_key(&self, index: usize) -> SocketKey {
+        SocketKey {
             slot: u32::try_from(index).expect("a handful of listeners"),
             generation: self.listeners[index].times_lost,
         }
@@ -165,15 +165,15 @@ impl NetRing {
                 .flags(libc::SOCK_CLOEXEC)
                 .build();
             self.queues
-                .push(entry.user_data(user_data(Operation::Accept, key)));
+                .push(entry.user_data(user_data(RingOperation::Accept, key)));
         }
     }
 
     /// Rearms the accepts and the timer, whose completions may have been dropped.
-    fn begin_anew(&mut self) {
+    fn rearm_after_loss(&mut self) {
         for index in 0..self.listeners.len() {
             let key = self.listener_key(index);
-            self.queues.cancel(Operation::Accept, key);
+            self.queues.cancel(RingOperation::Accept, key);
             let listening = &mut self.listeners[index];
             listening.times_lost += 1;
             listening.is_armed = false;
@@ -181,7 +181,7 @@ impl NetRing {
         self.timer.fires_at = None;
     }
 
-    fn on_accept(&mut self, key: Key, completion: &Completion) -> Option<Event> {
+    fn on_accept(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
         let index = key.slot as usize;
         if !cqueue::more(completion.flags) && key == self.listener_key(index) {
             self.listeners[index].is_armed = false;
@@ -192,23 +192,23 @@ impl NetRing {
             )));
         }
         let error = io::Error::from_raw_os_error(-completion.result);
-        let is_ours = lacks_resource(&error);
-        self.accepts &= !is_ours;
-        is_ours.then_some(Event::AcceptStopped(error))
+        let is_local_error = lacks_resource(&error);
+        self.accepts &= !is_local_error;
+        is_local_error.then_some(Event::AcceptStopped(error))
     }
 
-    fn on_receive(&mut self, key: Key, completion: &Completion) -> Option<Event> {
+    fn on_receive(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
         let buffer = cqueue::buffer_select(completion.flags);
         let ended = !cqueue::more(completion.flags);
         let Some(socket) = self.socket(key) else {
-            self.queues.trouble.stale_completions += 1;
+            self.queues.errors.stale_completions += 1;
             buffer
                 .into_iter()
                 .for_each(|buffer| self.buffers.provide(buffer));
             return None;
         };
         if ended {
-            socket.receive = Receive::Idle;
+            socket.receive = ReceiveState::Idle;
         }
         let wants_bytes = socket.wants_bytes && !socket.is_releasing;
         let event = match (completion.result, buffer) {
@@ -231,11 +231,11 @@ impl NetRing {
         event
     }
 
-    fn receive_end(&mut self, key: Key, error: i32) -> Option<Event> {
+    fn receive_end(&mut self, key: SocketKey, error: i32) -> Option<Event> {
         match error {
             0 => Some(Event::ReceiveEnded(key, None)),
             libc::ENOBUFS => {
-                self.queues.trouble.no_buffers += 1;
+                self.queues.errors.no_buffers += 1;
                 None
             }
             libc::ECANCELED | libc::EINTR | libc::EAGAIN => None,
@@ -246,30 +246,30 @@ impl NetRing {
         }
     }
 
-    fn on_send(&mut self, key: Key, completion: &Completion) -> Option<Event> {
+    fn on_send(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
         let Some(mut sending) = self.socket(key).and_then(|socket| socket.sending.take()) else {
-            self.queues.trouble.stale_completions += 1;
+            self.queues.errors.stale_completions += 1;
             return None;
         };
-        let flight = sending.unload();
-        if self.idle_sendings.len() < limits::POOLED_BUFFERS_MAX {
-            self.idle_sendings.push(sending);
+        let in_flight = sending.unload();
+        if self.idle_messages.len() < limits::POOLED_BUFFERS_MAX {
+            self.idle_messages.push(sending);
         }
         self.settle(key);
         let result = usize::try_from(completion.result)
             .map_err(|_| io::Error::from_raw_os_error(-completion.result));
-        Some(Event::Sent(key, flight, result))
+        Some(Event::Sent(key, in_flight, result))
     }
 
     /// Closes a socket that is being released, once it has no operation in flight.
-    fn settle(&mut self, key: Key) {
+    fn settle(&mut self, key: SocketKey) {
         let Some(socket) = self.socket(key) else {
             return;
         };
-        if socket.is_releasing && socket.receive == Receive::Idle && socket.sending.is_none() {
-            *socket = Socket {
+        if socket.is_releasing && socket.receive == ReceiveState::Idle && socket.sending.is_none() {
+            *socket = RingSocket {
                 generation: key.generation,
-                ..Socket::default()
+                ..RingSocket::default()
             };
             // Bounded by the sockets: each is released once.
             self.released.push_back(key);
@@ -290,8 +290,8 @@ impl NetRing {
         *self.timer.duration = types::Timespec::from(left);
         let timespec: *const types::Timespec = &raw const *self.timer.duration;
         let timer = user_data(
-            Operation::Timer,
-            Key {
+            RingOperation::Timer,
+            SocketKey {
                 slot: 0,
                 generation: 0,
             },
@@ -299,8 +299,8 @@ impl NetRing {
         if was_armed {
             let entry = opcode::TimeoutUpdate::new(timer, timespec).build();
             self.queues.push(entry.user_data(user_data(
-                Operation::Cancel,
-                Key {
+                RingOperation::Cancel,
+                SocketKey {
                     slot: 0,
                     generation: 0,
                 },
@@ -312,7 +312,7 @@ impl NetRing {
     }
 }
 
-fn fd_of(socket: &Socket) -> RawFd {
+fn fd_of(socket: &RingSocket) -> RawFd {
     socket
         .fd
         .as_ref()
@@ -320,7 +320,7 @@ fn fd_of(socket: &Socket) -> RawFd {
         .as_raw_fd()
 }
 
-impl Transport for NetRing {
+impl SocketTransport for NetRing {
     fn poll(&mut self) {
         self.queues.poll();
     }
@@ -330,22 +330,22 @@ impl Transport for NetRing {
             if let Some(key) = self.released.pop_front() {
                 return Some(Event::Released(key));
             }
-            if self.queues.has_lost() {
-                self.begin_anew();
+            if self.queues.take_lost() {
+                self.rearm_after_loss();
                 return Some(Event::Lost);
             }
             let completion = self.queues.next()?;
             let key = key_of(completion.user_data);
-            let event = match Operation::of(completion.user_data) {
-                Some(Operation::Accept) => self.on_accept(key, &completion),
-                Some(Operation::Receive) => self.on_receive(key, &completion),
-                Some(Operation::Send) => self.on_send(key, &completion),
-                Some(Operation::Timer) => {
+            let event = match RingOperation::of(completion.user_data) {
+                Some(RingOperation::Accept) => self.on_accept(key, &completion),
+                Some(RingOperation::Receive) => self.on_receive(key, &completion),
+                Some(RingOperation::Send) => self.on_send(key, &completion),
+                Some(RingOperation::Timer) => {
                     self.timer.fires_at = None;
                     None
                 }
                 // The target's own completion shows whether a cancel succeeded.
-                Some(Operation::Cancel) | None => None,
+                Some(RingOperation::Cancel) | None => None,
             };
             if event.is_some() {
                 return event;
@@ -357,7 +357,7 @@ impl Transport for NetRing {
         self.buffers.bytes(chunk)
     }
 
-    fn give_back(&mut self, chunk: Chunk) {
+    fn recycle(&mut self, chunk: Chunk) {
         self.buffers.provide(chunk.buffer);
     }
 
@@ -369,7 +369,7 @@ impl Transport for NetRing {
         for index in 0..self.listeners.len() {
             if self.listeners[index].is_armed {
                 let key = self.listener_key(index);
-                self.queues.cancel(Operation::Accept, key);
+                self.queues.cancel(RingOperation::Accept, key);
             }
         }
     }
@@ -383,24 +383,24 @@ impl Transport for NetRing {
         }
     }
 
-    fn adopt(&mut self, key: Key, fd: OwnedFd) -> io::Result<()> {
+    fn adopt(&mut self, key: SocketKey, fd: OwnedFd) -> io::Result<()> {
         let slot = key.slot as usize;
         if slot >= self.sockets.len() {
-            self.sockets.resize_with(slot + 1, Socket::default);
+            self.sockets.resize_with(slot + 1, RingSocket::default);
         }
         assert!(
             self.sockets[slot].fd.is_none(),
             "slot {slot} still has a socket"
         );
-        self.sockets[slot] = Socket {
+        self.sockets[slot] = RingSocket {
             generation: key.generation,
             fd: Some(fd),
-            ..Socket::default()
+            ..RingSocket::default()
         };
         Ok(())
     }
 
-    fn receive(&mut self, key: Key, on: bool) {
+    fn receive(&mut self, key: SocketKey, on: bool) {
         let Some(socket) = self.socket(key) else {
             return;
         };
@@ -409,10 +409,10 @@ impl Transport for NetRing {
         }
         socket.wants_bytes = on;
         match (on, socket.receive) {
-            (true, Receive::Idle) => self.want_armed(key),
-            (false, Receive::Armed) => {
-                socket.receive = Receive::Cancelled;
-                self.queues.cancel(Operation::Receive, key);
+            (true, ReceiveState::Idle) => self.want_armed(key),
+            (false, ReceiveState::Armed) => {
+                socket.receive = ReceiveState::Cancelled;
+                self.queues.cancel(RingOperation::Receive, key);
             }
             // Either the state is as requested, or the completion of the cancelled receive rechecks
             // it.
@@ -420,27 +420,27 @@ impl Transport for NetRing {
         }
     }
 
-    fn send(&mut self, key: Key, flight: Box<Flight>) {
-        let mut sending = self.idle_sendings.pop().unwrap_or_else(Sending::empty);
+    fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
+        let mut sending = self.idle_messages.pop().unwrap_or_else(SendMessage::empty);
         let socket = self.socket(key).expect("only open connections send");
         assert!(
             socket.sending.is_none(),
             "one send per connection at a time"
         );
-        let entry = sending.load(flight, types::Fd(fd_of(socket)));
+        let entry = sending.load(in_flight, types::Fd(fd_of(socket)));
         socket.sending = Some(sending);
         self.queues
-            .push(entry.user_data(user_data(Operation::Send, key)));
+            .push(entry.user_data(user_data(RingOperation::Send, key)));
     }
 
-    fn shutdown(&mut self, key: Key, how: Shutdown) {
+    fn shutdown(&mut self, key: SocketKey, how: Shutdown) {
         if let Some(fd) = self.socket(key).and_then(|socket| socket.fd.as_ref()) {
             // This fails only if the peer has reset the connection, which the receive reports.
             let _ = SockRef::from(fd).shutdown(how);
         }
     }
 
-    fn reset_on_close(&mut self, key: Key) {
+    fn reset_on_close(&mut self, key: SocketKey) {
         if let Some(fd) = self.socket(key).and_then(|socket| socket.fd.as_ref()) {
             // If this fails, the peer sees a normal close after the buffered data, which is
             // harmless.
@@ -448,40 +448,40 @@ impl Transport for NetRing {
         }
     }
 
-    fn release(&mut self, key: Key) {
+    fn release(&mut self, key: SocketKey) {
         let Some(socket) = self.socket(key) else {
             return;
         };
         if std::mem::replace(&mut socket.is_releasing, true) {
             return;
         }
-        let receives = socket.receive == Receive::Armed;
+        let receives = socket.receive == ReceiveState::Armed;
         let sends = socket.sending.is_some();
         if receives {
-            socket.receive = Receive::Cancelled;
-            self.queues.cancel(Operation::Receive, key);
+            socket.receive = ReceiveState::Cancelled;
+            self.queues.cancel(RingOperation::Receive, key);
         }
         if sends {
-            self.queues.cancel(Operation::Send, key);
+            self.queues.cancel(RingOperation::Send, key);
         }
         self.settle(key);
     }
 
-    fn abandon(&mut self, key: Key) {
+    fn abandon(&mut self, key: SocketKey) {
         let Some(socket) = self.socket(key) else {
             return;
         };
-        let receives = socket.receive != Receive::Idle;
+        let receives = socket.receive != ReceiveState::Idle;
         let sending = socket.sending.take();
-        *socket = Socket {
+        *socket = RingSocket {
             generation: key.generation,
-            ..Socket::default()
+            ..RingSocket::default()
         };
         self.queues
-            .lose(usize::from(receives) + usize::from(sending.is_some()));
+            .abandon(usize::from(receives) + usize::from(sending.is_some()));
         // The kernel may still read it.
         std::mem::forget(sending);
-        self.queues.trouble.abandoned += 1;
+        self.queues.errors.abandoned += 1;
         // Bounded by the sockets: each is in it once.
         self.released.push_back(key);
     }
@@ -498,8 +498,8 @@ impl Transport for NetRing {
         self.released.is_empty() && self.queues.prepare_sleep()
     }
 
-    fn trouble(&self) -> Trouble {
-        self.queues.trouble
+    fn errors(&self) -> TransportErrors {
+        self.queues.errors
     }
 }
 

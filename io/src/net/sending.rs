@@ -8,20 +8,23 @@ use std::io;
 
 use rollcall_core::limits;
 
-use super::outgoing::Flight;
-use super::speech::Speech;
-use super::{Connection, Deadline, EndedBy, Framing, Key, Net, Phase, Reason, Service};
+use super::outgoing::InFlightSend;
+use super::speech::ConnectionTls;
+use super::{
+    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
+    SocketEndedBy, SocketKey,
+};
 
 /// Long sends that are waiting for a later turn.
 #[derive(Default)]
-pub(super) struct Runway {
+pub(super) struct LongSendQueue {
     /// At most one entry per connection.
-    waiting: VecDeque<(Key, Box<Flight>)>,
+    waiting: VecDeque<(SocketKey, Box<InFlightSend>)>,
     /// The bytes of long sends started in this turn.
     bytes: usize,
 }
 
-impl Runway {
+impl LongSendQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -30,17 +33,17 @@ impl Runway {
 impl<F: Framing> Net<F> {
     /// Starts a turn with the long sends that the last turn deferred. Returns false if there were
     /// none.
-    pub(super) fn launch_waiting(&mut self) -> bool {
-        self.runway.bytes = 0;
-        let had_some = !self.runway.is_empty();
-        while self.runway.bytes < limits::LONG_SENDS_PER_TURN
-            && let Some((key, flight)) = self.runway.waiting.pop_front()
+    pub(super) fn start_deferred_sends(&mut self) -> bool {
+        self.long_sends.bytes = 0;
+        let had_some = !self.long_sends.is_empty();
+        while self.long_sends.bytes < limits::LONG_SEND_BYTES_PER_TURN
+            && let Some((key, in_flight)) = self.long_sends.waiting.pop_front()
         {
             let connection = self.slots.find(key);
-            if connection.is_some_and(|connection| connection.phase != Phase::Releasing) {
-                self.launch(key, flight)
+            if connection.is_some_and(|connection| connection.phase != ConnectionPhase::Releasing) {
+                self.send_next_part(key, in_flight)
             } else {
-                self.pool.keep_flight(flight)
+                self.pool.recycle_send(in_flight)
             }
         }
         had_some
@@ -54,92 +57,97 @@ impl<F: Framing> Net<F> {
         // Only aborts marked connections meanwhile, and they have nothing to send.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
-        self.bound_owed();
+        self.limit_unsent();
     }
 
     /// Aborts the slowest readers until the core's unsent output fits its limit.
-    fn bound_owed(&mut self) {
+    fn limit_unsent(&mut self) {
         let mut freed = 0;
-        while self.pool.owed() > self.settings.owed_bytes_per_core_max + freed {
-            let Some((key, connection)) = self.worst(Deadline::Write, Connection::owed) else {
+        while self.pool.unsent_bytes() > self.settings.unsent_bytes_per_core_max + freed {
+            let Some((key, connection)) =
+                self.pick_victim(Deadline::Write, NetConnection::unsent_bytes)
+            else {
                 return;
             };
-            let (peer, bytes) = (connection.peer, connection.flight_bytes);
+            let (peer, bytes) = (connection.peer, connection.in_flight_bytes);
             tracing::warn!(target: "rollcall_io::net::sending", %peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
             // Its send in flight is freed only in a later turn.
             freed += bytes;
-            self.cut(key, EndedBy::Us(Reason::SlowReader));
+            self.abort(key, SocketEndedBy::Us(CloseReason::SlowReader));
         }
     }
 
-    fn start_send(&mut self, key: Key) {
+    fn start_send(&mut self, key: SocketKey) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         connection.is_dirty = false;
-        let has_own = connection.speech.owes();
+        let has_tls_control = connection.tls_mode.has_control_records();
         let mut out = match connection.out.take() {
             Some(out) => out,
-            None if has_own => self.pool.outgoing(self.settings.owed_bytes_max),
+            None if has_tls_control => self.pool.outgoing(self.settings.unsent_bytes_max),
             None => return,
         };
-        if out.debt() > self.settings.owed_bytes_cut {
+        if out.backlog_bytes() > self.settings.unsent_bytes_abort {
             connection.out = Some(out);
-            return self.cut(key, EndedBy::Us(Reason::SlowReader));
+            return self.abort(key, SocketEndedBy::Us(CloseReason::SlowReader));
         }
-        if out.owed() == 0 && !out.wants_room && !has_own {
-            return self.pool.keep_outgoing(out);
+        if out.unsent_bytes() == 0 && !out.wants_room && !has_tls_control {
+            return self.pool.recycle_outgoing(out);
         }
         self.pool.charge(&mut out);
-        let can_say = connection.speech.is_open();
-        if connection.flying || connection.phase == Phase::Releasing || !can_say && !has_own {
+        let can_send = connection.tls_mode.is_open();
+        if connection.is_sending
+            || connection.phase == ConnectionPhase::Releasing
+            || !can_send && !has_tls_control
+        {
             connection.out = Some(out);
             return;
         }
-        if !can_say {
+        if !can_send {
             // Send only TLS control records. The rest waits for the handshake.
-            match out.owed() {
-                0 => self.pool.keep_outgoing(out),
+            match out.unsent_bytes() {
+                0 => self.pool.recycle_outgoing(out),
                 _ => connection.out = Some(out),
             }
-            return self.launch_own(key);
+            return self.send_tls_control(key);
         }
-        if out.owed() > 0 || has_own {
-            let mut flight = self.pool.flight();
-            flight.load(&mut out.waiting);
-            connection.fly(&flight, self.now);
-            self.launch(key, flight);
+        if out.unsent_bytes() > 0 || has_tls_control {
+            let mut in_flight = self.pool.empty_send();
+            in_flight.load(&mut out.waiting);
+            connection.on_send_started(&in_flight, self.now);
+            self.send_next_part(key, in_flight);
         }
         let Some(connection) = self.slots.find(key) else {
-            return self.pool.keep_outgoing(out);
+            return self.pool.recycle_outgoing(out);
         };
         if out.wants_room {
             self.writable.push(key);
         }
-        if std::mem::replace(&mut connection.stops.no_room, false) {
+        if std::mem::replace(&mut connection.pauses.no_room, false) {
             connection.received_at = self.now;
             self.resumed.push(key);
         }
-        self.pool.keep_outgoing(out);
+        self.pool.recycle_outgoing(out);
         self.schedule(key, Deadline::Write);
     }
 
-    pub(super) fn on_sent<S: Service<F>>(
+    pub(super) fn on_sent<S: FrameService<F>>(
         &mut self,
-        key: Key,
-        mut flight: Box<Flight>,
+        key: SocketKey,
+        mut in_flight: Box<InFlightSend>,
         result: io::Result<usize>,
         service: &mut S,
     ) {
         let id = self.id(key);
         let Some(connection) = self.slots.find(key) else {
-            return self.pool.keep_flight(flight);
+            return self.pool.recycle_send(in_flight);
         };
-        connection.flying = false;
+        connection.is_sending = false;
         let sent = match result {
             Ok(sent) => sent,
             Err(error) => {
-                self.pool.keep_flight(flight);
+                self.pool.recycle_send(in_flight);
                 return self.on_broken(key, &error);
             }
         };
@@ -147,67 +155,67 @@ impl<F: Framing> Net<F> {
         connection.progressed_at = self.now;
         self.traffic.bytes_out += sent as u64;
         self.traffic.sends += 1;
-        flight.advance(sent);
-        while let Some(tag) = flight.next_sent() {
-            if connection.phase == Phase::Open {
+        in_flight.advance(sent);
+        while let Some(tag) = in_flight.next_sent() {
+            if connection.phase == ConnectionPhase::Open {
                 service.sent(id, tag);
             }
         }
-        if connection.phase == Phase::Releasing {
-            return self.pool.keep_flight(flight);
+        if connection.phase == ConnectionPhase::Releasing {
+            return self.pool.recycle_send(in_flight);
         }
-        if !flight.is_done() {
-            connection.flying = true;
-            return self.launch(key, flight);
+        if !in_flight.is_done() {
+            connection.is_sending = true;
+            return self.send_next_part(key, in_flight);
         }
-        self.pool.keep_flight(flight);
-        self.after_flight(key);
+        self.pool.recycle_send(in_flight);
+        self.after_send(key);
     }
 
     /// Sends only TLS control records.
-    fn launch_own(&mut self, key: Key) {
-        let flight = self.pool.flight();
+    fn send_tls_control(&mut self, key: SocketKey) {
+        let in_flight = self.pool.empty_send();
         if let Some(connection) = self.slots.find(key) {
-            connection.fly(&flight, self.now);
+            connection.on_send_started(&in_flight, self.now);
         }
-        self.launch(key, flight);
+        self.send_next_part(key, in_flight);
         self.schedule(key, Deadline::Write);
     }
 
     /// Sends the next part, or defers it if it is long and this turn's budget is spent. Only the
     /// part being sent is encrypted.
-    fn launch(&mut self, key: Key, mut flight: Box<Flight>) {
-        let bytes = flight.next_bytes();
+    fn send_next_part(&mut self, key: SocketKey, mut in_flight: Box<InFlightSend>) {
+        let bytes = in_flight.next_bytes();
         if bytes > limits::SHORT_SEND_BYTES {
-            if self.runway.bytes >= limits::LONG_SENDS_PER_TURN {
+            if self.long_sends.bytes >= limits::LONG_SEND_BYTES_PER_TURN {
                 // Bounded by the connections.
-                return self.runway.waiting.push_back((key, flight));
+                return self.long_sends.waiting.push_back((key, in_flight));
             }
-            self.runway.bytes += bytes;
+            self.long_sends.bytes += bytes;
         }
         if self.settings.tls.is_some()
             && let Some(connection) = self.slots.find(key)
-            && let Speech::Tls(conversation) = &mut connection.speech
+            && let ConnectionTls::Tls(session) = &mut connection.tls_mode
         {
-            self.pool.seal(&mut flight, conversation);
-            if !flight.has_records() {
+            self.pool.encrypt(&mut in_flight, session);
+            if !in_flight.has_records() {
                 // The TLS keys are exhausted, or the session failed while this send waited.
-                connection.flying = false;
-                self.pool.keep_flight(flight);
-                return self.cut(key, EndedBy::Us(Reason::LocalError));
+                connection.is_sending = false;
+                self.pool.recycle_send(in_flight);
+                return self.abort(key, SocketEndedBy::Us(CloseReason::LocalError));
             }
         }
-        self.transport.send(key, flight);
+        self.transport.send(key, in_flight);
     }
 
-    fn after_flight(&mut self, key: Key) {
+    fn after_send(&mut self, key: SocketKey) {
         let Some(connection) = self.slots.find(key) else {
             return;
         };
-        if connection.owes() {
+        if connection.has_unsent() {
             self.mark_dirty(key);
-        } else if let Phase::Flushing(untold) = connection.phase {
-            self.shut(key, untold);
+        } else if let ConnectionPhase::Flushing(unreported) = connection.phase {
+            self.shut_down_writes(key, unreported);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
-use crate::tls::Shown;
+use crate::tls::PeerCertificate;
 
 /// Splits bytes into frames. The table itself knows no protocol.
 pub trait Framing {
@@ -29,12 +29,12 @@ pub enum FrameLen {
 }
 
 /// Handles the connections of one core. All methods are called from [`super::Net::poll`].
-pub trait Service<F: Framing> {
+pub trait FrameService<F: Framing> {
     /// A connection was accepted. `local` identifies the listener.
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
     /// The client presented a certificate. Called before its first frame.
-    fn introduced(&mut self, _id: ConnectId, _shown: &Shown) {}
+    fn on_certificate(&mut self, _id: ConnectId, _certificate: &PeerCertificate) {}
 
     /// Handles a complete frame. Responses are appended to `out`, this connection's queue.
     fn frame(&mut self, id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow;
@@ -50,7 +50,7 @@ pub trait Service<F: Framing> {
     fn writable(&mut self, id: ConnectId);
 
     /// The connection has ended. Called once for each `opened`, after its last frame.
-    fn closed(&mut self, id: ConnectId, ended_by: EndedBy);
+    fn closed(&mut self, id: ConnectId, ended_by: SocketEndedBy);
 }
 
 /// What to do after a frame.
@@ -61,27 +61,27 @@ pub enum Flow {
     /// The frame was declined. Reading pauses until [`super::Net::resume`], which offers it again.
     Pause,
     /// The frame was accepted and is the last. The connection closes once its output is written.
-    Close(EndedBy),
+    Close(SocketEndedBy),
 }
 
 /// Who ended a connection. This decides what happens to the client's publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum EndedBy {
+pub enum SocketEndedBy {
     /// The peer closed or reset it, or the kernel found the peer gone.
     Peer,
     /// The same, but during a stall of this core, which may have been the cause.
-    PeerUnheard,
+    PeerDuringStall,
     /// The idle timeout expired.
     Silent,
     /// This node closed it.
-    Us(Reason),
+    Us(CloseReason),
     /// An operator asked for it.
     Operator,
 }
 
 /// Why this node closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reason {
+pub enum CloseReason {
     /// Its unsent output exceeded a limit.
     SlowReader,
     /// It read nothing for too long.
@@ -99,19 +99,24 @@ pub enum Reason {
     /// This host lacks memory for it.
     LocalError,
     /// The client's permission was revoked.
-    NoRight,
+    PermissionRevoked,
 }
 
-impl EndedBy {
+impl SocketEndedBy {
     /// Whether queued output is written before closing. In the other cases the client cannot or
     /// should not receive it.
     pub(crate) fn flushes(self) -> bool {
         matches!(
             self,
             Self::Peer
-                | Self::PeerUnheard
+                | Self::PeerDuringStall
                 | Self::Operator
-                | Self::Us(Reason::BadFrame | Reason::Limit | Reason::Drain | Reason::NoRight)
+                | Self::Us(
+                    CloseReason::BadFrame
+                        | CloseReason::Limit
+                        | CloseReason::Drain
+                        | CloseReason::PermissionRevoked
+                )
         )
     }
 }

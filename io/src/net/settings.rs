@@ -9,7 +9,7 @@ use crate::tls::PortTls;
 
 /// The limits and timeouts of one core's connections.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct NetOptions {
     /// A connection that receives nothing for this long is closed.
     pub idle_close: Duration,
     /// The base timeout for completing a frame, and the longest gap within one.
@@ -28,11 +28,11 @@ pub struct Settings {
     pub release_max: Duration,
     /// The queued bytes at which `has_room` returns false. Reading pauses when the queue reaches
     /// this without its longest body.
-    pub owed_bytes_max: usize,
+    pub unsent_bytes_max: usize,
     /// The queued bytes, without the longest body, above which a connection is aborted.
-    pub owed_bytes_cut: usize,
+    pub unsent_bytes_abort: usize,
     /// The limit on the unsent bytes of all connections of this core.
-    pub owed_bytes_per_core_max: usize,
+    pub unsent_bytes_per_core_max: usize,
     /// The limit on the memory for all incomplete frames of this core.
     pub partial_bytes_max: usize,
     /// The receive budget per connection and turn.
@@ -49,7 +49,7 @@ pub struct Settings {
     pub tls: Option<PortTls>,
 }
 
-impl Default for Settings {
+impl Default for NetOptions {
     fn default() -> Self {
         Self {
             idle_close: limits::IDLE_CLOSE,
@@ -59,10 +59,10 @@ impl Default for Settings {
             close_flush_max: limits::CLOSE_FLUSH_MAX,
             linger_max: limits::LINGER_MAX,
             linger_bytes_max: limits::LINGER_BYTES_MAX,
-            release_max: limits::RELEASE_MAX,
-            owed_bytes_max: limits::OWED_BYTES_MAX,
-            owed_bytes_cut: limits::OWED_BYTES_CUT,
-            owed_bytes_per_core_max: limits::OWED_BYTES_PER_CORE_MAX,
+            release_max: limits::SOCKET_RELEASE_TIMEOUT,
+            unsent_bytes_max: limits::SEND_QUEUE_BYTES_MAX,
+            unsent_bytes_abort: limits::SEND_QUEUE_CLOSE_BYTES,
+            unsent_bytes_per_core_max: limits::SEND_QUEUE_BYTES_PER_CORE_MAX,
             partial_bytes_max: limits::PARTIAL_BYTES_PER_CORE_MAX,
             receive_bytes_per_turn_max: limits::RECEIVE_BYTES_PER_TURN_MAX,
             connections_max: limits::CONNECTIONS_PER_CORE_MAX,

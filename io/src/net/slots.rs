@@ -6,28 +6,28 @@ use std::time::Duration;
 
 use rollcall_core::machine::Instant;
 
-use super::connection::Connection;
-use super::transport::Key;
+use super::connection::NetConnection;
+use super::transport::SocketKey;
 
 /// Connections by slot. A slot is reused only with the next generation, and retired when its
 /// generations run out.
 #[derive(Debug)]
-pub(crate) struct Slots {
-    slots: Vec<Slot>,
+pub(crate) struct ConnectionSlots {
+    slots: Vec<ConnectionSlot>,
     free: Vec<u32>,
     live: usize,
-    most: usize,
+    capacity: usize,
     /// One heap per kind, with at most one entry per slot. An entry is rechecked when it expires,
     /// so traffic never updates a heap.
     deadlines: [BinaryHeap<Reverse<(Instant, u32)>>; Deadline::ALL.len()],
 }
 
 #[derive(Debug, Default)]
-struct Slot {
+struct ConnectionSlot {
     generation: u32,
     /// One bit per kind of deadline that is in the heap.
     scheduled: u8,
-    connection: Option<Box<Connection>>,
+    connection: Option<Box<NetConnection>>,
 }
 
 /// The kinds of timeout of a connection.
@@ -43,14 +43,14 @@ pub(crate) enum Deadline {
     Close,
 }
 
-impl Slots {
+impl ConnectionSlots {
     /// Creates an empty table with a limit on its connections.
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self {
             slots: Vec::new(),
             free: Vec::new(),
             live: 0,
-            most,
+            capacity,
             deadlines: Default::default(),
         }
     }
@@ -62,73 +62,73 @@ impl Slots {
 
     /// Whether no further connection fits.
     pub(crate) fn is_full(&self) -> bool {
-        self.live >= self.most
+        self.live >= self.capacity
     }
 
     /// Puts a connection in a free slot.
-    pub(crate) fn insert(&mut self, connection: Connection) -> Key {
+    pub(crate) fn insert(&mut self, connection: NetConnection) -> SocketKey {
         assert!(
             !self.is_full(),
             "{} connections, limit is {}",
             self.live,
-            self.most
+            self.capacity
         );
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot::default());
+            self.slots.push(ConnectionSlot::default());
             u32::try_from(self.slots.len() - 1)
                 .expect("retired slots are few, live ones bounded far below")
         });
-        let place = &mut self.slots[slot as usize];
-        place.connection = Some(Box::new(connection));
+        let entry = &mut self.slots[slot as usize];
+        entry.connection = Some(Box::new(connection));
         self.live += 1;
-        Key {
+        SocketKey {
             slot,
-            generation: place.generation,
+            generation: entry.generation,
         }
     }
 
     /// Removes a connection and frees its slot.
-    pub(crate) fn remove(&mut self, key: Key) -> Option<Box<Connection>> {
-        let place = self.slots.get_mut(key.slot as usize)?;
-        if place.generation != key.generation {
+    pub(crate) fn remove(&mut self, key: SocketKey) -> Option<Box<NetConnection>> {
+        let entry = self.slots.get_mut(key.slot as usize)?;
+        if entry.generation != key.generation {
             return None;
         }
-        let connection = place.connection.take()?;
+        let connection = entry.connection.take()?;
         self.live -= 1;
-        if let Some(next) = place.generation.checked_add(1) {
-            place.generation = next;
+        if let Some(next) = entry.generation.checked_add(1) {
+            entry.generation = next;
             self.free.push(key.slot);
         }
         Some(connection)
     }
 
     /// The connection with this key, if it still exists.
-    pub(crate) fn find(&mut self, key: Key) -> Option<&mut Connection> {
-        let place = self.slots.get_mut(key.slot as usize)?;
-        if place.generation != key.generation {
+    pub(crate) fn find(&mut self, key: SocketKey) -> Option<&mut NetConnection> {
+        let entry = self.slots.get_mut(key.slot as usize)?;
+        if entry.generation != key.generation {
             return None;
         }
-        place.connection.as_deref_mut()
+        entry.connection.as_deref_mut()
     }
 
     /// Restarts the timers of all connections at `now`.
-    pub(crate) fn hear_anew(&mut self, now: Instant) {
-        for place in &mut self.slots {
-            if let Some(connection) = place.connection.as_deref_mut() {
-                connection.hear_anew(now);
+    pub(crate) fn restart_timers(&mut self, now: Instant) {
+        for entry in &mut self.slots {
+            if let Some(connection) = entry.connection.as_deref_mut() {
+                connection.restart_timers(now);
             }
         }
     }
 
     /// All connections in the order of their slots.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &Connection)> {
-        self.slots.iter().enumerate().filter_map(|(slot, place)| {
-            let connection = place.connection.as_deref()?;
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (SocketKey, &NetConnection)> {
+        self.slots.iter().enumerate().filter_map(|(slot, entry)| {
+            let connection = entry.connection.as_deref()?;
             let slot = u32::try_from(slot).expect("slots are counted in 32 bits");
             Some((
-                Key {
+                SocketKey {
                     slot,
-                    generation: place.generation,
+                    generation: entry.generation,
                 },
                 connection,
             ))
@@ -141,11 +141,11 @@ impl Slots {
     /// Times are rounded up to a 64th of the timeout, so that many idle connections wake the core
     /// about once a second.
     pub(crate) fn schedule(&mut self, slot: u32, kind: Deadline, at: Instant, timeout: Duration) {
-        let place = &mut self.slots[slot as usize];
-        if place.scheduled & kind.bit() != 0 {
+        let entry = &mut self.slots[slot as usize];
+        if entry.scheduled & kind.bit() != 0 {
             return;
         }
-        place.scheduled |= kind.bit();
+        entry.scheduled |= kind.bit();
         let grain = u64::try_from(timeout.as_nanos() / 64)
             .unwrap_or(u64::MAX)
             .max(1);
@@ -154,7 +154,7 @@ impl Slots {
     }
 
     /// Removes the next expired entry.
-    pub(crate) fn next_due(&mut self, now: Instant) -> Option<(Option<Key>, Deadline)> {
+    pub(crate) fn next_due(&mut self, now: Instant) -> Option<(Option<SocketKey>, Deadline)> {
         let has_passed = |kind: &Deadline| self.first(*kind).is_some_and(|at| at <= now);
         let kind = Deadline::ALL.into_iter().find(has_passed)?;
         let (_, key) = self.take_first(kind)?;
@@ -163,13 +163,13 @@ impl Slots {
 
     /// Removes the earliest entry of a kind, expired or not, and returns it with the slot's current
     /// connection.
-    pub(crate) fn take_first(&mut self, kind: Deadline) -> Option<(Instant, Option<Key>)> {
+    pub(crate) fn take_first(&mut self, kind: Deadline) -> Option<(Instant, Option<SocketKey>)> {
         let Reverse((at, slot)) = self.deadlines[kind as usize].pop()?;
-        let place = &mut self.slots[slot as usize];
-        place.scheduled &= !kind.bit();
-        let key = place.connection.is_some().then_some(Key {
+        let entry = &mut self.slots[slot as usize];
+        entry.scheduled &= !kind.bit();
+        let key = entry.connection.is_some().then_some(SocketKey {
             slot,
-            generation: place.generation,
+            generation: entry.generation,
         });
         Some((at, key))
     }
@@ -201,13 +201,13 @@ impl Deadline {
 mod tests {
     use super::*;
 
-    fn connection() -> Connection {
-        Connection::new("127.0.0.1:1".parse().expect("an address"), Instant(0))
+    fn connection() -> NetConnection {
+        NetConnection::new("127.0.0.1:1".parse().expect("an address"), Instant(0))
     }
 
     #[test]
     fn a_key_of_an_earlier_use_finds_nothing() {
-        let mut slots = Slots::new(4);
+        let mut slots = ConnectionSlots::new(4);
         let first = slots.insert(connection());
         slots.remove(first);
 
@@ -220,14 +220,14 @@ mod tests {
 
     #[test]
     fn a_slot_whose_generations_are_used_up_is_retired() {
-        let mut slots = Slots::new(4);
+        let mut slots = ConnectionSlots::new(4);
         let first = slots.insert(connection());
         slots.remove(first);
         slots.slots[0].generation = u32::MAX;
         let last = slots.insert(connection());
         assert_eq!(
             last,
-            Key {
+            SocketKey {
                 slot: 0,
                 generation: u32::MAX
             }
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_deadline_is_kept_once_per_slot_and_kind() {
-        let mut slots = Slots::new(4);
+        let mut slots = ConnectionSlots::new(4);
         let key = slots.insert(connection());
         let second = Duration::from_secs(1);
 

@@ -8,32 +8,32 @@
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 
-use super::{EndedBy, Framing, Key, Net, Phase};
+use super::{ConnectionPhase, Framing, Net, SocketEndedBy, SocketKey};
 
 /// Closes of open connections that the kernel has reported and that are not handled yet.
 #[derive(Debug, Default)]
-pub(super) struct UntakenEnds {
+pub(super) struct DeferredCloses {
     /// One entry per connection, and whether it is broken.
-    ends: Vec<(Key, bool)>,
-    catching_up: Option<CatchingUp>,
+    closes: Vec<(SocketKey, bool)>,
+    catching_up: Option<StallRecovery>,
 }
 
 /// The period after a stall in which queued input is read.
 #[derive(Debug)]
-struct CatchingUp {
-    began: Instant,
+struct StallRecovery {
+    started_at: Instant,
     /// When the last connection was accepted.
     accepted_at: Instant,
 }
 
-impl CatchingUp {
-    fn over_at(&self) -> Instant {
+impl StallRecovery {
+    fn ends_at(&self) -> Instant {
         let quiet = self.accepted_at + limits::CATCH_UP_QUIET;
-        quiet.min(self.began + limits::CATCH_UP_MAX)
+        quiet.min(self.started_at + limits::CATCH_UP_MAX)
     }
 }
 
-impl UntakenEnds {
+impl DeferredCloses {
     /// Extends the catch-up period, because more connections may be waiting to be accepted.
     pub(super) fn note_accepted(&mut self, now: Instant) {
         if let Some(catching_up) = &mut self.catching_up {
@@ -43,60 +43,62 @@ impl UntakenEnds {
 
     /// When the catch-up period ends and the deferred closes are handled.
     pub(super) fn caught_up_at(&self) -> Option<Instant> {
-        self.catching_up.as_ref().map(CatchingUp::over_at)
+        self.catching_up.as_ref().map(StallRecovery::ends_at)
     }
 
     /// Whether the next turn handles deferred closes.
     pub(super) fn is_due(&self) -> bool {
-        self.catching_up.is_none() && !self.ends.is_empty()
+        self.catching_up.is_none() && !self.closes.is_empty()
     }
 }
 
 impl<F: Framing> Net<F> {
     /// Reports that this core was stalled until `now`.
-    pub fn stood_still(&mut self, now: Now) {
+    pub fn on_stall(&mut self, now: Now) {
         self.now = now.monotonic;
-        self.slots.hear_anew(self.now);
-        self.untaken.catching_up = Some(CatchingUp {
-            began: self.now,
+        self.slots.restart_timers(self.now);
+        self.deferred_closes.catching_up = Some(StallRecovery {
+            started_at: self.now,
             accepted_at: self.now,
         });
     }
 
     /// Defers the close of an open connection to the next turn, or to the end of the catch-up
     /// period. Returns false if it is already closing.
-    pub(super) fn put_off_end(&mut self, key: Key, is_broken: bool) -> bool {
+    pub(super) fn defer_close(&mut self, key: SocketKey, is_broken: bool) -> bool {
         let open = self.slots.find(key);
-        let Some(connection) = open.filter(|connection| connection.phase == Phase::Open) else {
+        let Some(connection) = open.filter(|connection| connection.phase == ConnectionPhase::Open)
+        else {
             return false;
         };
         if !std::mem::replace(&mut connection.peer_ended, true) {
-            self.untaken.ends.push((key, is_broken));
+            self.deferred_closes.closes.push((key, is_broken));
         }
         true
     }
 
     /// Handles the deferred closes that are due. Returns false if there were none.
-    pub(super) fn take_ends(&mut self) -> bool {
-        match self.untaken.caught_up_at() {
+    pub(super) fn handle_due_closes(&mut self) -> bool {
+        match self.deferred_closes.caught_up_at() {
             Some(at) if at > self.now => false,
-            Some(_) => self.take_unheard_ends(),
-            None => self.take_all_ends(EndedBy::Peer),
+            Some(_) => self.finish_stall_recovery(),
+            None => self.close_deferred(SocketEndedBy::Peer),
         }
     }
 
     /// Ends the catch-up period. Clients that left meanwhile get the same grace period as those
     /// that this node disconnected.
-    pub(super) fn take_unheard_ends(&mut self) -> bool {
-        self.untaken.catching_up.take().is_some() && self.take_all_ends(EndedBy::PeerUnheard)
+    pub(super) fn finish_stall_recovery(&mut self) -> bool {
+        self.deferred_closes.catching_up.take().is_some()
+            && self.close_deferred(SocketEndedBy::PeerDuringStall)
     }
 
-    fn take_all_ends(&mut self, ended_by: EndedBy) -> bool {
-        let ends = std::mem::take(&mut self.untaken.ends);
+    fn close_deferred(&mut self, ended_by: SocketEndedBy) -> bool {
+        let ends = std::mem::take(&mut self.deferred_closes.closes);
         let took = !ends.is_empty();
         for (key, is_broken) in ends {
             if is_broken {
-                self.cut(key, ended_by);
+                self.abort(key, ended_by);
             } else {
                 self.end(key, ended_by);
             }

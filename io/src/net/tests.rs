@@ -14,11 +14,11 @@ use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 
-use super::outgoing::Flight;
-use super::transport::{Chunk, Event, Key, Transport, Trouble};
+use super::outgoing::InFlightSend;
+use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors};
 use super::{
-    Admission, EndedBy, Flow, FrameLen, Framing, Most, Net, Outgoing, Reason, Refusal, Service,
-    Settings, Whose,
+    Admission, AdmissionError, CloseReason, ConnectionLimits, Flow, FrameLen, FrameService,
+    Framing, LimitKey, Net, NetOptions, Outgoing, SocketEndedBy,
 };
 
 /// The state of the scripted kernel.
@@ -30,12 +30,12 @@ struct Kernel {
     /// Whether it completes releases.
     releases: bool,
     /// The sends that it has not completed yet.
-    flights: Vec<(Key, Box<Flight>)>,
+    flights: Vec<(SocketKey, Box<InFlightSend>)>,
 }
 
 struct Scripted(Rc<RefCell<Kernel>>);
 
-impl Transport for Scripted {
+impl SocketTransport for Scripted {
     fn poll(&mut self) {}
     fn next_event(&mut self) -> Option<Event> {
         self.0.borrow_mut().events.pop_front()
@@ -43,10 +43,10 @@ impl Transport for Scripted {
     fn bytes(&self, _: &Chunk) -> &[u8] {
         &[0]
     }
-    fn give_back(&mut self, _: Chunk) {}
+    fn recycle(&mut self, _: Chunk) {}
     fn accept(&mut self, _: bool) {}
     fn close_listeners(&mut self) {}
-    fn adopt(&mut self, _: Key, _: OwnedFd) -> io::Result<()> {
+    fn adopt(&mut self, _: SocketKey, _: OwnedFd) -> io::Result<()> {
         let mut kernel = self.0.borrow_mut();
         if kernel.unwatched > 0 {
             kernel.unwatched -= 1;
@@ -54,27 +54,27 @@ impl Transport for Scripted {
         }
         Ok(())
     }
-    fn receive(&mut self, _: Key, _: bool) {}
-    fn send(&mut self, key: Key, flight: Box<Flight>) {
-        self.0.borrow_mut().flights.push((key, flight));
+    fn receive(&mut self, _: SocketKey, _: bool) {}
+    fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
+        self.0.borrow_mut().flights.push((key, in_flight));
     }
-    fn shutdown(&mut self, _: Key, _: Shutdown) {}
-    fn reset_on_close(&mut self, _: Key) {}
-    fn release(&mut self, key: Key) {
+    fn shutdown(&mut self, _: SocketKey, _: Shutdown) {}
+    fn reset_on_close(&mut self, _: SocketKey) {}
+    fn release(&mut self, key: SocketKey) {
         let mut kernel = self.0.borrow_mut();
         if kernel.releases {
             kernel.events.push_back(Event::Released(key));
         }
     }
-    fn abandon(&mut self, key: Key) {
+    fn abandon(&mut self, key: SocketKey) {
         self.0.borrow_mut().events.push_back(Event::Released(key));
     }
     fn submit(&mut self) {}
     fn prepare_sleep(&mut self, _: Instant, _: Option<Instant>) -> bool {
         true
     }
-    fn trouble(&self) -> Trouble {
-        Trouble::default()
+    fn errors(&self) -> TransportErrors {
+        TransportErrors::default()
     }
 }
 
@@ -90,12 +90,12 @@ impl Framing for Bytewise {
 
 /// Records opened and closed connections.
 #[derive(Default)]
-struct Heard {
+struct RecordingService {
     opened: Vec<ConnectId>,
-    closed: Vec<(ConnectId, EndedBy)>,
+    closed: Vec<(ConnectId, SocketEndedBy)>,
 }
 
-impl Service<Bytewise> for Heard {
+impl FrameService<Bytewise> for RecordingService {
     fn opened(&mut self, id: ConnectId, _: SocketAddr, _: SocketAddr) {
         self.opened.push(id);
     }
@@ -105,40 +105,40 @@ impl Service<Bytewise> for Heard {
     fn bad_frame(&mut self, _: ConnectId, (): &(), _: &mut Outgoing) {}
     fn sent(&mut self, _: ConnectId, _: u32) {}
     fn writable(&mut self, _: ConnectId) {}
-    fn closed(&mut self, id: ConnectId, ended_by: EndedBy) {
+    fn closed(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
         self.closed.push((id, ended_by));
     }
 }
 
 /// A table with its scripted kernel and its service.
-struct Table {
+struct TestTable {
     net: Net<Bytewise>,
     kernel: Rc<RefCell<Kernel>>,
     admission: Arc<Admission>,
-    heard: Heard,
+    service: RecordingService,
     now: Now,
     listener: TcpListener,
     clients: Vec<TcpStream>,
 }
 
-impl Table {
+impl TestTable {
     fn new() -> Self {
         let kernel = Rc::new(RefCell::new(Kernel {
             releases: true,
             ..Kernel::default()
         }));
-        let admission = Admission::new(Most::default());
+        let admission = Admission::new(ConnectionLimits::default());
         let transport = Box::new(Scripted(Rc::clone(&kernel)));
         Self {
-            net: Net::over(
+            net: Net::with_transport(
                 transport,
                 CoreId(0),
                 Arc::clone(&admission),
-                Settings::default(),
+                NetOptions::default(),
             ),
             kernel,
             admission,
-            heard: Heard::default(),
+            service: RecordingService::default(),
             now: Now {
                 monotonic: Instant(1_000_000_000),
                 wall_ms: 0,
@@ -165,66 +165,72 @@ impl Table {
     fn turn(&mut self, later: Duration) {
         self.now.monotonic = self.now.monotonic + later;
         for _ in 0..2 {
-            self.net.poll(self.now, &mut self.heard);
+            self.net.poll(self.now, &mut self.service);
             self.net.flush();
         }
     }
 
     /// Queues `bytes` bytes for the connection with this index.
-    fn owes(&mut self, number: usize, bytes: usize) {
-        let out = self.net.out(self.heard.opened[number]);
+    fn queue(&mut self, number: usize, bytes: usize) {
+        let out = self.net.out(self.service.opened[number]);
         let out = out.expect("an open connection");
         out.bytes().resize(bytes, 0);
     }
 
     /// Completes all pending sends. Returns the bytes sent per connection, in order of opening.
     fn takes_all(&mut self) -> Vec<usize> {
-        let mut taken = vec![0; self.heard.opened.len()];
+        let mut taken = vec![0; self.service.opened.len()];
         let flights = std::mem::take(&mut self.kernel.borrow_mut().flights);
-        for (key, flight) in flights {
+        for (key, in_flight) in flights {
             let mut bytes = 0;
-            flight.for_each_part(|part| bytes += part.len());
-            let ids = &self.heard.opened;
+            in_flight.for_each_part(|part| bytes += part.len());
+            let ids = &self.service.opened;
             let number = ids.iter().position(|&id| self.net.key(id) == Some(key));
             taken[number.expect("an open connection")] += bytes;
-            let sent = Event::Sent(key, flight, Ok(bytes));
+            let sent = Event::Sent(key, in_flight, Ok(bytes));
             self.kernel.borrow_mut().events.push_back(sent);
         }
         taken
     }
 
-    fn ends(&mut self, error: i32) -> EndedBy {
+    fn ends(&mut self, error: i32) -> SocketEndedBy {
         self.connects();
-        let id = *self.heard.opened.last().expect("a connection");
+        let id = *self.service.opened.last().expect("a connection");
         let key = self.net.key(id).expect("one of this core");
         let error = io::Error::from_raw_os_error(error);
         self.happens(Event::ReceiveEnded(key, Some(error)));
-        let (closed, ended_by) = *self.heard.closed.last().expect("an end");
+        let (closed, ended_by) = *self.service.closed.last().expect("an end");
         assert_eq!(closed, id);
         ended_by
     }
 }
 
 #[test]
-fn what_this_host_lacks_is_no_end_by_the_peer() {
-    let mut table = Table::new();
+fn a_local_shortage_is_not_a_close_by_the_peer() {
+    let mut table = TestTable::new();
 
-    assert_eq!(table.ends(libc::ENOMEM), EndedBy::Us(Reason::LocalError));
-    assert_eq!(table.ends(libc::ENOBUFS), EndedBy::Us(Reason::LocalError));
-    assert_eq!(table.ends(libc::ECONNRESET), EndedBy::Peer);
+    assert_eq!(
+        table.ends(libc::ENOMEM),
+        SocketEndedBy::Us(CloseReason::LocalError)
+    );
+    assert_eq!(
+        table.ends(libc::ENOBUFS),
+        SocketEndedBy::Us(CloseReason::LocalError)
+    );
+    assert_eq!(table.ends(libc::ECONNRESET), SocketEndedBy::Peer);
     assert_eq!(table.net.connections(), 0);
 }
 
 #[test]
 fn a_socket_that_cannot_be_watched_is_one_refused_connection() {
-    let mut table = Table::new();
+    let mut table = TestTable::new();
     table.connects();
     table.kernel.borrow_mut().unwatched = 1;
 
     table.connects();
     table.connects();
 
-    assert_eq!(table.heard.opened.len(), 2);
+    assert_eq!(table.service.opened.len(), 2);
     assert_eq!(table.net.connections(), 2);
     assert_eq!(table.net.traffic().refused, 1);
     assert_eq!(table.admission.connections(), 2);
@@ -232,31 +238,31 @@ fn a_socket_that_cannot_be_watched_is_one_refused_connection() {
 
 #[test]
 fn a_refusal_is_counted_by_the_limit_that_it_names() {
-    let mut table = Table::new();
+    let mut table = TestTable::new();
     table.connects();
     let socket = OwnedFd::from(table.clients.pop().expect("it has connected"));
     let peer = SocketAddr::from(([10, 0, 0, 1], 5000));
-    let whose = Whose::Address(peer.ip());
+    let key = LimitKey::Address(peer.ip());
 
     table.net.refuse(
         &socket,
         peer,
-        Refusal::Some {
-            whose: whose.clone(),
+        AdmissionError::PerKey {
+            key: key.clone(),
             limit: 1,
         },
     );
     table.net.refuse(
         &socket,
         peer,
-        Refusal::Some {
-            whose: whose.clone(),
+        AdmissionError::PerKey {
+            key: key.clone(),
             limit: 1,
         },
     );
     table
         .net
-        .refuse(&socket, peer, Refusal::Connections { limit: 1 });
+        .refuse(&socket, peer, AdmissionError::Connections { limit: 1 });
 
     let traffic = table.net.traffic();
     assert_eq!((traffic.refused_of_address, traffic.refused), (2, 1));
@@ -264,7 +270,7 @@ fn a_refusal_is_counted_by_the_limit_that_it_names() {
 
 #[test]
 fn a_release_that_the_kernel_never_ends_frees_its_slot() {
-    let mut table = Table::new();
+    let mut table = TestTable::new();
     table.kernel.borrow_mut().releases = false;
     table.ends(libc::ECONNRESET);
     assert_eq!(table.net.connections(), 1);
@@ -272,59 +278,59 @@ fn a_release_that_the_kernel_never_ends_frees_its_slot() {
     let waited = table.net.next_timeout().expect("a deadline");
     table.turn(waited.since(table.now.monotonic));
     assert_eq!(table.net.connections(), 1, "that is too early");
-    table.turn(limits::RELEASE_MAX);
+    table.turn(limits::SOCKET_RELEASE_TIMEOUT);
     table.turn(Duration::ZERO);
 
     assert_eq!(table.net.connections(), 0);
 }
 
 #[test]
-fn connections_begin_anew_where_nobody_knows_what_was_lost() {
-    let mut table = Table::new();
+fn lost_completions_abort_all_connections() {
+    let mut table = TestTable::new();
     table.connects();
     table.connects();
 
     table.happens(Event::Lost);
 
-    let by: Vec<_> = table.heard.closed.iter().map(|(_, by)| *by).collect();
-    assert_eq!(by, [EndedBy::Us(Reason::LocalError); 2]);
+    let by: Vec<_> = table.service.closed.iter().map(|(_, by)| *by).collect();
+    assert_eq!(by, [SocketEndedBy::Us(CloseReason::LocalError); 2]);
     assert_eq!(table.net.connections(), 0);
 }
 
 #[test]
-fn an_end_heard_in_the_turn_that_stood_still_waits_too() {
-    let mut table = Table::new();
+fn a_close_reported_in_the_stalled_turn_is_deferred_too() {
+    let mut table = TestTable::new();
     table.connects();
     let key = table
         .net
-        .key(table.heard.opened[0])
+        .key(table.service.opened[0])
         .expect("one of this core");
     let end = Event::ReceiveEnded(key, None);
     table.kernel.borrow_mut().events.push_back(end);
-    table.net.poll(table.now, &mut table.heard);
+    table.net.poll(table.now, &mut table.service);
 
-    table.net.stood_still(table.now);
+    table.net.on_stall(table.now);
     table.turn(limits::CATCH_UP_QUIET / 2);
     table.connects();
-    assert_eq!(table.heard.closed, [], "it is heard, and others are");
+    assert_eq!(table.service.closed, [], "it is heard, and others are");
     table.turn(limits::CATCH_UP_QUIET);
 
-    assert_eq!(table.heard.closed.len(), 1);
-    assert_eq!(table.heard.closed[0].1, EndedBy::PeerUnheard);
+    assert_eq!(table.service.closed.len(), 1);
+    assert_eq!(table.service.closed[0].1, SocketEndedBy::PeerDuringStall);
 }
 
 #[test]
 fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
-    let mut table = Table::new();
+    let mut table = TestTable::new();
     let long = 3 * limits::SEND_BYTES_MAX;
-    let readers = 2 * limits::LONG_SENDS_PER_TURN / limits::SEND_BYTES_MAX;
+    let readers = 2 * limits::LONG_SEND_BYTES_PER_TURN / limits::SEND_BYTES_MAX;
     for _ in 0..=readers {
         table.connects();
     }
     for number in 0..readers {
-        table.owes(number, long);
+        table.queue(number, long);
     }
-    table.owes(readers, 100);
+    table.queue(readers, 100);
 
     let mut taken = vec![0; readers + 1];
     for turn in 0.. {
@@ -334,7 +340,10 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
         if all == 0 {
             break;
         }
-        assert!(all <= limits::LONG_SENDS_PER_TURN + 100, "{turn}: {all}");
+        assert!(
+            all <= limits::LONG_SEND_BYTES_PER_TURN + 100,
+            "{turn}: {all}"
+        );
         assert_eq!(now[readers], if turn == 0 { 100 } else { 0 });
         for (taken, now) in taken.iter_mut().zip(now) {
             *taken += now;
@@ -346,7 +355,7 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
             turn > 0 || !table.net.prepare_sleep(table.now, None),
             "others wait"
         );
-        table.net.poll(table.now, &mut table.heard);
+        table.net.poll(table.now, &mut table.service);
     }
     assert_eq!(taken[..readers], vec![long; readers]);
 }

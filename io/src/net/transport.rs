@@ -10,11 +10,11 @@ use std::os::fd::OwnedFd;
 
 use rollcall_core::machine::Instant;
 
-use super::outgoing::Flight;
+use super::outgoing::InFlightSend;
 
 /// Identifies a connection in its core's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Key {
+pub(crate) struct SocketKey {
     /// The index in the table.
     pub(crate) slot: u32,
     /// How often the slot was used before.
@@ -29,13 +29,13 @@ pub(crate) enum Event {
     /// Accepting stopped for lack of a resource, until it is enabled again.
     AcceptStopped(io::Error),
     /// Bytes arrived. The chunk must be returned.
-    Received(Key, Chunk),
+    Received(SocketKey, Chunk),
     /// The input has ended, with an error or with `None` for a normal close.
-    ReceiveEnded(Key, Option<io::Error>),
+    ReceiveEnded(SocketKey, Option<io::Error>),
     /// A send completed, with the bytes written or an error.
-    Sent(Key, Box<Flight>, io::Result<usize>),
+    Sent(SocketKey, Box<InFlightSend>, io::Result<usize>),
     /// The socket is closed and has no operation in flight.
-    Released(Key),
+    Released(SocketKey),
     /// The kernel dropped completions of unknown connections.
     Lost,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Chunk {
 }
 
 /// The socket operations of a core. Requested operations start with [`Transport::submit`].
-pub(crate) trait Transport {
+pub(crate) trait SocketTransport {
     /// Collects I/O results without blocking.
     fn poll(&mut self);
     /// The next collected event.
@@ -58,7 +58,7 @@ pub(crate) trait Transport {
     /// The bytes of a chunk.
     fn bytes(&self, chunk: &Chunk) -> &[u8];
     /// Returns a chunk's memory.
-    fn give_back(&mut self, chunk: Chunk);
+    fn recycle(&mut self, chunk: Chunk);
 
     /// Starts or stops accepting.
     fn accept(&mut self, on: bool);
@@ -66,21 +66,21 @@ pub(crate) trait Transport {
     fn close_listeners(&mut self);
     /// Takes over the socket of a new connection, or closes it and returns the error. Does not
     /// start receiving.
-    fn adopt(&mut self, key: Key, socket: OwnedFd) -> io::Result<()>;
+    fn adopt(&mut self, key: SocketKey, socket: OwnedFd) -> io::Result<()>;
     /// Starts or stops receiving. Data already in flight may still arrive.
-    fn receive(&mut self, key: Key, on: bool);
+    fn receive(&mut self, key: SocketKey, on: bool);
     /// Sends the next parts of a batch. One send per connection at a time.
-    fn send(&mut self, key: Key, flight: Box<Flight>);
+    fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>);
     /// Shuts a connection in one or both directions.
-    fn shutdown(&mut self, key: Key, how: Shutdown);
+    fn shutdown(&mut self, key: SocketKey, how: Shutdown);
     /// Makes closing the connection send a reset.
-    fn reset_on_close(&mut self, key: Key);
+    fn reset_on_close(&mut self, key: SocketKey);
     /// Cancels all operations and closes the socket. `Released` is its last event.
-    fn release(&mut self, key: Key);
+    fn release(&mut self, key: SocketKey);
 
     /// Frees a connection whose release takes too long, and leaks memory that the kernel may still
     /// access. `Released` is its last event.
-    fn abandon(&mut self, key: Key);
+    fn abandon(&mut self, key: SocketKey);
 
     /// Starts the requested operations.
     fn submit(&mut self);
@@ -88,7 +88,7 @@ pub(crate) trait Transport {
     /// already waiting.
     fn prepare_sleep(&mut self, now: Instant, deadline: Option<Instant>) -> bool;
     /// The error counters.
-    fn trouble(&self) -> Trouble;
+    fn errors(&self) -> TransportErrors;
 }
 
 /// Whether the error means that this host lacks descriptors or memory, which is not the peer's
@@ -102,7 +102,7 @@ pub(crate) fn lacks_resource(error: &io::Error) -> bool {
 
 /// Counters of events that should be rare.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Trouble {
+pub struct TransportErrors {
     /// Completions of connections that were gone.
     pub stale_completions: u64,
     /// Receives that found no free buffer.

@@ -13,52 +13,52 @@ use std::task::{Context, Poll, Wake, Waker};
 use io_uring::{IoUring, opcode, types};
 use tokio::io::unix::AsyncFd;
 
-use super::{Runtime, counter};
+use super::{RuntimeBackend, counter};
 use crate::sys::{self, Epoll};
-use crate::wake_handle::Ringer;
+use crate::wake_handle::WakeHandle;
 
 /// Wakes the core once per [`Alarm::arm`].
-pub(crate) struct Alarm {
-    watcher: Watcher,
+pub(crate) struct ReadinessAlarm {
+    watcher: AlarmBackend,
     is_armed: bool,
 }
 
-enum Watcher {
+enum AlarmBackend {
     /// glommio cannot wait for an epoll instance, but a tiny ring can.
     IoUring { ring: Box<IoUring>, epoll: OwnedFd },
     Epoll {
         epoll: AsyncFd<File>,
-        signal: Arc<Signal>,
+        signal: Arc<AlarmWaker>,
     },
 }
 
 /// The waker that the reactor calls.
-struct Signal {
-    ringer: Ringer,
+struct AlarmWaker {
+    wake_handle: WakeHandle,
     has_fired: AtomicBool,
 }
 
-impl Wake for Signal {
+impl Wake for AlarmWaker {
     fn wake(self: Arc<Self>) {
         self.has_fired.store(true, Relaxed);
-        self.ringer.ring();
+        self.wake_handle.wake();
     }
 }
 
-impl Alarm {
-    pub(crate) fn new(epoll: &Epoll, ringer: &Ringer) -> io::Result<Self> {
+impl ReadinessAlarm {
+    pub(crate) fn new(epoll: &Epoll, wake_handle: &WakeHandle) -> io::Result<Self> {
         let epoll = epoll.as_fd().try_clone_to_owned()?;
-        let watcher = match Runtime::current() {
-            Runtime::IoUring(_) => {
+        let watcher = match RuntimeBackend::current() {
+            RuntimeBackend::IoUring(_) => {
                 let ring = Box::new(IoUring::new(2)?);
-                let bell = ringer.descriptor().as_raw_fd();
-                ring.submitter().register_eventfd(bell)?;
-                Watcher::IoUring { ring, epoll }
+                let eventfd = wake_handle.descriptor().as_raw_fd();
+                ring.submitter().register_eventfd(eventfd)?;
+                AlarmBackend::IoUring { ring, epoll }
             }
-            Runtime::Epoll => Watcher::Epoll {
+            RuntimeBackend::Epoll => AlarmBackend::Epoll {
                 epoll: counter::watch(epoll.into())?,
-                signal: Arc::new(Signal {
-                    ringer: ringer.clone(),
+                signal: Arc::new(AlarmWaker {
+                    wake_handle: wake_handle.clone(),
                     has_fired: AtomicBool::new(false),
                 }),
             },
@@ -72,8 +72,8 @@ impl Alarm {
     /// Disarms the alarm if it has fired.
     pub(crate) fn acknowledge(&mut self) {
         let has_fired = match &mut self.watcher {
-            Watcher::IoUring { ring, .. } => ring.completion().next().is_some(),
-            Watcher::Epoll { signal, .. } => signal.has_fired.swap(false, Relaxed),
+            AlarmBackend::IoUring { ring, .. } => ring.completion().next().is_some(),
+            AlarmBackend::Epoll { signal, .. } => signal.has_fired.swap(false, Relaxed),
         };
         self.is_armed &= !has_fired;
     }
@@ -89,8 +89,8 @@ impl Alarm {
         self.acknowledge();
         self.is_armed = self.is_armed
             || match &mut self.watcher {
-                Watcher::IoUring { ring, epoll } => poll_in_ring(ring, epoll),
-                Watcher::Epoll { epoll, signal } => poll_in_reactor(epoll, signal),
+                AlarmBackend::IoUring { ring, epoll } => poll_in_ring(ring, epoll),
+                AlarmBackend::Epoll { epoll, signal } => poll_in_reactor(epoll, signal),
             };
         self.is_armed
     }
@@ -107,7 +107,7 @@ fn poll_in_ring(ring: &mut IoUring, epoll: &OwnedFd) -> bool {
     pushed && ring.submit().is_ok()
 }
 
-fn poll_in_reactor(epoll: &AsyncFd<File>, signal: &Arc<Signal>) -> bool {
+fn poll_in_reactor(epoll: &AsyncFd<File>, signal: &Arc<AlarmWaker>) -> bool {
     let waker = Waker::from(Arc::clone(signal));
     loop {
         match epoll.poll_read_ready(&mut Context::from_waker(&waker)) {
@@ -128,17 +128,17 @@ mod tests {
     use crate::runtime::Readable;
 
     #[test]
-    fn on_epoll_new_events_ring_the_bell_and_leftover_events_prevent_sleep() {
-        let ran = Runtime::Epoll.run("test", None, || async {
+    fn on_epoll_new_events_wake_the_core_and_leftover_events_prevent_sleep() {
+        let ran = RuntimeBackend::Epoll.run("test", None, || async {
             let (mut near, mut far) = UnixStream::pair()?;
-            let (ringer, epoll) = (Ringer::new()?, Epoll::new()?);
-            let bell = Readable::new(ringer.descriptor().try_clone_to_owned()?.into())?;
+            let (wake_handle, epoll) = (WakeHandle::new()?, Epoll::new()?);
+            let eventfd = Readable::new(wake_handle.descriptor().try_clone_to_owned()?.into())?;
             epoll.add(near.as_fd(), libc::EPOLLIN as u32, 0)?;
-            let mut alarm = Alarm::new(&epoll, &ringer)?;
+            let mut alarm = ReadinessAlarm::new(&epoll, &wake_handle)?;
             for _ in 0..2 {
                 assert!(alarm.arm());
                 far.write_all(b"ab")?;
-                bell.next().await;
+                eventfd.next().await;
                 near.read_exact(&mut [0])?;
                 assert!(!alarm.arm(), "one byte is left");
                 near.read_exact(&mut [0])?;

@@ -9,7 +9,7 @@ use glommio::io::BufferedFile;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use super::{Runtime, Timer};
+use super::{RuntimeBackend, Timer};
 use crate::sys;
 
 /// A counter that tasks of the current executor can wait for.
@@ -22,13 +22,13 @@ impl Readable {
     /// Takes over a counter. No other executor may read it.
     #[expect(unsafe_code, reason = "glommio takes descriptors as numbers only")]
     pub(crate) fn new(counter: File) -> io::Result<Self> {
-        match Runtime::current() {
-            Runtime::IoUring(_) => {
+        match RuntimeBackend::current() {
+            RuntimeBackend::IoUring(_) => {
                 // SAFETY: the descriptor is open and owned, and its ownership goes into the glommio file.
                 let file = unsafe { BufferedFile::from_raw_fd(counter.into_raw_fd()) };
                 Ok(Self::IoUring(file))
             }
-            Runtime::Epoll => {
+            RuntimeBackend::Epoll => {
                 sys::set_nonblocking(counter.as_fd())?;
                 watch(counter).map(Self::Epoll)
             }

@@ -15,7 +15,7 @@ use futures_io::{AsyncRead, AsyncWrite};
 use socket2::SockRef;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
-use super::Runtime;
+use super::RuntimeBackend;
 
 /// A listening TCP socket.
 pub(crate) enum TcpListener {
@@ -25,7 +25,7 @@ pub(crate) enum TcpListener {
 
 impl TcpListener {
     pub(crate) fn from_std(socket: net::TcpListener) -> io::Result<Self> {
-        if Runtime::current() == Runtime::Epoll {
+        if RuntimeBackend::current() == RuntimeBackend::Epoll {
             socket.set_nonblocking(true)?;
             return tokio::net::TcpListener::from_std(socket).map(Self::Epoll);
         }
@@ -52,7 +52,7 @@ pub(crate) enum TcpStream {
 
 impl TcpStream {
     pub(crate) fn from_std(socket: net::TcpStream) -> io::Result<Self> {
-        if Runtime::current() == Runtime::Epoll {
+        if RuntimeBackend::current() == RuntimeBackend::Epoll {
             socket.set_nonblocking(true)?;
             return tokio::net::TcpStream::from_std(socket).map(Self::Epoll);
         }
@@ -62,7 +62,7 @@ impl TcpStream {
     }
 
     pub(crate) async fn connect_timeout(to: SocketAddr, timeout: Duration) -> io::Result<Self> {
-        if Runtime::current() == Runtime::Epoll {
+        if RuntimeBackend::current() == RuntimeBackend::Epoll {
             let connected = tokio::time::timeout(timeout, tokio::net::TcpStream::connect(to)).await;
             let timed_out = |_| io::Error::new(ErrorKind::TimedOut, "connection timed out");
             return connected.map_err(timed_out)?.map(Self::Epoll);
@@ -159,7 +159,7 @@ pub(crate) enum UdpSocket {
 
 impl UdpSocket {
     pub(crate) fn from_std(socket: net::UdpSocket) -> io::Result<Self> {
-        if Runtime::current() == Runtime::Epoll {
+        if RuntimeBackend::current() == RuntimeBackend::Epoll {
             socket.set_nonblocking(true)?;
             return tokio::net::UdpSocket::from_std(socket).map(Self::Epoll);
         }

@@ -7,15 +7,15 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
-use super::Runtime;
+use super::RuntimeBackend;
 
 /// The result of a task, or `None` if its executor stopped first. The task keeps running when the handle is dropped.
-pub(crate) enum JoinHandle<T> {
+pub(crate) enum TaskHandle<T> {
     IoUring(glommio::task::JoinHandle<T>),
     Epoll(tokio::task::JoinHandle<T>),
 }
 
-impl<T> Future for JoinHandle<T> {
+impl<T> Future for TaskHandle<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
@@ -27,14 +27,14 @@ impl<T> Future for JoinHandle<T> {
 }
 
 /// Schedules a task. It never starts inside the caller's stack, as it would with glommio's `spawn_local`, so the caller may hold borrows.
-pub(crate) fn spawn<T: Future + 'static>(future: T) -> JoinHandle<T::Output> {
-    match Runtime::current() {
-        Runtime::IoUring(_) => {
+pub(crate) fn spawn<T: Future + 'static>(future: T) -> TaskHandle<T::Output> {
+    match RuntimeBackend::current() {
+        RuntimeBackend::IoUring(_) => {
             let queue = glommio::executor().current_task_queue();
             let task = glommio::spawn_local_into(future, queue);
-            JoinHandle::IoUring(task.expect("the queue of the running task exists").detach())
+            TaskHandle::IoUring(task.expect("the queue of the running task exists").detach())
         }
-        Runtime::Epoll => JoinHandle::Epoll(tokio::task::spawn_local(future)),
+        RuntimeBackend::Epoll => TaskHandle::Epoll(tokio::task::spawn_local(future)),
     }
 }
 
@@ -43,9 +43,9 @@ pub(crate) async fn spawn_blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> thread::Result<R> {
     let work = move || catch_unwind(AssertUnwindSafe(work));
-    match Runtime::current() {
-        Runtime::IoUring(_) => glommio::executor().spawn_blocking(work).await,
-        Runtime::Epoll => {
+    match RuntimeBackend::current() {
+        RuntimeBackend::IoUring(_) => glommio::executor().spawn_blocking(work).await,
+        RuntimeBackend::Epoll => {
             let ended = tokio::task::spawn_blocking(work).await;
             ended.unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
         }
@@ -54,7 +54,7 @@ pub(crate) async fn spawn_blocking<R: Send + 'static>(
 
 /// Lets the tasks run that are ready, without a system call.
 pub(crate) async fn yield_now() {
-    if Runtime::current() != Runtime::Epoll {
+    if RuntimeBackend::current() != RuntimeBackend::Epoll {
         return glommio::executor().yield_now().await;
     }
     // tokio's own `yield_now` calls `epoll_wait` each time.
@@ -71,9 +71,9 @@ pub(crate) async fn yield_now() {
 
 /// Lets the other tasks run, and the reactor look for I/O.
 pub(crate) async fn yield_to_io() {
-    match Runtime::current() {
-        Runtime::IoUring(_) => glommio::executor().yield_task_queue_now().await,
-        Runtime::Epoll => tokio::task::yield_now().await,
+    match RuntimeBackend::current() {
+        RuntimeBackend::IoUring(_) => glommio::executor().yield_task_queue_now().await,
+        RuntimeBackend::Epoll => tokio::task::yield_now().await,
     }
 }
 
@@ -89,9 +89,9 @@ impl Timer {
 
     pub(crate) fn new(duration: Duration) -> Self {
         let duration = duration.min(Self::DURATION_MAX);
-        match Runtime::current() {
-            Runtime::IoUring(_) => Self::IoUring(glommio::timer::Timer::new(duration)),
-            Runtime::Epoll => Self::Epoll(Box::pin(tokio::time::sleep(duration))),
+        match RuntimeBackend::current() {
+            RuntimeBackend::IoUring(_) => Self::IoUring(glommio::timer::Timer::new(duration)),
+            RuntimeBackend::Epoll => Self::Epoll(Box::pin(tokio::time::sleep(duration))),
         }
     }
 }

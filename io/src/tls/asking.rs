@@ -9,24 +9,24 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::{Unusable, certificates, provider, unusable};
+use super::{TlsFileError, certificates, file_error, provider};
 
 /// How a client verifies nodes, and the certificate that it presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trust {
+pub struct TlsClientFiles {
     /// A PEM file with the certificate authorities for nodes.
     pub authority: PathBuf,
     /// PEM files with the client's certificate and its private key.
-    pub shown: Option<(PathBuf, PathBuf)>,
+    pub identity: Option<(PathBuf, PathBuf)>,
 }
 
 /// A blocking TLS connection to a node.
-pub type Sealed = StreamOwned<ClientConnection, TcpStream>;
+pub type BlockingTlsStream = StreamOwned<ClientConnection, TcpStream>;
 
-impl Trust {
+impl TlsClientFiles {
     /// Wraps a connection to `host`, a name or an address, in TLS. The server is verified on the
     /// first read or write.
-    pub fn speak(&self, host: &str, stream: TcpStream) -> io::Result<Sealed> {
+    pub fn wrap(&self, host: &str, stream: TcpStream) -> io::Result<BlockingTlsStream> {
         Ok(StreamOwned::new(self.connection(host)?, stream))
     }
 
@@ -36,23 +36,23 @@ impl Trust {
         ClientConnection::new(Arc::new(config), host).map_err(io::Error::other)
     }
 
-    fn config(&self) -> Result<ClientConfig, Unusable> {
+    fn config(&self) -> Result<ClientConfig, TlsFileError> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&self.authority)? {
             let added = roots.add(certificate);
-            added.map_err(|error| unusable(&self.authority, error))?;
+            added.map_err(|error| file_error(&self.authority, error))?;
         }
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider knows them")
             .with_root_certificates(roots);
-        let Some((certificate, key)) = &self.shown else {
+        let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());
         };
         let read = PrivateKeyDer::from_pem_file(key);
-        let read = read.map_err(|error| unusable(key, error))?;
+        let read = read.map_err(|error| file_error(key, error))?;
         builder
             .with_client_auth_cert(certificates(certificate)?, read)
-            .map_err(|error| unusable(key, error))
+            .map_err(|error| file_error(key, error))
     }
 }

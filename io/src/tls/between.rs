@@ -16,16 +16,16 @@ use rustls::{
 };
 use x509_parser::extensions::GeneralName;
 
-use super::{Credentials, Unusable, authorities, provider, unusable, verifier};
+use super::{TlsCredentials, TlsFileError, authorities, file_error, provider, verifier};
 
 /// A placeholder server name. The real name is checked after the link handshake.
-const NOBODY: &str = "node";
+const PLACEHOLDER_NAME: &str = "node";
 
 /// The TLS settings of peer links.
 #[derive(Clone, Debug)]
 pub struct LinkTls {
     /// This node's certificate, and how peers are verified.
-    pub credentials: Arc<Credentials>,
+    pub credentials: Arc<TlsCredentials>,
     /// Whether plaintext peers are refused.
     pub is_required: bool,
 }
@@ -33,17 +33,17 @@ pub struct LinkTls {
 impl LinkTls {
     /// Creates the session for an outbound link.
     pub(crate) fn dial(&self) -> Result<Connection, rustls::Error> {
-        let name = ServerName::try_from(NOBODY).expect("a name");
-        ClientConnection::new(self.configs()?.dialling, name).map(Connection::from)
+        let name = ServerName::try_from(PLACEHOLDER_NAME).expect("a name");
+        ClientConnection::new(self.configs()?.client, name).map(Connection::from)
     }
 
     /// Creates the session for an inbound link.
-    pub(crate) fn answer(&self) -> Result<Connection, rustls::Error> {
-        ServerConnection::new(self.configs()?.answering).map(Connection::from)
+    pub(crate) fn accept(&self) -> Result<Connection, rustls::Error> {
+        ServerConnection::new(self.configs()?.server).map(Connection::from)
     }
 
-    fn configs(&self) -> Result<BothSides, rustls::Error> {
-        let configs = self.credentials.current().between;
+    fn configs(&self) -> Result<PeerTlsConfigs, rustls::Error> {
+        let configs = self.credentials.current().peer;
         configs
             .ok_or_else(|| rustls::Error::General("no certificate authority for nodes".to_owned()))
     }
@@ -51,17 +51,17 @@ impl LinkTls {
 
 /// A node's configurations for dialing and for accepting.
 #[derive(Clone, Debug)]
-pub(super) struct BothSides {
-    dialling: Arc<ClientConfig>,
-    answering: Arc<ServerConfig>,
+pub(super) struct PeerTlsConfigs {
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
 }
 
-impl BothSides {
+impl PeerTlsConfigs {
     pub(super) fn read(
         authority: &Path,
         chain: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
-    ) -> Result<Self, Unusable> {
+    ) -> Result<Self, TlsFileError> {
         let provider = provider();
         let (roots, revoked) = authorities(authority)?;
         let signed = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -69,47 +69,47 @@ impl BothSides {
             .only_check_end_entity_revocation()
             .allow_unknown_revocation_status()
             .build()
-            .map_err(|error| unusable(authority, error))?;
-        let mut dialling = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .map_err(|error| file_error(authority, error))?;
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
             .expect("the provider knows it")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyNode(signed)))
+            .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed)))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())
-            .map_err(|error| unusable(authority, error))?;
+            .map_err(|error| file_error(authority, error))?;
         // Links are few and long-lived, so disable resumption: each presents its certificates, and
         // no ticket follows the handshake.
-        dialling.resumption = Resumption::disabled();
-        let answering = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        client.resumption = Resumption::disabled();
+        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
             .expect("the provider knows it")
             .with_client_cert_verifier(verifier(authority, false, &provider)?)
             .with_single_cert(chain.to_vec(), key.clone_key());
-        let mut answering = answering.map_err(|error| unusable(authority, error))?;
-        answering.send_tls13_tickets = 0;
+        let mut server = server.map_err(|error| file_error(authority, error))?;
+        server.send_tls13_tickets = 0;
         Ok(Self {
-            dialling: Arc::new(dialling),
-            answering: Arc::new(answering),
+            client: Arc::new(client),
+            server: Arc::new(server),
         })
     }
 }
 
 /// Accepts any certificate signed by the authority for nodes, whatever its name.
 #[derive(Debug)]
-struct AnyNode(Arc<WebPkiServerVerifier>);
+struct AnyNameVerifier(Arc<WebPkiServerVerifier>);
 
-impl ServerCertVerifier for AnyNode {
+impl ServerCertVerifier for AnyNameVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Self(signed) = self;
         // The name is checked last, so a name error means that all other checks passed.
-        match signed.verify_server_cert(certificate, between, name, ocsp, now) {
+        match signed.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),
@@ -144,9 +144,9 @@ impl ServerCertVerifier for AnyNode {
 
 /// The DNS names of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Names(Vec<Box<str>>);
+pub(crate) struct CertificateNames(Vec<Box<str>>);
 
-impl Names {
+impl CertificateNames {
     /// The names in the peer's certificate.
     pub(crate) fn of(tls: &Connection) -> Self {
         let first = tls.peer_certificates().and_then(<[_]>::first);
@@ -166,20 +166,20 @@ impl Names {
     }
 
     /// Whether the names include `node.cluster` or `*.cluster`.
-    pub(crate) fn have(&self, node: &str, cluster: &str) -> bool {
+    pub(crate) fn covers(&self, node: &str, cluster: &str) -> bool {
         self.0.iter().any(|name| {
             let ending = name.len().checked_sub(cluster.len());
             let parts = ending.and_then(|at| name.split_at_checked(at));
             parts.is_some_and(|(before, behind)| {
-                let whose = before.strip_suffix('.');
+                let label = before.strip_suffix('.');
                 behind.eq_ignore_ascii_case(cluster)
-                    && whose.is_some_and(|whose| whose == "*" || whose.eq_ignore_ascii_case(node))
+                    && label.is_some_and(|label| label == "*" || label.eq_ignore_ascii_case(node))
             })
         })
     }
 }
 
-impl fmt::Display for Names {
+impl fmt::Display for CertificateNames {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.0 {
             [] => f.write_str("nobody"),
@@ -194,10 +194,11 @@ mod tests {
 
     #[test]
     fn a_certificate_is_for_nodes_of_its_cluster_alone() {
-        let names = |names: &[&str]| Names(names.iter().map(|name| Box::from(*name)).collect());
+        let names =
+            |names: &[&str]| CertificateNames(names.iter().map(|name| Box::from(*name)).collect());
 
-        assert!(names(&["n1.prod"]).have("N1", "prod"));
-        assert!(names(&["10.example", "*.prod"]).have("web-1.example.com", "prod"));
+        assert!(names(&["n1.prod"]).covers("N1", "prod"));
+        assert!(names(&["10.example", "*.prod"]).covers("web-1.example.com", "prod"));
         for (name, node, cluster) in [
             ("n1.prod", "n2", "prod"),
             ("n1.prod", "n1", "staging"),
@@ -206,7 +207,7 @@ mod tests {
             ("*", "n1", "prod"),
             ("", "", ""),
         ] {
-            assert!(!names(&[name]).have(node, cluster), "{name} {node}");
+            assert!(!names(&[name]).covers(node, cluster), "{name} {node}");
         }
     }
 }

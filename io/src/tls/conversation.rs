@@ -7,7 +7,7 @@ use rustls::ServerConfig;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
 
-use super::Shown;
+use super::PeerCertificate;
 
 /// The maximum overhead of a record. The constant below is its maximum plaintext length.
 const RECORD_EXTRA_BYTES: usize = 64;
@@ -15,39 +15,39 @@ const RECORD_TEXT_BYTES: usize = 16 << 10;
 
 /// Decryption buffers shared by all sessions of a core, so that an idle session holds none.
 #[derive(Default)]
-pub(crate) struct Room {
+pub(crate) struct TlsBuffers {
     records: Vec<u8>,
-    heard: Vec<u8>,
+    plaintext: Vec<u8>,
 }
 
-impl Room {
+impl TlsBuffers {
     /// The plaintext of the records received last.
-    pub(crate) fn heard(&self) -> &[u8] {
-        &self.heard
+    pub(crate) fn plaintext(&self) -> &[u8] {
+        &self.plaintext
     }
 }
 
 /// A fatal error of a TLS session.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Fault(rustls::Error);
+pub(crate) struct TlsSessionError(rustls::Error);
 
 /// The TLS session with one client.
-pub(crate) struct Conversation {
+pub(crate) struct TlsSession {
     tls: UnbufferedServerConnection,
     /// The received part of an incomplete record.
-    begun: Vec<u8>,
+    partial: Vec<u8>,
     /// TLS control records, which are sent before any data.
-    own: Vec<u8>,
-    phase: Phase,
+    control: Vec<u8>,
+    phase: TlsPhase,
     /// Whether the client has sent `close_notify`.
-    is_over: bool,
+    is_peer_closed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum TlsPhase {
     /// The handshake is in progress.
-    Greeting,
+    Handshaking,
     /// Application data may flow.
     Open,
     /// `close_notify` is due.
@@ -58,147 +58,152 @@ enum Phase {
     Broken,
 }
 
-impl Conversation {
+impl TlsSession {
     /// Creates the session for a new client. `None` if there is no memory for it.
     pub(super) fn new(config: Arc<ServerConfig>) -> Option<Self> {
         Some(Self {
             tls: UnbufferedServerConnection::new(config).ok()?,
-            begun: Vec::new(),
-            own: Vec::new(),
-            phase: Phase::Greeting,
-            is_over: false,
+            partial: Vec::new(),
+            control: Vec::new(),
+            phase: TlsPhase::Handshaking,
+            is_peer_closed: false,
         })
     }
 
     /// Whether application data can be sent.
     pub(crate) fn is_open(&self) -> bool {
-        matches!(self.phase, Phase::Open | Phase::Ending)
+        matches!(self.phase, TlsPhase::Open | TlsPhase::Ending)
     }
 
     /// Whether the handshake is in progress. It is the most expensive thing that one client can
     /// request.
-    pub(crate) fn is_greeting(&self) -> bool {
-        self.phase == Phase::Greeting
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.phase == TlsPhase::Handshaking
     }
 
     /// Whether the client has sent `close_notify`. Its socket may stay open long after that.
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over
+    pub(crate) fn is_peer_closed(&self) -> bool {
+        self.is_peer_closed
     }
 
     /// The client's certificate, if it presented one.
-    pub(crate) fn shown(&self) -> Option<Shown> {
-        Shown::of(self.tls.peer_certificates())
+    pub(crate) fn peer_certificate(&self) -> Option<PeerCertificate> {
+        PeerCertificate::of(self.tls.peer_certificates())
     }
 
     /// Whether control records are waiting to be sent.
-    pub(crate) fn owes(&self) -> bool {
-        !self.own.is_empty() || self.phase == Phase::Ending
+    pub(crate) fn has_control_records(&self) -> bool {
+        !self.control.is_empty() || self.phase == TlsPhase::Ending
     }
 
     /// Whether the handshake or a record is incomplete.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.is_greeting() || !self.begun.is_empty()
+    pub(crate) fn has_partial(&self) -> bool {
+        self.is_handshaking() || !self.partial.is_empty()
     }
 
     /// The memory held by buffered input.
-    pub(crate) fn begun_bytes(&self) -> usize {
-        self.begun.capacity()
+    pub(crate) fn partial_bytes(&self) -> usize {
+        self.partial.capacity()
     }
 
     /// Buffers input without processing it.
-    pub(crate) fn keep(&mut self, came: &[u8]) {
-        self.begun.extend_from_slice(came);
+    pub(crate) fn buffer(&mut self, received: &[u8]) {
+        self.partial.extend_from_slice(received);
     }
 
     /// Processes input. The plaintext is left in the shared buffers, even on an error.
-    pub(crate) fn hear(&mut self, came: &[u8], room: &mut Room) -> Result<(), Fault> {
-        let Room { records, heard } = room;
-        heard.clear();
+    pub(crate) fn receive(
+        &mut self,
+        received: &[u8],
+        room: &mut TlsBuffers,
+    ) -> Result<(), TlsSessionError> {
+        let TlsBuffers { records, plaintext } = room;
+        plaintext.clear();
         records.clear();
-        records.append(&mut self.begun);
-        records.extend_from_slice(came);
+        records.append(&mut self.partial);
+        records.extend_from_slice(received);
         let mut taken = 0;
         let outcome = loop {
             let status = self.tls.process_tls_records(&mut records[taken..]);
             let UnbufferedStatus { discard, state } = status;
             taken += discard;
             match state {
-                Ok(ConnectionState::ReadTraffic(mut said)) => {
-                    while let Some(record) = said.next_record() {
+                Ok(ConnectionState::ReadTraffic(mut data)) => {
+                    while let Some(record) = data.next_record() {
                         match record {
-                            Ok(record) => heard.extend_from_slice(record.payload),
+                            Ok(record) => plaintext.extend_from_slice(record.payload),
                             Err(error) => {
                                 tracing::debug!(target: "rollcall_io::tls::conversation", %error, "a TLS record was lost")
                             }
                         }
                     }
                 }
-                Ok(ConnectionState::EncodeTlsData(mut word)) => {
-                    append(&mut self.own, 0, |room| {
-                        word.encode(room).map_err(Lacking::from)
+                Ok(ConnectionState::EncodeTlsData(mut control)) => {
+                    append(&mut self.control, 0, |room| {
+                        control.encode(room).map_err(RecordWriteError::from)
                     });
                 }
-                Ok(ConnectionState::TransmitTlsData(words)) => words.done(),
-                Ok(ConnectionState::PeerClosed) => self.is_over = true,
+                Ok(ConnectionState::TransmitTlsData(writer)) => writer.done(),
+                Ok(ConnectionState::PeerClosed) => self.is_peer_closed = true,
                 Ok(ConnectionState::WriteTraffic(_)) => {
-                    if self.phase == Phase::Greeting {
-                        self.phase = Phase::Open;
+                    if self.phase == TlsPhase::Handshaking {
+                        self.phase = TlsPhase::Open;
                     }
                     break Ok(());
                 }
                 Ok(_) => break Ok(()),
-                Err(error) => break Err(Fault(error)),
+                Err(error) => break Err(TlsSessionError(error)),
             }
         };
         match outcome {
-            Ok(()) => self.begun = records[taken..].to_vec(),
-            Err(_) => self.give_up(&mut records[taken..]),
+            Ok(()) => self.partial = records[taken..].to_vec(),
+            Err(_) => self.fail(&mut records[taken..]),
         }
         outcome
     }
 
     /// Queues the alert for a failure, if there is one. Input after the failure is ignored; `rest`
     /// is passed only because rustls needs it to return the alert.
-    fn give_up(&mut self, rest: &mut [u8]) {
-        self.phase = Phase::Broken;
+    fn fail(&mut self, rest: &mut [u8]) {
+        self.phase = TlsPhase::Broken;
         while self.tls.wants_write() {
-            let Ok(ConnectionState::EncodeTlsData(mut word)) =
+            let Ok(ConnectionState::EncodeTlsData(mut control)) =
                 self.tls.process_tls_records(rest).state
             else {
                 return;
             };
-            append(&mut self.own, 0, |room| {
-                word.encode(room).map_err(Lacking::from)
+            append(&mut self.control, 0, |room| {
+                control.encode(room).map_err(RecordWriteError::from)
             });
         }
     }
 
     /// Appends the pending control records, which must precede later data.
-    pub(crate) fn say_own(&mut self, out: &mut Vec<u8>) {
-        out.append(&mut self.own);
-        self.own = Vec::new();
+    pub(crate) fn write_control(&mut self, out: &mut Vec<u8>) {
+        out.append(&mut self.control);
+        self.control = Vec::new();
     }
 
     /// Appends `text` as encrypted records. The session must be open.
-    pub(crate) fn say(&mut self, text: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn encrypt(&mut self, text: &[u8], out: &mut Vec<u8>) {
         let records = text.len() / RECORD_TEXT_BYTES + 1;
         let room = text.len() + records * RECORD_EXTRA_BYTES;
-        self.write(room, out, |words, into| words.encrypt(text, into));
+        self.write(room, out, |writer, into| writer.encrypt(text, into));
     }
 
     /// Schedules `close_notify`.
     pub(crate) fn end(&mut self) {
-        if self.phase == Phase::Open {
-            self.phase = Phase::Ending;
+        if self.phase == TlsPhase::Open {
+            self.phase = TlsPhase::Ending;
         }
     }
 
     /// Appends `close_notify` if it is due.
-    pub(crate) fn say_end(&mut self, out: &mut Vec<u8>) {
-        if self.phase == Phase::Ending {
-            self.phase = Phase::Ended;
-            let write = |words: &mut Words<'_>, into: &mut [u8]| words.queue_close_notify(into);
+    pub(crate) fn write_close_notify(&mut self, out: &mut Vec<u8>) {
+        if self.phase == TlsPhase::Ending {
+            self.phase = TlsPhase::Ended;
+            let write =
+                |writer: &mut TrafficWriter<'_>, into: &mut [u8]| writer.queue_close_notify(into);
             self.write(RECORD_EXTRA_BYTES, out, write);
         }
     }
@@ -207,56 +212,58 @@ impl Conversation {
         &mut self,
         room: usize,
         out: &mut Vec<u8>,
-        mut write: impl FnMut(&mut Words<'_>, &mut [u8]) -> Result<usize, EncryptError>,
+        mut write: impl FnMut(&mut TrafficWriter<'_>, &mut [u8]) -> Result<usize, EncryptError>,
     ) {
-        while self.phase != Phase::Broken {
+        while self.phase != TlsPhase::Broken {
             // rustls examines the buffered input again but leaves it, because it holds no complete
             // record.
-            match self.tls.process_tls_records(&mut self.begun).state {
-                Ok(ConnectionState::WriteTraffic(mut words)) => {
+            match self.tls.process_tls_records(&mut self.partial).state {
+                Ok(ConnectionState::WriteTraffic(mut writer)) => {
                     let written = append(out, room, |into| {
-                        write(&mut words, into).map_err(Lacking::from)
+                        write(&mut writer, into).map_err(RecordWriteError::from)
                     });
                     if !written {
-                        self.phase = Phase::Broken;
+                        self.phase = TlsPhase::Broken;
                     }
                     return;
                 }
-                Ok(ConnectionState::EncodeTlsData(mut word)) => {
-                    append(out, 0, |room| word.encode(room).map_err(Lacking::from));
+                Ok(ConnectionState::EncodeTlsData(mut control)) => {
+                    append(out, 0, |room| {
+                        control.encode(room).map_err(RecordWriteError::from)
+                    });
                 }
-                Ok(ConnectionState::TransmitTlsData(words)) => words.done(),
-                Ok(ConnectionState::PeerClosed) => self.is_over = true,
-                _ => self.phase = Phase::Broken,
+                Ok(ConnectionState::TransmitTlsData(writer)) => writer.done(),
+                Ok(ConnectionState::PeerClosed) => self.is_peer_closed = true,
+                _ => self.phase = TlsPhase::Broken,
             }
         }
     }
 }
 
-type Words<'a> = rustls::unbuffered::WriteTraffic<'a, rustls::server::ServerConnectionData>;
+type TrafficWriter<'a> = rustls::unbuffered::WriteTraffic<'a, rustls::server::ServerConnectionData>;
 
 /// Why a record was not written.
-enum Lacking {
+enum RecordWriteError {
     /// The buffer must have this many bytes.
-    Room(usize),
+    BufferTooSmall(usize),
     /// The keys are exhausted.
-    Keys,
+    KeysExhausted,
 }
 
-impl From<EncodeError> for Lacking {
+impl From<EncodeError> for RecordWriteError {
     fn from(error: EncodeError) -> Self {
         match error {
-            EncodeError::InsufficientSize(lacking) => Self::Room(lacking.required_size),
-            EncodeError::AlreadyEncoded => Self::Keys,
+            EncodeError::InsufficientSize(lacking) => Self::BufferTooSmall(lacking.required_size),
+            EncodeError::AlreadyEncoded => Self::KeysExhausted,
         }
     }
 }
 
-impl From<EncryptError> for Lacking {
+impl From<EncryptError> for RecordWriteError {
     fn from(error: EncryptError) -> Self {
         match error {
-            EncryptError::InsufficientSize(lacking) => Self::Room(lacking.required_size),
-            EncryptError::EncryptExhausted => Self::Keys,
+            EncryptError::InsufficientSize(lacking) => Self::BufferTooSmall(lacking.required_size),
+            EncryptError::EncryptExhausted => Self::KeysExhausted,
         }
     }
 }
@@ -266,7 +273,7 @@ impl From<EncryptError> for Lacking {
 fn append(
     out: &mut Vec<u8>,
     mut room: usize,
-    mut write: impl FnMut(&mut [u8]) -> Result<usize, Lacking>,
+    mut write: impl FnMut(&mut [u8]) -> Result<usize, RecordWriteError>,
 ) -> bool {
     let end = out.len();
     loop {
@@ -276,7 +283,7 @@ fn append(
                 out.truncate(end + written);
                 return true;
             }
-            Err(Lacking::Room(needed)) if needed > room => room = needed,
+            Err(RecordWriteError::BufferTooSmall(needed)) if needed > room => room = needed,
             Err(_) => {
                 out.truncate(end);
                 return false;
@@ -285,7 +292,7 @@ fn append(
     }
 }
 
-impl fmt::Debug for Conversation {
+impl fmt::Debug for TlsSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Conversation")
             .field("phase", &self.phase)
@@ -331,63 +338,66 @@ mod tests {
 
     /// A client sends "text" to a server, with `change` applied to its records first. Returns the
     /// plaintext that the server receives.
-    fn converse(
+    fn exchange(
         (server, client): &(Arc<ServerConfig>, Arc<ClientConfig>),
         mut change: impl FnMut(&mut Vec<u8>),
     ) -> Vec<u8> {
         let name = ServerName::try_from("localhost").expect("a name");
         let mut client = ClientConnection::new(Arc::clone(client), name).expect("a client");
-        let mut server = Conversation::new(Arc::clone(server)).expect("a server");
-        let (mut room, mut heard) = (Room::default(), Vec::new());
+        let mut server = TlsSession::new(Arc::clone(server)).expect("a server");
+        let (mut room, mut plaintext) = (TlsBuffers::default(), Vec::new());
         io::Write::write_all(&mut client.writer(), b"text").expect("room");
         for _ in 0..8 {
-            let mut said = Vec::new();
+            let mut data = Vec::new();
             while client.wants_write() {
-                client.write_tls(&mut said).expect("room");
+                client.write_tls(&mut data).expect("room");
             }
-            change(&mut said);
+            change(&mut data);
             // In pieces, as a network delivers them.
-            for piece in said.chunks(said.len() / 3 + 1) {
-                let outcome = server.hear(piece, &mut room);
-                heard.extend_from_slice(room.heard());
+            for piece in data.chunks(data.len() / 3 + 1) {
+                let outcome = server.receive(piece, &mut room);
+                plaintext.extend_from_slice(room.plaintext());
                 if outcome.is_err() {
-                    return heard;
+                    return plaintext;
                 }
             }
             let mut answer = Vec::new();
-            server.say_own(&mut answer);
+            server.write_control(&mut answer);
             if server.is_open() {
-                server.say(b"heard", &mut answer);
+                server.encrypt(b"heard", &mut answer);
             }
             let mut left = &answer[..];
             while !left.is_empty() {
                 client.read_tls(&mut left).expect("bytes in memory");
                 if client.process_new_packets().is_err() {
-                    return heard;
+                    return plaintext;
                 }
             }
         }
-        heard
+        plaintext
     }
 
     #[test]
-    fn what_was_changed_on_its_way_is_never_taken_for_what_was_said() {
+    fn corrupted_records_never_yield_wrong_plaintext() {
         for version in [&version::TLS12, &version::TLS13] {
             let sides = sides(version);
-            assert_eq!(converse(&sides, |_| {}), b"text");
+            assert_eq!(exchange(&sides, |_| {}), b"text");
             let mut refused = 0;
             for seed in 0..2_000 {
                 let mut random = SmallRng::seed_from_u64(seed);
                 let turn = random.gen_range(0..3);
                 let mut turns = 0;
-                let heard = converse(&sides, |said| {
+                let plaintext = exchange(&sides, |data| {
                     turns += 1;
-                    if turns - 1 == turn && !said.is_empty() {
-                        mangle(said, &mut random);
+                    if turns - 1 == turn && !data.is_empty() {
+                        mangle(data, &mut random);
                     }
                 });
-                assert!(b"text".starts_with(&heard), "seed {seed} of {version:?}");
-                refused += usize::from(heard.is_empty());
+                assert!(
+                    b"text".starts_with(&plaintext),
+                    "seed {seed} of {version:?}"
+                );
+                refused += usize::from(plaintext.is_empty());
             }
             // The other runs changed only unauthenticated bytes, such as the version in the first
             // record's header.
@@ -395,40 +405,46 @@ mod tests {
         }
     }
 
-    fn mangle(said: &mut Vec<u8>, random: &mut SmallRng) {
-        let at = random.gen_range(0..said.len());
+    fn mangle(data: &mut Vec<u8>, random: &mut SmallRng) {
+        let at = random.gen_range(0..data.len());
         match random.gen_range(0..6) {
-            0 => said[at] ^= 1 << random.gen_range(0..8),
-            1 => said.truncate(at),
-            2 => said.insert(at, random.r#gen()),
-            3 => drop(said.remove(at)),
-            4 => said.extend_from_within(at..),
-            _ => said[at..].fill_with(|| random.r#gen()),
+            0 => data[at] ^= 1 << random.gen_range(0..8),
+            1 => data.truncate(at),
+            2 => data.insert(at, random.r#gen()),
+            3 => drop(data.remove(at)),
+            4 => data.extend_from_within(at..),
+            _ => data[at..].fill_with(|| random.r#gen()),
         }
     }
 
     #[test]
-    fn an_idle_conversation_holds_no_buffer() {
+    fn an_idle_session_holds_no_buffer() {
         let (server, client) = sides(&version::TLS13);
         let name = ServerName::try_from("localhost").expect("a name");
         let mut client = ClientConnection::new(client, name).expect("a client");
-        let mut server = Conversation::new(server).expect("a server");
-        let mut room = Room::default();
-        while client.is_handshaking() || server.is_greeting() {
-            let (mut said, mut answer) = (Vec::new(), Vec::new());
+        let mut server = TlsSession::new(server).expect("a server");
+        let mut room = TlsBuffers::default();
+        while client.is_handshaking() || server.is_handshaking() {
+            let (mut data, mut answer) = (Vec::new(), Vec::new());
             while client.wants_write() {
-                client.write_tls(&mut said).expect("room");
+                client.write_tls(&mut data).expect("room");
             }
-            server.hear(&said, &mut room).expect("a greeting");
-            server.say_own(&mut answer);
+            server.receive(&data, &mut room).expect("a greeting");
+            server.write_control(&mut answer);
             client.read_tls(&mut &answer[..]).expect("bytes in memory");
             client.process_new_packets().expect("a greeting");
         }
 
-        assert_eq!((server.begun.capacity(), server.own.capacity()), (0, 0));
+        assert_eq!(
+            (server.partial.capacity(), server.control.capacity()),
+            (0, 0)
+        );
         let mut records = Vec::new();
-        server.say(&[0; limits::TLS_SEND_BYTES], &mut records);
+        server.encrypt(&[0; limits::TLS_SEND_BYTES], &mut records);
         assert!(records.len() > limits::TLS_SEND_BYTES);
-        assert_eq!((server.begun.capacity(), server.own.capacity()), (0, 0));
+        assert_eq!(
+            (server.partial.capacity(), server.control.capacity()),
+            (0, 0)
+        );
     }
 }

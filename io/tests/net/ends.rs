@@ -6,10 +6,10 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_io::net::{EndedBy, Reason, Settings, TransportKind};
+use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{PATIENCE, Reply, Seen, Server, frame, receive};
+use crate::server::{ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
 
 over_both_transports!(
     a_silent_connection_is_closed_and_a_talking_one_is_not,
@@ -28,11 +28,11 @@ over_both_transports!(
 );
 
 fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         idle_close: Duration::from_millis(600),
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut talking = server.connect();
     let talking_id = server.opened();
     let started = Instant::now();
@@ -49,39 +49,46 @@ fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
         });
     }
 
-    assert_eq!(closed, Some((silent_id, EndedBy::Silent)));
+    assert_eq!(closed, Some((silent_id, SocketEndedBy::Silent)));
     assert!(
         started.elapsed() >= Duration::from_millis(590),
         "{:?}",
         started.elapsed()
     );
     assert_eq!(silent.read(&mut [0; 8]).expect("an orderly end"), 0);
-    assert!(server.ask(0, move |net, _| net.facts(talking_id)).is_some());
+    assert!(
+        server
+            .query(0, move |net, _| net.snapshot(talking_id))
+            .is_some()
+    );
 }
 
 fn a_begun_frame_that_does_not_end_is_cut(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         frame_deadline: Duration::from_millis(200),
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
     let started = Instant::now();
 
     client.write_all(&frame(&[0; 1_000])[..500]).expect("room");
 
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::FrameDeadline));
+    assert_eq!(
+        server.closed().1,
+        SocketEndedBy::Us(CloseReason::FrameDeadline)
+    );
     assert!(started.elapsed() >= Duration::from_millis(190));
 }
 
 fn a_paused_connection_is_not_late_with_its_frame(kind: TransportKind) {
     let short = Duration::from_millis(600);
-    let settings = Settings {
+    let settings = NetOptions {
         frame_deadline: short,
         idle_close: short,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Pause, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Pause, &settings);
     let mut paused = server.connect();
     let paused_id = server.opened();
     paused.write_all(&frame(b"wait")).expect("room");
@@ -90,17 +97,17 @@ fn a_paused_connection_is_not_late_with_its_frame(kind: TransportKind) {
 
     let (closed, ended_by) = server.closed();
 
-    assert_eq!(ended_by, EndedBy::Silent);
+    assert_eq!(ended_by, SocketEndedBy::Silent);
     assert_ne!(closed, paused_id);
-    server.ask(0, move |net, script| {
-        script.reply = Reply::Echo;
+    server.query(0, move |net, script| {
+        script.reply = ScriptedReply::Echo;
         net.resume(paused_id);
     });
     assert_eq!(receive(&mut paused, 8), frame(b"wait"));
 }
 
 fn a_bad_frame_is_answered_before_the_end(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut client = server.connect();
     // Bytes that follow must not turn the end into a reset that destroys the answer.
     let garbage = [&frame(b"good")[..], &[0xff; 100_000]].concat();
@@ -114,12 +121,17 @@ fn a_bad_frame_is_answered_before_the_end(kind: TransportKind) {
         String::from_utf8_lossy(&answer[8..]),
         "bad frame of 4294967295 bytes"
     );
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::BadFrame));
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::BadFrame));
 }
 
 fn the_last_answer_is_written_before_the_end(kind: TransportKind) {
-    let reason = EndedBy::Us(Reason::Limit);
-    let server = Server::start(kind, 1, &Reply::EchoAndClose(reason), &Settings::default());
+    let reason = SocketEndedBy::Us(CloseReason::Limit);
+    let server = TestNetServer::start(
+        kind,
+        1,
+        &ScriptedReply::EchoAndClose(reason),
+        &NetOptions::default(),
+    );
     let mut client = server.connect_with_small_window();
     let request = frame(&vec![3; 1 << 20]);
 
@@ -133,7 +145,7 @@ fn the_last_answer_is_written_before_the_end(kind: TransportKind) {
 }
 
 fn a_reset_is_reported_as_a_close_by_the_peer(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let client = server.connect();
     let id = server.opened();
 
@@ -142,14 +154,14 @@ fn a_reset_is_reported_as_a_close_by_the_peer(kind: TransportKind) {
         .expect("an open socket");
     drop(client);
 
-    assert_eq!(server.closed(), (id, EndedBy::Peer));
+    assert_eq!(server.closed(), (id, SocketEndedBy::Peer));
 }
 
 fn the_next_user_of_a_slot_gets_nothing_of_the_one_before(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Nothing, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &NetOptions::default());
     let first_client = server.connect_with_small_window();
     let first = server.opened();
-    server.ask(0, move |net, _| {
+    server.query(0, move |net, _| {
         let out = net.out(first).expect("an open connection");
         out.bytes().extend_from_slice(&[b'1'; 4 << 20]);
     });
@@ -160,7 +172,7 @@ fn the_next_user_of_a_slot_gets_nothing_of_the_one_before(kind: TransportKind) {
     server.wait_until(0, |net| net.connections() == 0);
     let mut second_client = server.connect();
     let second = server.opened();
-    let found = server.ask(0, move |net, _| {
+    let found = server.query(0, move |net, _| {
         net.out(second)
             .expect("an open connection")
             .bytes()
@@ -171,18 +183,18 @@ fn the_next_user_of_a_slot_gets_nothing_of_the_one_before(kind: TransportKind) {
     assert_eq!((first.slot, first.core), (second.slot, second.core));
     assert!(!found, "an ended connection takes nothing");
     assert_eq!(receive(&mut second_client, 2), b"22");
-    server.ask(0, move |net, _| net.close(second, EndedBy::Operator));
+    server.query(0, move |net, _| net.close(second, SocketEndedBy::Operator));
     assert_eq!(second_client.read(&mut [0; 8]).expect("an orderly end"), 0);
 }
 
 fn a_close_is_reported_before_its_slot_is_reused(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Nothing, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &NetOptions::default());
     let address = server.address;
     let mut client = server.connect();
 
     for _ in 0..200 {
         // Both happen while the core is busy here, so it finds them together.
-        client = server.ask(0, move |_, _| {
+        client = server.query(0, move |_, _| {
             drop(client);
             TcpStream::connect(address).expect("a listening port")
         });
@@ -205,23 +217,23 @@ fn a_close_is_reported_before_its_slot_is_reused(kind: TransportKind) {
 }
 
 fn an_operator_ends_one_connection_and_no_other(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut kept = server.connect();
     server.opened();
     let mut ended = server.connect();
     let id = server.opened();
 
-    server.ask(0, move |net, _| net.close(id, EndedBy::Operator));
+    server.query(0, move |net, _| net.close(id, SocketEndedBy::Operator));
 
-    assert_eq!(server.closed(), (id, EndedBy::Operator));
+    assert_eq!(server.closed(), (id, SocketEndedBy::Operator));
     assert_eq!(ended.read(&mut [0; 8]).expect("an orderly end"), 0);
     kept.write_all(&frame(b"me")).expect("room");
     assert_eq!(receive(&mut kept, 6), frame(b"me"));
-    assert_eq!(server.ask(0, |net, _| net.open_connections().count()), 1);
+    assert_eq!(server.query(0, |net, _| net.open_connections().count()), 1);
 }
 
 fn no_descriptor_is_left_behind(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let before = open_sockets(server.address.port());
 
     for round in 0..500 {
@@ -251,12 +263,12 @@ fn open_sockets(port: u16) -> usize {
 }
 
 fn a_stopped_listener_refuses_and_keeps_its_connections(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut kept = server.connect();
     server.opened();
 
-    server.ask(0, |net, _| net.stop_accepting());
-    server.ask(0, |net, _| net.connections());
+    server.query(0, |net, _| net.stop_accepting());
+    server.query(0, |net, _| net.connections());
 
     let refused =
         std::net::TcpStream::connect(server.address).and_then(|mut late| late.read(&mut [0; 1]));
@@ -267,7 +279,7 @@ fn a_stopped_listener_refuses_and_keeps_its_connections(kind: TransportKind) {
 
 /// After such a close, a kernel may keep reporting work when there is none.
 fn many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     for begins in [&frame(&[0; 8 << 20])[..], &[0xff; 8 << 20]] {
         let mut client = server.connect();
         let id = server.opened();
@@ -286,17 +298,17 @@ fn many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read(kind: Tra
 }
 
 fn a_client_that_keeps_sending_after_the_close_is_reset(kind: TransportKind) {
-    let settings = Settings {
-        linger_max: PATIENCE,
-        ..Settings::default()
+    let settings = NetOptions {
+        linger_max: TIMEOUT,
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
 
     let sent = (0..64).try_for_each(|_| client.write_all(&[0xff; 1 << 20]));
 
     assert!(sent.is_err(), "it was not read to its end");
-    let read = server.ask(0, |net, _| net.traffic().bytes_in);
+    let read = server.query(0, |net, _| net.traffic().bytes_in);
     // The kernel has filled buffers ahead.
     assert!(read < 16 << 20, "{read} bytes");
     server.wait_until(0, |net| net.connections() == 0);

@@ -5,11 +5,11 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
-use rollcall_io::net::{EndedBy, Settings, TransportKind};
+use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::over_both_transports;
-use crate::server::{Reply, Seen, Server, frame, receive};
+use crate::server::{ScriptedReply, Seen, TestNetServer, frame, receive};
 
 over_both_transports!(
     frames_split_at_every_byte_come_back_whole,
@@ -23,13 +23,13 @@ over_both_transports!(
 );
 
 fn frames_split_at_every_byte_come_back_whole(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut client = server.connect();
     let frames = [frame(b"first"), frame(b""), frame(&[b'x'; 300])].concat();
 
     for cut in 0..=frames.len() {
         client.write_all(&frames[..cut]).expect("room");
-        server.ask(0, |net, _| net.connections());
+        server.query(0, |net, _| net.connections());
         client.write_all(&frames[cut..]).expect("room");
 
         assert_eq!(receive(&mut client, frames.len()), frames, "cut={cut}");
@@ -37,12 +37,12 @@ fn frames_split_at_every_byte_come_back_whole(kind: TransportKind) {
 }
 
 fn a_large_frame_passes_small_buffers_while_others_are_served(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         receive_buffer_bytes: 2048,
         receive_buffers: 64,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let payload: Vec<u8> = (0..4_u32 << 20)
         .map(|index| ((index * 31) >> 3) as u8)
         .collect();
@@ -71,12 +71,12 @@ fn a_large_frame_passes_small_buffers_while_others_are_served(kind: TransportKin
 }
 
 fn more_senders_than_buffers_are_all_served(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         receive_buffers: 2,
         receive_buffer_bytes: 512,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let payload = frame(&[b'p'; 5_000]);
     let mut clients: Vec<_> = (0..40).map(|_| server.connect()).collect();
 
@@ -90,7 +90,7 @@ fn more_senders_than_buffers_are_all_served(kind: TransportKind) {
 }
 
 fn what_was_not_taken_is_offered_again_in_order(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Pause, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Pause, &NetOptions::default());
     let mut client = server.connect();
     let id = server.opened();
     let frames: Vec<_> = (0..200)
@@ -108,10 +108,10 @@ fn what_was_not_taken_is_offered_again_in_order(kind: TransportKind) {
         matches!(silent, Ok(Err(error)) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut))
     );
     client
-        .set_read_timeout(Some(crate::server::PATIENCE))
+        .set_read_timeout(Some(crate::server::TIMEOUT))
         .expect("a valid time-out");
-    server.ask(0, move |net, script| {
-        script.reply = Reply::Echo;
+    server.query(0, move |net, script| {
+        script.reply = ScriptedReply::Echo;
         net.resume(id);
     });
 
@@ -122,11 +122,11 @@ fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
     let body: Vec<u8> = (0..300_000_u32)
         .map(|index| (index ^ index >> 7) as u8)
         .collect();
-    let server = Server::start(
+    let server = TestNetServer::start(
         kind,
         1,
-        &Reply::WithBody(body.clone()),
-        &Settings::default(),
+        &ScriptedReply::WithBody(body.clone()),
+        &NetOptions::default(),
     );
     let mut client = server.connect_with_small_window();
     let requests: Vec<_> = (0..40_u8).map(|number| frame(&[number; 10])).collect();
@@ -143,7 +143,7 @@ fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
     while sent < requests.len() {
         sent += server.wait_for(|seen| matches!(seen, Seen::Sent(7)).then_some(1));
     }
-    let sends = server.ask(0, |net, _| net.traffic().sends);
+    let sends = server.query(0, |net, _| net.traffic().sends);
     assert!(
         sends > 10,
         "{sends} sends cannot have carried {} bytes",
@@ -156,7 +156,7 @@ fn the_kernel_spreads_connections_over_the_cores(kind: TransportKind) {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
-    let server = Server::start(kind, 2, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 2, &ScriptedReply::Echo, &NetOptions::default());
     let hello = frame(b"hello");
 
     let mut clients: Vec<_> = (0..1_000).map(|_| server.connect()).collect();
@@ -167,13 +167,13 @@ fn the_kernel_spreads_connections_over_the_cores(kind: TransportKind) {
         assert_eq!(receive(client, hello.len()), hello);
     }
 
-    let per_core = [0, 1].map(|core| server.ask(core, |net, _| net.connections()));
+    let per_core = [0, 1].map(|core| server.query(core, |net, _| net.connections()));
     assert_eq!(per_core[0] + per_core[1], 1_000);
     assert!((350..=650).contains(&per_core[0]), "{per_core:?}");
 }
 
 fn frames_before_the_end_of_the_peer_are_delivered(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut client = server.connect();
     let frames = frame(b"last words").repeat(1_000);
 
@@ -182,11 +182,11 @@ fn frames_before_the_end_of_the_peer_are_delivered(kind: TransportKind) {
 
     assert_eq!(receive(&mut client, frames.len()), frames);
     assert_eq!(client.read(&mut [0; 8]).expect("an orderly end"), 0);
-    assert_eq!(server.closed().1, EndedBy::Peer);
+    assert_eq!(server.closed().1, SocketEndedBy::Peer);
 }
 
 fn an_idle_connection_holds_no_partial_bytes(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let mut client = server.connect();
     let message = frame(&[1; 5_000]);
 
@@ -195,5 +195,5 @@ fn an_idle_connection_holds_no_partial_bytes(kind: TransportKind) {
     client.write_all(&message[3_000..]).expect("room");
     receive(&mut client, message.len());
 
-    assert_eq!(server.ask(0, |net, _| net.partial_bytes()), 0);
+    assert_eq!(server.query(0, |net, _| net.partial_bytes()), 0);
 }

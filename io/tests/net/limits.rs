@@ -4,10 +4,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rollcall_io::net::{EndedBy, Most, Reason, Settings, TransportKind};
+use rollcall_io::net::{CloseReason, ConnectionLimits, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{Reply, Seen, Server, frame, receive};
+use crate::server::{ScriptedReply, Seen, TestNetServer, frame, receive};
 
 over_both_transports!(
     an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address,
@@ -23,12 +23,12 @@ over_both_transports!(
 );
 
 fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         write_stall_max: Duration::from_millis(500),
-        owed_bytes_max: 64 << 10,
-        ..Settings::default()
+        unsent_bytes_max: 64 << 10,
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect_with_small_window();
     let id = server.opened();
     let request = frame(&[b'r'; 10_000]);
@@ -38,8 +38,8 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
     let ended_by = loop {
         // The server stops reading when its output queue is full, so these writes eventually block.
         while client.write(&request).is_ok() {}
-        let facts = server.ask(0, move |net, _| net.facts(id));
-        owed_most = owed_most.max(facts.map_or(0, |facts| facts.owed_bytes));
+        let facts = server.query(0, move |net, _| net.snapshot(id));
+        owed_most = owed_most.max(facts.map_or(0, |facts| facts.unsent_bytes));
         let ended = server.seen.try_iter().find_map(|seen| match seen {
             Seen::Closed(_, ended_by) => Some(ended_by),
             _ => None,
@@ -49,7 +49,7 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
         }
     };
 
-    assert_eq!(ended_by, EndedBy::Us(Reason::Stalled));
+    assert_eq!(ended_by, SocketEndedBy::Us(CloseReason::Stalled));
     assert!(
         owed_most <= (64 << 10) + request.len(),
         "owed {owed_most} bytes"
@@ -58,15 +58,15 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
 }
 
 fn a_reader_that_owes_too_much_is_cut(kind: TransportKind) {
-    let settings = Settings {
-        owed_bytes_cut: 1 << 20,
-        ..Settings::default()
+    let settings = NetOptions {
+        unsent_bytes_abort: 1 << 20,
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Nothing, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &settings);
     let _client = server.connect_with_small_window();
     let id = server.opened();
 
-    while server.ask(0, move |net, _| {
+    while server.query(0, move |net, _| {
         let out = net.out(id);
         let is_open = out.is_some();
         out.into_iter()
@@ -74,16 +74,19 @@ fn a_reader_that_owes_too_much_is_cut(kind: TransportKind) {
         is_open
     }) {}
 
-    assert_eq!(server.closed(), (id, EndedBy::Us(Reason::SlowReader)));
+    assert_eq!(
+        server.closed(),
+        (id, SocketEndedBy::Us(CloseReason::SlowReader))
+    );
 }
 
 fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Nothing, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &NetOptions::default());
     let mut client = server.connect_with_small_window();
     let id = server.opened();
 
     let mut appended = 0;
-    while server.ask(0, move |net, _| {
+    while server.query(0, move |net, _| {
         let out = net.out(id).expect("an open connection");
         out.bytes().extend_from_slice(&[5; 100_000]);
         out.has_room()
@@ -93,17 +96,17 @@ fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
     receive(&mut client, appended + 100_000);
 
     server.wait_for(|seen| (*seen == Seen::Writable(id)).then_some(()));
-    assert!(server.ask(0, move |net, _| {
+    assert!(server.query(0, move |net, _| {
         net.out(id).expect("an open connection").has_room()
     }));
 }
 
 fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         partial_bytes_max: 100_000,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut small = server.connect();
     let small_id = server.opened();
     let mut large = server.connect();
@@ -111,7 +114,7 @@ fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
     let message = frame(&[1; 10_000]);
     small.write_all(&message[..5_000]).expect("room");
     server.wait_until(0, move |net| {
-        net.facts(small_id)
+        net.snapshot(small_id)
             .is_some_and(|facts| facts.bytes_in == 5_000)
     });
 
@@ -120,7 +123,7 @@ fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
 
     assert_eq!(
         server.closed(),
-        (large_id, EndedBy::Us(Reason::PartialLimit))
+        (large_id, SocketEndedBy::Us(CloseReason::PartialLimit))
     );
     small.write_all(&message[5_000..]).expect("room");
     assert_eq!(receive(&mut small, message.len()), message);
@@ -128,11 +131,11 @@ fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
 
 fn many_small_frames_that_do_not_end_cost_no_large_one_that_does(kind: TransportKind) {
     const SMALL: usize = 4_000;
-    let settings = Settings {
+    let settings = NetOptions {
         partial_bytes_max: 101 * SMALL,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut begun: Vec<_> = (0..100).map(|_| server.connect()).collect();
     for client in &mut begun {
         let unfinished = &frame(&[1; 10_000])[..SMALL];
@@ -144,23 +147,26 @@ fn many_small_frames_that_do_not_end_cost_no_large_one_that_does(kind: Transport
 
     for piece in message.chunks(10_000) {
         large.write_all(piece).expect("it is not cut");
-        server.ask(0, |net, _| net.connections());
+        server.query(0, |net, _| net.connections());
     }
 
     assert_eq!(receive(&mut large, message.len()), message);
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::PartialLimit));
+    assert_eq!(
+        server.closed().1,
+        SocketEndedBy::Us(CloseReason::PartialLimit)
+    );
 }
 
 fn readers_that_owe_too_much_together_are_cut_and_no_other(kind: TransportKind) {
-    let settings = Settings {
-        owed_bytes_per_core_max: 10_000_000,
-        ..Settings::default()
+    let settings = NetOptions {
+        unsent_bytes_per_core_max: 10_000_000,
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Nothing, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Nothing, &settings);
     let mut modest = server.connect_with_small_window();
     let modest_id = server.opened();
     let queue = |id, bytes: usize| {
-        server.ask(0, move |net, _| {
+        server.query(0, move |net, _| {
             let out = net.out(id).expect("an open connection");
             out.bytes().resize(bytes, 7);
         });
@@ -177,22 +183,22 @@ fn readers_that_owe_too_much_together_are_cut_and_no_other(kind: TransportKind) 
     for _ in 0..2 {
         let (id, ended_by) = server.closed();
         assert_ne!(id, modest_id);
-        assert_eq!(ended_by, EndedBy::Us(Reason::SlowReader));
+        assert_eq!(ended_by, SocketEndedBy::Us(CloseReason::SlowReader));
     }
-    server.wait_until(0, |net| net.owed_bytes() == 9_000_000);
+    server.wait_until(0, |net| net.unsent_bytes() == 9_000_000);
     receive(&mut modest, 1_000_000);
-    server.wait_until(0, |net| net.owed_bytes() == 8_000_000);
+    server.wait_until(0, |net| net.unsent_bytes() == 8_000_000);
     drop(greedy);
-    server.wait_until(0, |net| net.owed_bytes() == 0);
+    server.wait_until(0, |net| net.unsent_bytes() == 0);
 }
 
 fn a_list_that_many_readers_owe_counts_once(kind: TransportKind) {
     let list = vec![3; 4 << 20];
-    let settings = Settings {
-        owed_bytes_per_core_max: 2 * list.len(),
-        ..Settings::default()
+    let settings = NetOptions {
+        unsent_bytes_per_core_max: 2 * list.len(),
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::WithBody(list.clone()), &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::WithBody(list.clone()), &settings);
     let request = frame(b"list");
     let mut readers: Vec<_> = (0..10)
         .map(|_| server.connect_with_small_window())
@@ -203,22 +209,22 @@ fn a_list_that_many_readers_owe_counts_once(kind: TransportKind) {
     }
 
     let all = list.len() + 10 * request.len();
-    server.wait_until(0, move |net| net.owed_bytes() == all);
+    server.wait_until(0, move |net| net.unsent_bytes() == all);
     for reader in &mut readers {
         receive(reader, request.len() + list.len());
     }
-    server.wait_until(0, |net| net.owed_bytes() == 0);
+    server.wait_until(0, |net| net.unsent_bytes() == 0);
 }
 
 fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
-    let server = Server::start_with(
+    let server = TestNetServer::start_with(
         kind,
         1,
-        &Reply::Echo,
-        &Settings::default(),
-        Most {
+        &ScriptedReply::Echo,
+        &NetOptions::default(),
+        ConnectionLimits {
             connections: 2,
-            ..Most::default()
+            ..ConnectionLimits::default()
         },
     );
     let clients = [server.connect(), server.connect()];
@@ -230,7 +236,7 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
     let error = refused.read(&mut [0; 1]).expect_err("a reset");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     assert_eq!(
-        server.ask(0, |net, _| (net.connections(), net.traffic().refused)),
+        server.query(0, |net, _| (net.connections(), net.traffic().refused)),
         (2, 1)
     );
     drop(clients);
@@ -241,17 +247,17 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
 }
 
 fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         connections_max: 2,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let first = server.connect();
     let _second = server.connect();
     server.opened();
     server.opened();
 
-    let refused = || server.ask(0, |net, _| net.traffic().refused);
+    let refused = || server.query(0, |net, _| net.traffic().refused);
 
     // A client that connects before the accept is cancelled is refused. A later one waits, and is
     // served.
@@ -263,7 +269,7 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
             break client;
         }
     };
-    assert_eq!(server.ask(0, |net, _| net.connections()), 2);
+    assert_eq!(server.query(0, |net, _| net.connections()), 2);
     drop(first);
 
     assert_eq!(receive(&mut waiting, 11), frame(b"patient"));
@@ -271,8 +277,15 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
 
 fn an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address(kind: TransportKind) {
     let all = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
-    let settings = Settings::default();
-    let server = Server::start_at(all, kind, 1, &Reply::Echo, &settings, Most::default());
+    let settings = NetOptions::default();
+    let server = TestNetServer::start_at(
+        all,
+        kind,
+        1,
+        &ScriptedReply::Echo,
+        &settings,
+        ConnectionLimits::default(),
+    );
     let port = server.address.port();
 
     for ours in [
@@ -283,7 +296,7 @@ fn an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address(kind: TransportKind
         let id = server.opened();
 
         let facts = server
-            .ask(0, move |net, _| net.facts(id))
+            .query(0, move |net, _| net.snapshot(id))
             .expect("it is open");
 
         assert_eq!(facts.peer, client.local_addr().expect("a connected socket"));

@@ -9,18 +9,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::session::pushes::Body;
+use rollcall_core::session::pushes::SharedBody;
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::{Bell, RunningCore, Seat, available_cpus, plan_cores, start_core};
+use rollcall_io::executor::{
+    CoreAssignment, RunningCore, Wakeup, available_cpus, plan_cores, start_core,
+};
 use rollcall_io::listener::bind_all;
 use rollcall_io::net::{
-    Admission, EndedBy, Flow, FrameLen, Framing, Most, Net, Outgoing, Service, Settings,
-    TransportKind,
+    Admission, ConnectionLimits, Flow, FrameLen, FrameService, Framing, Net, NetOptions, Outgoing,
+    SocketEndedBy, TransportKind,
 };
 use socket2::{Domain, Socket, Type};
 
 /// How long a test waits for what must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest payload of the tests' frames.
 const PAYLOAD_MAX: usize = 16 << 20;
 
@@ -67,12 +69,12 @@ pub(crate) enum Seen {
     Frame(ConnectId, usize),
     Sent(u32),
     Writable(ConnectId),
-    Closed(ConnectId, EndedBy),
+    Closed(ConnectId, SocketEndedBy),
 }
 
 /// What the service does with a frame.
 #[derive(Clone)]
-pub(crate) enum Reply {
+pub(crate) enum ScriptedReply {
     /// Sends it back.
     Echo,
     /// Sends it back with a shared body behind it.
@@ -82,14 +84,14 @@ pub(crate) enum Reply {
     /// Declines it.
     Pause,
     /// Sends it back and closes.
-    EchoAndClose(EndedBy),
+    EchoAndClose(SocketEndedBy),
 }
 
 /// The service of one core.
 pub(crate) struct Script {
-    pub(crate) reply: Reply,
+    pub(crate) reply: ScriptedReply,
     seen: mpsc::Sender<Seen>,
-    body: Option<Rc<Body>>,
+    body: Option<Rc<SharedBody>>,
 }
 
 impl Script {
@@ -99,28 +101,30 @@ impl Script {
     }
 }
 
-impl Service<Lengths> for Script {
+impl FrameService<Lengths> for Script {
     fn opened(&mut self, id: ConnectId, _: SocketAddr, _: SocketAddr) {
         self.see(Seen::Opened(id));
     }
 
     fn frame(&mut self, id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
         match &self.reply {
-            Reply::Pause => return Flow::Pause,
-            Reply::Nothing => {}
-            Reply::WithBody(body) => {
+            ScriptedReply::Pause => return Flow::Pause,
+            ScriptedReply::Nothing => {}
+            ScriptedReply::WithBody(body) => {
                 let shared = self
                     .body
-                    .get_or_insert_with(|| Rc::new(Body::new(Bytes::from(body.clone()))));
+                    .get_or_insert_with(|| Rc::new(SharedBody::new(Bytes::from(body.clone()))));
                 out.bytes().extend_from_slice(bytes);
                 out.shared(shared);
                 out.mark(7);
             }
-            Reply::Echo | Reply::EchoAndClose(_) => out.bytes().extend_from_slice(bytes),
+            ScriptedReply::Echo | ScriptedReply::EchoAndClose(_) => {
+                out.bytes().extend_from_slice(bytes)
+            }
         }
         self.see(Seen::Frame(id, bytes.len()));
         match self.reply {
-            Reply::EchoAndClose(ended_by) => Flow::Close(ended_by),
+            ScriptedReply::EchoAndClose(ended_by) => Flow::Close(ended_by),
             _ => Flow::Continue,
         }
     }
@@ -138,7 +142,7 @@ impl Service<Lengths> for Script {
         self.see(Seen::Writable(id));
     }
 
-    fn closed(&mut self, id: ConnectId, ended_by: EndedBy) {
+    fn closed(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
         self.see(Seen::Closed(id, ended_by));
     }
 }
@@ -146,7 +150,7 @@ impl Service<Lengths> for Script {
 type Command = Box<dyn FnOnce(&mut Net<Lengths>, &mut Script) + Send>;
 
 /// A running server, stopped on drop.
-pub(crate) struct Server {
+pub(crate) struct TestNetServer {
     pub(crate) address: SocketAddr,
     pub(crate) seen: mpsc::Receiver<Seen>,
     cores: Vec<Core>,
@@ -156,59 +160,68 @@ pub(crate) struct Server {
 }
 
 struct Core {
-    seat: Seat,
+    assignment: CoreAssignment,
     commands: mpsc::Sender<Command>,
     running: Option<RunningCore>,
 }
 
-impl Server {
+impl TestNetServer {
     pub(crate) fn start(
         kind: TransportKind,
         cores: usize,
-        reply: &Reply,
-        settings: &Settings,
+        reply: &ScriptedReply,
+        settings: &NetOptions,
     ) -> Self {
-        Self::start_with(kind, cores, reply, settings, Most::default())
+        Self::start_with(kind, cores, reply, settings, ConnectionLimits::default())
     }
 
     pub(crate) fn start_with(
         kind: TransportKind,
         cores: usize,
-        reply: &Reply,
-        settings: &Settings,
-        most: Most,
+        reply: &ScriptedReply,
+        settings: &NetOptions,
+        limits: ConnectionLimits,
     ) -> Self {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        Self::start_at(loopback, kind, cores, reply, settings, most)
+        Self::start_at(loopback, kind, cores, reply, settings, limits)
     }
 
     pub(crate) fn start_at(
         address: SocketAddr,
         kind: TransportKind,
         cores: usize,
-        reply: &Reply,
-        settings: &Settings,
-        most: Most,
+        reply: &ScriptedReply,
+        settings: &NetOptions,
+        limits: ConnectionLimits,
     ) -> Self {
         let listening = bind_all(address, cores).expect("a free port");
         let address = listening.address;
         let (seen_sender, seen) = mpsc::channel();
         let stop = Arc::new(AtomicBool::new(false));
         let turns = Arc::new(AtomicU64::new(0));
-        let admission = Admission::new(most);
-        let seats = plan_cores(Some(cores), &available_cpus()).expect("some cores");
-        let start_one = |(seat, listener): (Seat, TcpListener)| {
+        let admission = Admission::new(limits);
+        let assignments = plan_cores(Some(cores), &available_cpus()).expect("some cores");
+        let start_one = |(assignment, listener): (CoreAssignment, TcpListener)| {
             let (commands, to_do) = mpsc::channel();
             let (reply, seen) = (reply.clone(), seen_sender.clone());
-            let (seat_inside, settings) = (seat.clone(), settings.clone());
+            let (own_assignment, settings) = (assignment.clone(), settings.clone());
             let (stop, admission) = (Arc::clone(&stop), Arc::clone(&admission));
             let turns = Arc::clone(&turns);
-            let running = start_core(&seat, move |bell| async move {
-                let Seat { core, ringer, .. } = seat_inside;
-                let net = Net::new(core, kind, vec![listener], &ringer, admission, settings)
-                    .expect("a transport");
+            let running = start_core(&assignment, move |wakeup| async move {
+                let CoreAssignment {
+                    core, wake_handle, ..
+                } = own_assignment;
+                let net = Net::new(
+                    core,
+                    kind,
+                    vec![listener],
+                    &wake_handle,
+                    admission,
+                    settings,
+                )
+                .expect("a transport");
                 drive(
-                    bell,
+                    wakeup,
                     net,
                     Script {
                         reply,
@@ -222,12 +235,12 @@ impl Server {
                 .await;
             });
             Core {
-                seat,
+                assignment,
                 commands,
                 running: Some(running.expect("an executor")),
             }
         };
-        let cores = seats
+        let cores = assignments
             .into_iter()
             .zip(listening.listeners)
             .map(start_one)
@@ -249,10 +262,10 @@ impl Server {
     pub(crate) fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).expect("a listener");
         stream
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(TIMEOUT))
             .expect("a valid time-out");
         stream
-            .set_write_timeout(Some(PATIENCE))
+            .set_write_timeout(Some(TIMEOUT))
             .expect("a valid time-out");
         stream.set_nodelay(true).expect("a TCP socket");
         stream
@@ -265,10 +278,10 @@ impl Server {
         socket.connect(&self.address.into()).expect("a listener");
         let stream = TcpStream::from(socket);
         stream
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(TIMEOUT))
             .expect("a valid time-out");
         stream
-            .set_write_timeout(Some(PATIENCE))
+            .set_write_timeout(Some(TIMEOUT))
             .expect("a valid time-out");
         stream
     }
@@ -282,28 +295,28 @@ impl Server {
         let started = Instant::now();
         loop {
             let is_true = is_true.clone();
-            if self.ask(core, move |net, _| is_true(net)) {
+            if self.query(core, move |net, _| is_true(net)) {
                 return;
             }
-            assert!(started.elapsed() < PATIENCE, "not true in time");
+            assert!(started.elapsed() < TIMEOUT, "not true in time");
         }
     }
 
     /// Runs something on a core and waits for its answer.
-    pub(crate) fn ask<R: Send + 'static>(
+    pub(crate) fn query<R: Send + 'static>(
         &self,
         core: usize,
-        question: impl FnOnce(&mut Net<Lengths>, &mut Script) -> R + Send + 'static,
+        query: impl FnOnce(&mut Net<Lengths>, &mut Script) -> R + Send + 'static,
     ) -> R {
         let (answer, answered) = mpsc::channel();
-        self.tell(core, move |net, script| {
-            answer.send(question(net, script)).expect("an asker");
+        self.run_on(core, move |net, script| {
+            answer.send(query(net, script)).expect("an asker");
         });
-        answered.recv_timeout(PATIENCE).expect("an answer in time")
+        answered.recv_timeout(TIMEOUT).expect("an answer in time")
     }
 
     /// Runs a closure on a core without waiting.
-    pub(crate) fn tell(
+    pub(crate) fn run_on(
         &self,
         core: usize,
         command: impl FnOnce(&mut Net<Lengths>, &mut Script) + Send + 'static,
@@ -313,7 +326,7 @@ impl Server {
             .commands
             .send(command)
             .expect("a running core");
-        self.cores[core].seat.ringer.ring();
+        self.cores[core].assignment.wake_handle.wake();
     }
 
     /// Waits for an event for which `pick` returns a value.
@@ -321,7 +334,7 @@ impl Server {
         loop {
             let seen = self
                 .seen
-                .recv_timeout(PATIENCE)
+                .recv_timeout(TIMEOUT)
                 .expect("what is waited for, in time");
             if let Some(answer) = pick(&seen) {
                 return answer;
@@ -336,7 +349,7 @@ impl Server {
         })
     }
 
-    pub(crate) fn closed(&self) -> (ConnectId, EndedBy) {
+    pub(crate) fn closed(&self) -> (ConnectId, SocketEndedBy) {
         self.wait_for(|seen| match seen {
             Seen::Closed(id, ended_by) => Some((*id, *ended_by)),
             _ => None,
@@ -344,11 +357,11 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for TestNetServer {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
         for core in &mut self.cores {
-            core.seat.ringer.ring();
+            core.assignment.wake_handle.wake();
             if let Some(running) = core.running.take() {
                 let ended = running.join();
                 assert!(
@@ -361,7 +374,7 @@ impl Drop for Server {
 }
 
 async fn drive(
-    mut bell: Bell,
+    mut wakeup: Wakeup,
     mut net: Net<Lengths>,
     mut script: Script,
     to_do: mpsc::Receiver<Command>,
@@ -378,9 +391,9 @@ async fn drive(
         }
         net.flush();
         if worked {
-            bell.pass(now.monotonic).await;
+            wakeup.yield_turn(now.monotonic).await;
         } else {
-            bell.wait(|| net.prepare_sleep(Clock::now(), None)).await;
+            wakeup.wait(|| net.prepare_sleep(Clock::now(), None)).await;
         }
     }
 }

@@ -6,10 +6,10 @@ use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
 use rollcall_io::clock::Clock;
-use rollcall_io::net::{EndedBy, Settings, TransportKind};
+use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{PATIENCE, Reply, Seen, Server, frame, receive};
+use crate::server::{ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
 
 over_both_transports!(
     a_reconnect_is_read_before_the_old_connection_closes,
@@ -20,19 +20,19 @@ over_both_transports!(
 );
 
 /// Blocks a core until dropped, and then reports the stall to it.
-struct Standstill(Option<Sender<()>>);
+struct StalledCore(Option<Sender<()>>);
 
-impl Standstill {
-    fn of(server: &Server) -> Self {
+impl StalledCore {
+    fn of(server: &TestNetServer) -> Self {
         let (begin, begun) = mpsc::channel();
         let (end, ended) = mpsc::channel::<()>();
-        server.tell(0, move |net, _| {
+        server.run_on(0, move |net, _| {
             begin.send(()).expect("a test that waits");
             // Returns when the sender is dropped, or on timeout if the test has failed.
-            let _ = ended.recv_timeout(PATIENCE);
-            net.stood_still(Clock::now());
+            let _ = ended.recv_timeout(TIMEOUT);
+            net.on_stall(Clock::now());
         });
-        begun.recv_timeout(PATIENCE).expect("a core at work");
+        begun.recv_timeout(TIMEOUT).expect("a core at work");
         Self(Some(end))
     }
 
@@ -42,58 +42,61 @@ impl Standstill {
 }
 
 fn a_reconnect_is_read_before_the_old_connection_closes(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let former = server.connect();
     let former_id = server.opened();
 
-    let standstill = Standstill::of(&server);
+    let stall = StalledCore::of(&server);
     drop(former);
     let mut back = server.connect();
     back.write_all(&frame(b"back")).expect("room");
-    standstill.end();
+    stall.end();
 
-    let mut heard = Vec::new();
+    let mut frames = Vec::new();
     let ended_by = server.wait_for(|seen| match seen {
         Seen::Closed(id, ended_by) if *id == former_id => Some(*ended_by),
         Seen::Frame(_, len) => {
-            heard.push(*len);
+            frames.push(*len);
             None
         }
         _ => None,
     });
-    assert_eq!((heard, ended_by), (vec![8], EndedBy::PeerUnheard));
+    assert_eq!(
+        (frames, ended_by),
+        (vec![8], SocketEndedBy::PeerDuringStall)
+    );
     receive(&mut back, 8);
     drop(back);
-    assert_eq!(server.closed().1, EndedBy::Peer, "that is over");
+    assert_eq!(server.closed().1, SocketEndedBy::Peer, "that is over");
 }
 
 fn a_broken_connection_is_no_end_by_the_peer(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let client = server.connect();
     server.opened();
 
-    let standstill = Standstill::of(&server);
+    let stall = StalledCore::of(&server);
     let socket = socket2::SockRef::from(&client);
     socket
         .set_linger(Some(Duration::ZERO))
         .expect("a TCP socket");
     drop(client);
-    standstill.end();
+    stall.end();
 
-    assert_eq!(server.closed().1, EndedBy::PeerUnheard);
+    assert_eq!(server.closed().1, SocketEndedBy::PeerDuringStall);
 }
 
 fn a_reset_connection_costs_no_turns_while_its_end_is_deferred(kind: TransportKind) {
-    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let client = server.connect();
     server.opened();
     let before = server.turns();
 
-    let standstill = Standstill::of(&server);
+    let stall = StalledCore::of(&server);
     let reset = socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO));
     reset.expect("a TCP socket");
     drop(client);
-    standstill.end();
+    stall.end();
 
     server.closed();
     let turns = server.turns() - before;
@@ -101,18 +104,18 @@ fn a_reset_connection_costs_no_turns_while_its_end_is_deferred(kind: TransportKi
 }
 
 fn deferred_closes_are_handled_at_once_when_the_table_is_full(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         connections_max: 2,
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let former = server.connect();
     server.opened();
 
-    let standstill = Standstill::of(&server);
+    let stall = StalledCore::of(&server);
     drop(former);
     let mut second = server.connect();
-    standstill.end();
+    stall.end();
 
     second.write_all(&frame(b"here")).expect("room");
     receive(&mut second, 8);
@@ -122,24 +125,28 @@ fn deferred_closes_are_handled_at_once_when_the_table_is_full(kind: TransportKin
 }
 
 fn a_stall_restarts_the_timers(kind: TransportKind) {
-    let settings = Settings {
+    let settings = NetOptions {
         idle_close: Duration::from_millis(600),
         frame_deadline: Duration::from_millis(600),
-        ..Settings::default()
+        ..NetOptions::default()
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
     server.opened();
     let begun = frame(b"begun before");
     client.write_all(&begun[..5]).expect("room");
     server.wait_until(0, |net| net.partial_bytes() > 0);
 
-    let standstill = Standstill::of(&server);
+    let stall = StalledCore::of(&server);
     std::thread::park_timeout(Duration::from_millis(700));
-    standstill.end();
+    stall.end();
     server.wait_until(0, |_| true);
 
     client.write_all(&begun[5..]).expect("room");
     assert_eq!(receive(&mut client, begun.len()), begun);
-    assert_eq!(server.closed().1, EndedBy::Silent, "and then it is silent");
+    assert_eq!(
+        server.closed().1,
+        SocketEndedBy::Silent,
+        "and then it is silent"
+    );
 }

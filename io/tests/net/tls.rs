@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
-use rollcall_io::net::{EndedBy, Reason, Settings, TransportKind};
-use rollcall_io::tls::{ClientFiles, Credentials, Files, PortTls, Protocol};
+use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::tls::{AlpnProtocol, ClientFiles, PortTls, TlsCredentials, TlsFiles};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::{PrivateKeyDer, ServerName};
@@ -22,7 +22,7 @@ use rustls::{
 use tempfile::TempDir;
 
 use crate::over_both_transports;
-use crate::server::{Reply, Seen, Server, frame};
+use crate::server::{ScriptedReply, Seen, TestNetServer, frame};
 
 over_both_transports!(
     frames_come_back_whole_in_either_version_however_they_are_cut,
@@ -36,7 +36,7 @@ over_both_transports!(
     rubbish_within_tls_ends_one_connection_only,
 );
 
-type Client = StreamOwned<ClientConnection, TcpStream>;
+type TlsTestClient = StreamOwned<ClientConnection, TcpStream>;
 
 /// A certificate authority, with a directory for the files it signs.
 struct Authority {
@@ -72,18 +72,18 @@ impl Authority {
     /// A port that requires client certificates signed by `clients`, if given.
     fn port(&self, is_required: bool, clients: Option<&Self>) -> PortTls {
         let (certificate, key) = self.sign("localhost", ExtendedKeyUsagePurpose::ServerAuth);
-        let files = Files {
+        let files = TlsFiles {
             nodes: None,
             certificate: self.write("node.pem", &certificate.pem()),
             key: self.write("node.key", &key.serialize_pem()),
             clients: clients.map(|clients| ClientFiles {
                 authority: self.write("clients.pem", &clients.issuer.pem()),
-                lets_strangers_in: false,
+                allows_anonymous: false,
             }),
         };
         PortTls {
-            credentials: Credentials::read(files).expect("good files"),
-            protocol: Protocol::Bolt,
+            credentials: TlsCredentials::read(files).expect("good files"),
+            protocol: AlpnProtocol::Bolt,
             is_required,
         }
     }
@@ -94,8 +94,8 @@ impl Authority {
         &self,
         stream: TcpStream,
         version: &'static SupportedProtocolVersion,
-        shown_of: Option<&Self>,
-    ) -> Client {
+        certificate_issuer: Option<&Self>,
+    ) -> TlsTestClient {
         let mut roots = RootCertStore::empty();
         let authority = self.issuer.der().clone();
         roots.add(authority).expect("a certificate");
@@ -108,7 +108,7 @@ impl Authority {
             .with_protocol_versions(&[version])
             .expect("a version")
             .with_root_certificates(roots);
-        let config = match shown_of {
+        let config = match certificate_issuer {
             None => builder.with_no_client_auth(),
             Some(other) => {
                 let (certificate, key) = other.sign("client", ExtendedKeyUsagePurpose::ClientAuth);
@@ -123,14 +123,14 @@ impl Authority {
     }
 }
 
-fn settings(port: PortTls) -> Settings {
-    Settings {
+fn settings(port: PortTls) -> NetOptions {
+    NetOptions {
         tls: Some(port),
-        ..Settings::default()
+        ..NetOptions::default()
     }
 }
 
-fn receive(client: &mut Client, len: usize) -> Vec<u8> {
+fn receive(client: &mut TlsTestClient, len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     client.read_exact(&mut bytes).expect("an answer in time");
     bytes
@@ -139,14 +139,14 @@ fn receive(client: &mut Client, len: usize) -> Vec<u8> {
 fn frames_come_back_whole_in_either_version_however_they_are_cut(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
     for version in [&version::TLS12, &version::TLS13] {
         let mut client = authority.client(server.connect(), version, None);
         let frames = [frame(b"first"), frame(b""), frame(&[b'x'; 300])].concat();
         for cut in (0..=frames.len()).step_by(7) {
             client.write_all(&frames[..cut]).expect("room");
             client.flush().expect("room");
-            server.ask(0, |net, _| net.connections());
+            server.query(0, |net, _| net.connections());
             client.write_all(&frames[cut..]).expect("room");
             assert_eq!(receive(&mut client, frames.len()), frames, "cut={cut}");
         }
@@ -166,8 +166,8 @@ fn a_long_list_arrives_whole_and_its_marks_are_reported(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
     let list: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
-    let reply = Reply::WithBody(list.clone());
-    let server = Server::start(kind, 1, &reply, &settings(port));
+    let reply = ScriptedReply::WithBody(list.clone());
+    let server = TestNetServer::start(kind, 1, &reply, &settings(port));
     let mut clients: Vec<_> = (0..3)
         .map(|_| authority.client(server.connect(), &version::TLS13, None))
         .collect();
@@ -176,44 +176,44 @@ fn a_long_list_arrives_whole_and_its_marks_are_reported(kind: TransportKind) {
     }
 
     for client in &mut clients {
-        let came = receive(client, 7 + list.len());
-        assert!(came[..7] == frame(b"ask") && came[7..] == list);
+        let received = receive(client, 7 + list.len());
+        assert!(received[..7] == frame(b"ask") && received[7..] == list);
         server.wait_for(|seen| matches!(seen, Seen::Sent(7)).then_some(()));
     }
-    server.wait_until(0, |net| net.owed_bytes() == 0);
+    server.wait_until(0, |net| net.unsent_bytes() == 0);
 }
 
 fn a_port_may_allow_or_refuse_plaintext(kind: TransportKind) {
     let authority = Authority::new();
     let open = authority.port(false, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(open));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(open));
     let mut plain = server.connect();
-    let mut sealed = authority.client(server.connect(), &version::TLS13, None);
+    let mut encrypted = authority.client(server.connect(), &version::TLS13, None);
 
     plain.write_all(&frame(b"plain")).expect("room");
-    sealed.write_all(&frame(b"sealed")).expect("room");
+    encrypted.write_all(&frame(b"sealed")).expect("room");
 
     assert_eq!(crate::server::receive(&mut plain, 9), frame(b"plain"));
-    assert_eq!(receive(&mut sealed, 10), frame(b"sealed"));
+    assert_eq!(receive(&mut encrypted, 10), frame(b"sealed"));
 
     let closed = authority.port(true, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(closed));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(closed));
     let mut plain = server.connect();
     plain.write_all(&frame(b"plain")).expect("room");
 
     let ended = plain.read(&mut [0; 1]);
     assert!(matches!(ended, Ok(0)) || ended.is_err(), "{ended:?}");
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::BadFrame));
-    assert_eq!(server.ask(0, |net, _| net.traffic().refused_plain), 1);
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::BadFrame));
+    assert_eq!(server.query(0, |net, _| net.traffic().refused_plain), 1);
 }
 
 fn a_client_without_a_valid_certificate_gets_an_alert(kind: TransportKind) {
     let (authority, clients, others) = (Authority::new(), Authority::new(), Authority::new());
     let port = authority.port(true, Some(&clients));
     let credentials = Arc::clone(&port.credentials);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
-    let come = |shown_of| {
-        let mut client = authority.client(server.connect(), &version::TLS13, shown_of);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
+    let come = |certificate_issuer| {
+        let mut client = authority.client(server.connect(), &version::TLS13, certificate_issuer);
         // The client sends the frame with its last handshake message, and only then receives the
         // alert.
         client.write_all(&frame(b"hello"))?;
@@ -222,18 +222,18 @@ fn a_client_without_a_valid_certificate_gets_an_alert(kind: TransportKind) {
     };
 
     assert!(come(Some(&clients)).is_ok());
-    for shown_of in [None, Some(&others)] {
-        let refused = come(shown_of).expect_err("no way in").to_string();
+    for certificate_issuer in [None, Some(&others)] {
+        let refused = come(certificate_issuer).expect_err("no way in").to_string();
         assert!(refused.contains("received fatal alert"), "{refused}");
     }
-    assert_eq!(server.ask(0, |net, _| net.traffic().tls_faults), 2);
+    assert_eq!(server.query(0, |net, _| net.traffic().tls_faults), 2);
 
     // After a reload, the other authority is the trusted one.
     authority.write("clients.pem", &others.issuer.pem());
-    credentials.read_again().expect("good files");
+    credentials.reload().expect("good files");
     assert!(come(Some(&clients)).is_err() && come(Some(&others)).is_ok());
     authority.write("clients.pem", "rubbish");
-    let unusable = credentials.read_again().expect_err("rubbish").to_string();
+    let unusable = credentials.reload().expect_err("rubbish").to_string();
     assert!(unusable.contains("clients.pem"), "{unusable}");
     assert!(come(Some(&others)).is_ok());
 }
@@ -243,8 +243,8 @@ fn a_file_that_was_replaced_is_seen_to_be_even_by_an_older_one() {
     let clients = Authority::new();
     let authority = Authority::new();
     let credentials = authority.port(true, Some(&clients)).credentials;
-    let before = credentials.written_at();
-    assert_eq!(credentials.written_at(), before);
+    let before = credentials.modified_at();
+    assert_eq!(credentials.modified_at(), before);
 
     // Like a copy that preserves timestamps.
     let file = fs::File::options()
@@ -254,13 +254,13 @@ fn a_file_that_was_replaced_is_seen_to_be_even_by_an_older_one() {
     file.expect("it is there")
         .set_modified(yesterday)
         .expect("it is ours");
-    assert_ne!(credentials.written_at(), before);
+    assert_ne!(credentials.modified_at(), before);
 }
 
 fn many_newcomers_at_once_are_all_served(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
     let streams: Vec<_> = (0..100).map(|_| server.connect()).collect();
     let mut clients: Vec<_> = streams
         .into_iter()
@@ -277,14 +277,14 @@ fn many_newcomers_at_once_are_all_served(kind: TransportKind) {
     for client in &mut clients {
         assert_eq!(receive(client, 9), frame(b"hello"));
     }
-    assert_eq!(server.ask(0, |net, _| net.traffic().tls_opened), 100);
+    assert_eq!(server.query(0, |net, _| net.traffic().tls_opened), 100);
 }
 
 fn a_close_sends_close_notify(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
-    let last = Reply::EchoAndClose(EndedBy::Operator);
-    let server = Server::start(kind, 1, &last, &settings(port));
+    let last = ScriptedReply::EchoAndClose(SocketEndedBy::Operator);
+    let server = TestNetServer::start(kind, 1, &last, &settings(port));
     let mut client = authority.client(server.connect(), &version::TLS13, None);
     client.write_all(&frame(b"last")).expect("room");
 
@@ -299,7 +299,7 @@ fn a_close_sends_close_notify(kind: TransportKind) {
 fn a_close_notify_ends_the_connection(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
     let mut client = authority.client(server.connect(), &version::TLS13, None);
     client.write_all(&frame(b"last")).expect("room");
     assert_eq!(receive(&mut client, 8), frame(b"last"));
@@ -307,22 +307,25 @@ fn a_close_notify_ends_the_connection(kind: TransportKind) {
     client.conn.send_close_notify();
     client.flush().expect("room");
 
-    assert_eq!(server.closed().1, EndedBy::Peer);
+    assert_eq!(server.closed().1, SocketEndedBy::Peer);
     assert_eq!(client.read(&mut [0; 1]).ok(), Some(0));
 }
 
 fn an_unfinished_handshake_times_out(kind: TransportKind) {
     let authority = Authority::new();
-    let settings = Settings {
+    let settings = NetOptions {
         frame_deadline: Duration::from_millis(200),
         ..settings(authority.port(true, None))
     };
-    let server = Server::start(kind, 1, &Reply::Echo, &settings);
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
 
     client.write_all(&[0x16, 3, 1, 0, 200, 1]).expect("room");
 
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::FrameDeadline));
+    assert_eq!(
+        server.closed().1,
+        SocketEndedBy::Us(CloseReason::FrameDeadline)
+    );
     let ended = client.read(&mut [0; 1]);
     assert!(
         !matches!(&ended, Err(error) if error.kind() == ErrorKind::WouldBlock),
@@ -333,7 +336,7 @@ fn an_unfinished_handshake_times_out(kind: TransportKind) {
 fn rubbish_within_tls_ends_one_connection_only(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(false, None);
-    let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
+    let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings(port));
     let mut other = authority.client(server.connect(), &version::TLS13, None);
     other.write_all(&frame(b"before")).expect("room");
     assert_eq!(receive(&mut other, 10), frame(b"before"));
@@ -345,11 +348,11 @@ fn rubbish_within_tls_ends_one_connection_only(kind: TransportKind) {
     broken.sock.write_all(&[23, 3, 3, 0, 32]).expect("room");
     broken.sock.write_all(&[7; 32]).expect("room");
 
-    assert_eq!(server.closed().1, EndedBy::Us(Reason::BadFrame));
+    assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::BadFrame));
     for first in [[0x16, 3, 1, 0, 5, 9, 9, 9, 9, 9], [0x16; 10]] {
         let mut rubbish = server.connect();
         rubbish.write_all(&first).expect("room");
-        assert_eq!(server.closed().1, EndedBy::Us(Reason::BadFrame));
+        assert_eq!(server.closed().1, SocketEndedBy::Us(CloseReason::BadFrame));
     }
     other.write_all(&frame(b"after")).expect("room");
     assert_eq!(receive(&mut other, 9), frame(b"after"));

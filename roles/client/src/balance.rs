@@ -40,7 +40,7 @@ pub fn local<'a>(providers: &'a [Provider], host: &str) -> Option<&'a Provider> 
 /// removed, only the keys that it gains or loses move.
 pub fn by_key<'a>(providers: &'a [Provider], key: &str) -> Option<&'a Provider> {
     // Each provider draws a weighted number for this key, and the highest wins.
-    let (key, least) = (hash(key, 0), least(providers));
+    let (key, least) = (hash(key, 0), minimum_weight(providers));
     let draw = |provider: &Provider| {
         let number = hash(provider.address(), key) >> 11;
         let share = (number as f64 + 0.5) / (1_u64 << 53) as f64;
@@ -88,25 +88,25 @@ impl RoundRobin {
 }
 
 /// The provider at this position when all weights are laid end to end, wrapping around.
-fn at(providers: &[Provider], place: u64) -> Option<&Provider> {
-    let least = least(providers);
-    let mut place = place % total(providers).max(1);
+fn at(providers: &[Provider], position: u64) -> Option<&Provider> {
+    let least = minimum_weight(providers);
+    let mut position = position % total(providers).max(1);
     providers.iter().find(|provider| {
         let weight = u64::from(provider.weight().max(least));
-        let is_it = place < weight;
-        place = place.saturating_sub(weight);
+        let is_it = position < weight;
+        position = position.saturating_sub(weight);
         is_it
     })
 }
 
 fn total(providers: &[Provider]) -> u64 {
-    let least = least(providers);
+    let least = minimum_weight(providers);
     let weights = providers.iter().map(|it| u64::from(it.weight().max(least)));
     weights.sum()
 }
 
 /// The effective weight of a provider with weight 0: 1 if all have weight 0, and otherwise 0.
-fn least(providers: &[Provider]) -> u32 {
+fn minimum_weight(providers: &[Provider]) -> u32 {
     u32::from(providers.iter().all(|provider| provider.weight() == 0))
 }
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn one_on_this_host_is_preferred_and_nobody_is_nobody() {
+    fn a_local_provider_is_preferred_and_an_empty_list_yields_none() {
         let all = providers(&["10.0.0.1:1", "10.0.0.2:1", "10.0.0.2:2?weight=0"]);
         let here = counts((0..100).map(|_| local(&all, "10.0.0.2")));
         assert_eq!(

@@ -7,8 +7,8 @@ use std::task::Poll;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use crate::driver::Driver;
-use crate::kept::{Following, Kept, Users, Watching, texts};
+use crate::driver::ThreadDriver;
+use crate::kept::{ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts};
 use crate::wait::wait;
 use crate::{Change, Error, List, Scope, Service, Settings};
 
@@ -18,7 +18,7 @@ use crate::{Change, Error, List, Scope, Service, Settings};
 /// clone, [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped.
 #[derive(Clone)]
 pub struct Client {
-    users: Arc<Users>,
+    shared: Arc<ClientGuard>,
 }
 
 impl Client {
@@ -29,13 +29,13 @@ impl Client {
     /// # Errors
     /// [`Error::Settings`] if the settings are invalid or the background thread cannot be started.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
-        let registry = Driver::start(settings.into())?;
-        let users = Users {
+        let registry = ThreadDriver::start(settings.into())?;
+        let shared = ClientGuard {
             registry,
-            can_wait: true,
+            waits_on_drop: true,
         };
         Ok(Self {
-            users: Arc::new(users),
+            shared: Arc::new(shared),
         })
     }
 
@@ -53,7 +53,7 @@ impl Client {
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
         let publisher = self.announce(service, strings)?;
-        publisher.wait_until_taken()?;
+        publisher.wait_for_ack()?;
         Ok(publisher)
     }
 
@@ -64,8 +64,8 @@ impl Client {
         service: impl Into<Service>,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
-        let kept = Kept::publisher(&self.users, &service.into(), texts(strings)?)?;
-        Ok(Publisher { kept })
+        let handle = RegistrationHandle::publisher(&self.shared, &service.into(), texts(strings)?)?;
+        Ok(Publisher { handle })
     }
 
     /// Subscribes to the providers of a service in this data center.
@@ -79,20 +79,20 @@ impl Client {
         scope: Scope,
         service: impl Into<Service>,
     ) -> Result<Subscriber, Error> {
-        let following = Following::new(&self.users, &service.into(), scope)?;
-        Ok(Subscriber { following })
+        let subscription = SubscriptionHandle::new(&self.shared, &service.into(), scope)?;
+        Ok(Subscriber { subscription })
     }
 
     /// Watches a configuration value that operators store under this name (`persistentData` in SOFARegistry).
     pub fn configure(&self, name: impl Into<Service>) -> Result<Configurator, Error> {
-        let watching = Watching::new(&self.users, &name.into())?;
-        Ok(Configurator { watching })
+        let watch = ConfigWatchHandle::new(&self.shared, &name.into())?;
+        Ok(Configurator { watch })
     }
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = &self.users.registry.settings;
+        let settings = &self.shared.registry.settings;
         f.debug_tuple("Client").field(settings).finish()
     }
 }
@@ -100,7 +100,7 @@ impl fmt::Debug for Client {
 /// A registered provider of a service. Dropping it unregisters the provider.
 #[must_use = "dropping a Publisher unregisters it"]
 pub struct Publisher {
-    kept: Kept,
+    handle: RegistrationHandle,
 }
 
 impl Publisher {
@@ -111,7 +111,7 @@ impl Publisher {
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
         self.announce(strings)?;
-        self.wait_until_taken()
+        self.wait_for_ack()
     }
 
     /// Like [`republish`](Self::republish), but returns at once. Of several updates in quick succession, only the last may be sent.
@@ -119,35 +119,39 @@ impl Publisher {
         &self,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
-        self.kept.republish(texts(strings)?);
+        self.handle.republish(texts(strings)?);
         Ok(())
     }
 
     /// Unregisters the provider and waits for the registry's acknowledgement, for at most [`Settings::patience`]. Dropping the publisher
     /// also unregisters it, without waiting.
     pub fn unregister(self) -> Result<(), Error> {
-        self.kept.take_back();
-        let patience = self.kept.patience();
-        wait(Some(patience), |context| self.kept.poll_gone(context))
-            .ok_or_else(|| self.kept.not_taken())
+        self.handle.unregister();
+        let timeout = self.handle.timeout();
+        wait(Some(timeout), |context| {
+            self.handle.poll_unregistered(context)
+        })
+        .ok_or_else(|| self.handle.timeout_error())
     }
 
     /// Returns the reason why the registry has not accepted this publisher, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
-        self.kept.trouble()
+        self.handle.last_error()
     }
 
-    fn wait_until_taken(&self) -> Result<(), Error> {
-        let patience = self.kept.patience();
-        let taken = wait(Some(patience), |context| self.kept.poll_taken(context));
-        taken.unwrap_or_else(|| Err(self.kept.not_taken()))
+    fn wait_for_ack(&self) -> Result<(), Error> {
+        let timeout = self.handle.timeout();
+        let taken = wait(Some(timeout), |context| {
+            self.handle.poll_acknowledged(context)
+        });
+        taken.unwrap_or_else(|| Err(self.handle.timeout_error()))
     }
 }
 
 impl fmt::Debug for Publisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Publisher")
-            .field(&self.kept.service())
+            .field(&self.handle.service())
             .finish()
     }
 }
@@ -169,19 +173,19 @@ impl fmt::Debug for Publisher {
 /// # }
 /// ```
 pub struct Subscriber {
-    following: Following,
+    subscription: SubscriptionHandle,
 }
 
 impl Subscriber {
     /// Returns the latest provider list without waiting, or `None` before the first push. The list stays available while no server is
     /// reachable.
     pub fn peek(&self) -> Option<List> {
-        self.following.peek()
+        self.subscription.peek()
     }
 
     /// Waits at most `time` for the next change. Returns `None` on timeout, or if the subscription was refused permanently.
     pub fn next_within(&mut self, time: Duration) -> Option<Change> {
-        wait(Some(time), |context| self.following.poll_change(context)).flatten()
+        wait(Some(time), |context| self.subscription.poll_change(context)).flatten()
     }
 
     /// Calls `call` for each change, on a dedicated thread, until the returned [`Calls`] is dropped.
@@ -194,7 +198,7 @@ impl Subscriber {
                     if ends.load(Ordering::Acquire) {
                         Poll::Ready(None)
                     } else {
-                        self.following.poll_change(context)
+                        self.subscription.poll_change(context)
                     }
                 })
             };
@@ -210,7 +214,7 @@ impl Subscriber {
 
     /// Returns the reason why the registry has not accepted this subscription, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
-        self.following.kept.trouble()
+        self.subscription.handle.last_error()
     }
 }
 
@@ -218,13 +222,13 @@ impl Iterator for Subscriber {
     type Item = Change;
 
     fn next(&mut self) -> Option<Change> {
-        wait(None, |context| self.following.poll_change(context)).flatten()
+        wait(None, |context| self.subscription.poll_change(context)).flatten()
     }
 }
 
 impl fmt::Debug for Subscriber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let service = self.following.kept.service();
+        let service = self.subscription.handle.service();
         f.debug_tuple("Subscriber").field(&service).finish()
     }
 }
@@ -249,13 +253,13 @@ impl Drop for Calls {
 /// It is a blocking iterator. Each item is the next value, or `None` if the value is not set or was removed. The iterator ends only if the
 /// registry refuses the subscription permanently.
 pub struct Configurator {
-    watching: Watching,
+    watch: ConfigWatchHandle,
 }
 
 impl Configurator {
     /// Returns the latest value without waiting, or `None` if it is not set or has not been received yet.
     pub fn peek(&self) -> Option<String> {
-        self.watching.peek()
+        self.watch.peek()
     }
 }
 
@@ -263,13 +267,13 @@ impl Iterator for Configurator {
     type Item = Option<String>;
 
     fn next(&mut self) -> Option<Option<String>> {
-        wait(None, |context| self.watching.poll_value(context)).flatten()
+        wait(None, |context| self.watch.poll_value(context)).flatten()
     }
 }
 
 impl fmt::Debug for Configurator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.watching.kept.service();
+        let name = self.watch.handle.service();
         f.debug_tuple("Configurator").field(&name).finish()
     }
 }

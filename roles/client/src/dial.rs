@@ -12,36 +12,38 @@ use rollcall_core::protocol::http;
 use crate::Settings;
 use crate::clock::random;
 use crate::registry::Registry;
-use crate::speech::Speech;
+use crate::speech::ClientTlsMode;
 
 /// The timeout for each read and write of a discovery request.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest discovery response that is read, enough for a large cluster.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const DISCOVERY_BYTES_MAX: u64 = 1 << 20;
 
 /// A non-blocking socket to a server, with its TLS state.
-pub(crate) struct Dialled {
+pub(crate) struct ServerSocket {
     pub(crate) stream: TcpStream,
-    pub(crate) speech: Speech,
+    pub(crate) tls_mode: ClientTlsMode,
     pub(crate) server: String,
 }
 
 /// Refreshes the server list and connects to one server. An error names the address and the cause.
-pub(crate) fn dial(registry: &Registry) -> Result<Dialled, String> {
-    registry.state().looks();
-    let unknown = look(registry).err();
+pub(crate) fn dial(registry: &Registry) -> Result<ServerSocket, String> {
+    registry.state().mark_refreshed();
+    let discovery_error = refresh_servers(registry).err();
     let server = registry.state().servers.next(random()).map(str::to_owned);
     let Some(server) = server else {
-        return Err(unknown.unwrap_or_else(|| "the registry lists no available server".to_owned()));
+        return Err(
+            discovery_error.unwrap_or_else(|| "the registry lists no available server".to_owned())
+        );
     };
     let connected = connect(&server).and_then(|stream| {
         stream.set_nonblocking(true)?;
-        Ok((stream, speech(&registry.settings, &server)?))
+        Ok((stream, new_tls_mode(&registry.settings, &server)?))
     });
     match connected {
-        Ok((stream, speech)) => Ok(Dialled {
+        Ok((stream, tls_mode)) => Ok(ServerSocket {
             stream,
-            speech,
+            tls_mode,
             server,
         }),
         Err(error) => Err(format!("{server}: {error}")),
@@ -50,34 +52,34 @@ pub(crate) fn dial(registry: &Registry) -> Result<Dialled, String> {
 
 /// Refreshes the server list on a thread if it is due, so that the next server is known when this
 /// one fails.
-pub(crate) fn look_aside(registry: &Arc<Registry>) {
-    if registry.settings.tellers.is_empty() {
+pub(crate) fn refresh_in_background(registry: &Arc<Registry>) {
+    if registry.settings.discovery_nodes.is_empty() {
         return;
     }
     let mut state = registry.state();
-    if !state.is_to_look() {
+    if !state.is_refresh_due() {
         return;
     }
-    state.looks();
+    state.mark_refreshed();
     drop(state);
     let registry = Arc::clone(registry);
-    let looks = move || drop(look(&registry));
+    let refresh = move || drop(refresh_servers(&registry));
     // If the thread cannot start, the next refresh tries again.
     let _ = thread::Builder::new()
         .name("rollcall servers".to_owned())
-        .spawn(looks);
+        .spawn(refresh);
 }
 
 /// Asks each discovery node in turn, starting at a random one. If all fail, the previous list
 /// stays.
-fn look(registry: &Registry) -> Result<(), String> {
-    let tellers = &registry.settings.tellers;
-    let first = random() as usize % tellers.len().max(1);
+fn refresh_servers(registry: &Registry) -> Result<(), String> {
+    let nodes = &registry.settings.discovery_nodes;
+    let first = random() as usize % nodes.len().max(1);
     let mut why = Vec::new();
-    for node in tellers.iter().cycle().skip(first).take(tellers.len()) {
-        match ask(&registry.settings, node) {
+    for node in nodes.iter().cycle().skip(first).take(nodes.len()) {
+        match fetch_servers(&registry.settings, node) {
             Ok(servers) => {
-                registry.state().servers.read(&servers);
+                registry.state().servers.replace_from_discovery(&servers);
                 return Ok(());
             }
             Err(error) => why.push(format!("{node}: {error}")),
@@ -91,14 +93,14 @@ fn look(registry: &Registry) -> Result<(), String> {
 }
 
 /// Fetches the server list from one node.
-fn ask(settings: &Settings, node: &str) -> io::Result<String> {
+fn fetch_servers(settings: &Settings, node: &str) -> io::Result<String> {
     let stream = connect(node)?;
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
-    stream.set_write_timeout(Some(ANSWER_MAX))?;
+    stream.set_read_timeout(Some(DISCOVERY_TIMEOUT))?;
+    stream.set_write_timeout(Some(DISCOVERY_TIMEOUT))?;
     // With HTTP/1.0 the response is not chunked, and ends when the connection closes.
-    let question = format!("GET /api/servers/query HTTP/1.0\r\nHost: {node}\r\n\r\n");
-    let answer = exchange(settings, node, stream, &question)?;
-    let status_line = match http::parse_response(answer.as_bytes()) {
+    let request = format!("GET /api/servers/query HTTP/1.0\r\nHost: {node}\r\n\r\n");
+    let text = exchange(settings, node, stream, &request)?;
+    let status_line = match http::parse_response(text.as_bytes()) {
         Some(response) if response.status == Some(200) => {
             return Ok(String::from_utf8_lossy(response.body).into_owned());
         }
@@ -118,30 +120,30 @@ fn exchange(
     settings: &Settings,
     node: &str,
     mut stream: TcpStream,
-    question: &str,
+    request: &str,
 ) -> io::Result<String> {
     #[cfg(feature = "tls")]
     if let Some(tls) = &settings.tls {
-        return say_and_hear(&mut tls.over(host(node), stream)?, question);
+        return send_and_read(&mut tls.wrap(host(node), stream)?, request);
     }
-    say_and_hear(&mut stream, question)
+    send_and_read(&mut stream, request)
 }
 
-fn say_and_hear(stream: &mut (impl Read + Write), question: &str) -> io::Result<String> {
-    stream.write_all(question.as_bytes())?;
-    let mut answer = String::new();
-    match stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer) {
+fn send_and_read(stream: &mut (impl Read + Write), request: &str) -> io::Result<String> {
+    stream.write_all(request.as_bytes())?;
+    let mut text = String::new();
+    match stream.take(DISCOVERY_BYTES_MAX).read_to_string(&mut text) {
         // Some servers close a TLS connection without `close_notify`.
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !answer.is_empty() => {}
-        heard => drop(heard?),
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !text.is_empty() => {}
+        read => drop(read?),
     }
-    Ok(answer)
+    Ok(text)
 }
 
 fn connect(address: &str) -> io::Result<TcpStream> {
     let mut failed = io::Error::other("no such host");
     for address in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, limits::LINK_CONNECT_MAX) {
+        match TcpStream::connect_timeout(&address, limits::LINK_CONNECT_TIMEOUT) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
@@ -156,12 +158,12 @@ fn connect(address: &str) -> io::Result<TcpStream> {
     not(feature = "tls"),
     expect(unused_variables, reason = "who is spoken to matters to TLS")
 )]
-fn speech(settings: &Settings, server: &str) -> io::Result<Speech> {
+fn new_tls_mode(settings: &Settings, server: &str) -> io::Result<ClientTlsMode> {
     #[cfg(feature = "tls")]
     if let Some(tls) = &settings.tls {
-        return Ok(Speech::Sealed(Box::new(tls.sealed(host(server))?)));
+        return Ok(ClientTlsMode::Tls(Box::new(tls.session(host(server))?)));
     }
-    Ok(Speech::Plain)
+    Ok(ClientTlsMode::Plain)
 }
 
 #[cfg(feature = "tls")]

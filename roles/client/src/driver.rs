@@ -12,38 +12,38 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::clock::random;
-use crate::conversation::{Conversation, READ_BYTES};
-use crate::dial::{Dialled, dial};
+use crate::conversation::{READ_BYTES, ServerLink};
+use crate::dial::{ServerSocket, dial};
 use crate::registry::Registry;
 use crate::{Error, Settings};
 
-const BELL: Token = Token(0);
+const WAKER: Token = Token(0);
 const SOCKET: Token = Token(1);
 
 /// Wakes the thread from its poll.
-struct Bell(mio::Waker);
+struct PollWaker(mio::Waker);
 
-impl Wake for Bell {
+impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
         // This fails only if the thread has exited.
         let _ = self.0.wake();
     }
 }
 
-pub(crate) struct Driver {
+pub(crate) struct ThreadDriver {
     registry: Arc<Registry>,
     poll: Poll,
     events: Events,
 }
 
-impl Driver {
+impl ThreadDriver {
     /// Validates the settings and starts the thread.
     pub(crate) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
         settings.check()?;
         let started = || -> io::Result<_> {
             let poll = Poll::new()?;
-            let bell = Arc::new(Bell(mio::Waker::new(poll.registry(), BELL)?));
-            let registry = Registry::new(settings, bell.into());
+            let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?));
+            let registry = Registry::new(settings, waker.into());
             let driver = Self {
                 registry: Arc::clone(&registry),
                 poll,
@@ -58,16 +58,16 @@ impl Driver {
     }
 
     fn run(mut self) {
-        while self.is_wanted() {
-            let Err(why) = dial(&self.registry).and_then(|dialled| self.visit(dialled));
+        while self.wait_until_needed() {
+            let Err(why) = dial(&self.registry).and_then(|socket| self.serve(socket));
             self.registry.disconnected(why);
-            let pause = self.registry.state().servers.pause(random());
-            self.rest(pause);
+            let pause = self.registry.state().servers.retry_delay(random());
+            self.back_off(pause);
         }
     }
 
     /// Waits until a server is needed. Returns false if the client has shut down.
-    fn is_wanted(&mut self) -> bool {
+    fn wait_until_needed(&mut self) -> bool {
         loop {
             let state = self.registry.state();
             if state.has_ended() {
@@ -82,35 +82,35 @@ impl Driver {
     }
 
     /// Serves one connection until it ends, and returns the reason.
-    fn visit(&mut self, dialled: Dialled) -> Result<Infallible, String> {
-        let Dialled {
+    fn serve(&mut self, socket: ServerSocket) -> Result<Infallible, String> {
+        let ServerSocket {
             stream,
-            speech,
+            tls_mode,
             server,
-        } = dialled;
+        } = socket;
         let mut stream = TcpStream::from_std(stream);
         let interest = Interest::READABLE | Interest::WRITABLE;
-        let heard = self.poll.registry().register(&mut stream, SOCKET, interest);
-        heard.map_err(|error| error.to_string())?;
+        let registered = self.poll.registry().register(&mut stream, SOCKET, interest);
+        registered.map_err(|error| error.to_string())?;
         self.registry.connected(&server);
-        let mut conversation = Conversation::new(Arc::clone(&self.registry), speech);
+        let mut link = ServerLink::new(Arc::clone(&self.registry), tls_mode);
         let mut buffer = [0; READ_BYTES];
         loop {
             loop {
                 match stream.read(&mut buffer) {
-                    Ok(len) => conversation.hear(&buffer[..len])?,
+                    Ok(len) => link.receive(&buffer[..len])?,
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                     Err(error) => return Err(error.to_string()),
                 }
             }
-            let rests = conversation.speak(&mut stream)?;
-            self.wait(Some(rests));
+            let idle_for = link.flush(&mut stream)?;
+            self.wait(Some(idle_for));
         }
     }
 
     /// Sleeps for `pause`, or until the client shuts down.
-    fn rest(&mut self, pause: Duration) {
+    fn back_off(&mut self, pause: Duration) {
         let end = Instant::now() + pause;
         while !self.registry.state().has_ended()
             && let Some(left) = end.checked_duration_since(Instant::now())

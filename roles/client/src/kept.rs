@@ -4,28 +4,28 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rollcall_core::client::{Change, List, Registration};
+use rollcall_core::client::{Change, List, RegistrationKey};
 use rollcall_core::limits;
 use rollcall_core::protocol::sofa::Boxes;
 
 use crate::registry::Registry;
-use crate::topic::{Standing, Topic};
+use crate::topic::{AckStatus, TrackedRegistration};
 use crate::wait::wait;
 use crate::{Error, Scope, Service};
 
 /// Shared by a client and all its handles. Dropping the last reference shuts the client down.
-pub(crate) struct Users {
+pub(crate) struct ClientGuard {
     pub(crate) registry: Arc<Registry>,
     /// Whether that drop waits for the registry's acknowledgement, because the program may exit
     /// right after it.
-    pub(crate) can_wait: bool,
+    pub(crate) waits_on_drop: bool,
 }
 
-impl Drop for Users {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
         self.registry.change(|state| state.end());
-        if self.can_wait {
-            wait(Some(limits::CLIENT_GOODBYE_MAX), |context| {
+        if self.waits_on_drop {
+            wait(Some(limits::CLIENT_CLOSE_TIMEOUT), |context| {
                 self.registry.state().poll_ended(context)
             });
         }
@@ -33,24 +33,24 @@ impl Drop for Users {
 }
 
 /// The handle of one registration.
-pub(crate) struct Kept {
-    users: Arc<Users>,
-    registration: Registration,
+pub(crate) struct RegistrationHandle {
+    shared: Arc<ClientGuard>,
+    registration: RegistrationKey,
     number: u64,
 }
 
-impl Kept {
+impl RegistrationHandle {
     fn new(
-        users: &Arc<Users>,
-        registration: impl FnOnce(u64) -> Registration,
+        shared: &Arc<ClientGuard>,
+        registration: impl FnOnce(u64) -> RegistrationKey,
         boxes: Boxes,
     ) -> Self {
-        users.registry.change(|state| {
+        shared.registry.change(|state| {
             let number = state.next_number();
             let registration = registration(number);
-            state.register(&registration, boxes).users += 1;
+            state.register(&registration, boxes).handles += 1;
             Self {
-                users: Arc::clone(users),
+                shared: Arc::clone(shared),
                 registration,
                 number,
             }
@@ -59,35 +59,35 @@ impl Kept {
 
     /// Registers a publisher with these strings.
     pub(crate) fn publisher(
-        users: &Arc<Users>,
+        shared: &Arc<ClientGuard>,
         service: &Service,
         texts: Boxes,
     ) -> Result<Self, Error> {
         let id = service.id()?;
         Ok(Self::new(
-            users,
-            |number| Registration::Publisher(id, number),
+            shared,
+            |number| RegistrationKey::Publisher(id, number),
             texts,
         ))
     }
 
     /// Replaces the published strings.
     pub(crate) fn republish(&self, texts: Boxes) {
-        let registry = &self.users.registry;
+        let registry = &self.shared.registry;
         registry.change(|state| {
             state.register(&self.registration, texts);
         });
     }
 
     /// Ready when a server has acknowledged the current version, or refused it permanently.
-    pub(crate) fn poll_taken(&self, context: &Context<'_>) -> Poll<Result<(), Error>> {
-        self.look(|topic| match &topic.standing {
-            Standing::Taken => Poll::Ready(Ok(())),
-            Standing::Refused(why) => Poll::Ready(Err(Error::Refused {
+    pub(crate) fn poll_acknowledged(&self, context: &Context<'_>) -> Poll<Result<(), Error>> {
+        self.with_state(|topic| match &topic.status {
+            AckStatus::Accepted => Poll::Ready(Ok(())),
+            AckStatus::Refused(why) => Poll::Ready(Err(Error::Refused {
                 service: self.service().to_owned(),
                 why: why.clone(),
             })),
-            Standing::Awaited | Standing::NotTaken(_) => {
+            AckStatus::Pending | AckStatus::Retrying(_) => {
                 topic.wait(self.number, context);
                 Poll::Pending
             }
@@ -95,24 +95,26 @@ impl Kept {
     }
 
     /// The error for an acknowledgement that timed out.
-    pub(crate) fn not_taken(&self) -> Error {
+    pub(crate) fn timeout_error(&self) -> Error {
         Error::NotTaken {
             service: self.service().to_owned(),
-            within: self.patience(),
-            why: self.trouble().unwrap_or_else(|| "no response".to_owned()),
+            within: self.timeout(),
+            why: self
+                .last_error()
+                .unwrap_or_else(|| "no response".to_owned()),
         }
     }
 
     /// Unregisters while the handle still exists.
-    pub(crate) fn take_back(&self) {
-        let registry = &self.users.registry;
+    pub(crate) fn unregister(&self) {
+        let registry = &self.shared.registry;
         registry.change(|state| state.unregister(&self.registration));
     }
 
     /// Ready when a server has acknowledged the unregistration.
-    pub(crate) fn poll_gone(&self, context: &Context<'_>) -> Poll<()> {
-        let mut state = self.users.registry.state();
-        if !state.client.takes_back(&self.registration) {
+    pub(crate) fn poll_unregistered(&self, context: &Context<'_>) -> Poll<()> {
+        let mut state = self.shared.registry.state();
+        if !state.client.is_unregistering(&self.registration) {
             return Poll::Ready(());
         }
         if let Some(topic) = state.topics.get_mut(&self.registration) {
@@ -121,57 +123,61 @@ impl Kept {
         Poll::Pending
     }
 
-    pub(crate) fn patience(&self) -> Duration {
-        self.users.registry.settings.patience
+    pub(crate) fn timeout(&self) -> Duration {
+        self.shared.registry.settings.patience
     }
 
-    pub(crate) fn trouble(&self) -> Option<String> {
-        self.users.registry.state().trouble(&self.registration)
+    pub(crate) fn last_error(&self) -> Option<String> {
+        self.shared.registry.state().last_error(&self.registration)
     }
 
     pub(crate) fn service(&self) -> &str {
         self.registration.service().data_id()
     }
 
-    fn look<T>(&self, look: impl FnOnce(&mut Topic) -> T) -> T {
-        let mut state = self.users.registry.state();
+    fn with_state<T>(&self, access: impl FnOnce(&mut TrackedRegistration) -> T) -> T {
+        let mut state = self.shared.registry.state();
         let topic = state.topics.get_mut(&self.registration);
-        look(topic.expect("it is there while somebody has it in hand"))
+        access(topic.expect("it is there while somebody has it in hand"))
     }
 }
 
-impl Drop for Kept {
+impl Drop for RegistrationHandle {
     fn drop(&mut self) {
-        let registry = &self.users.registry;
+        let registry = &self.shared.registry;
         registry.change(|state| state.release(&self.registration));
     }
 }
 
 /// A subscription, and the last list returned to the caller.
-pub(crate) struct Following {
-    pub(crate) kept: Kept,
+pub(crate) struct SubscriptionHandle {
+    pub(crate) handle: RegistrationHandle,
     seen: Option<List>,
 }
 
-impl Following {
-    pub(crate) fn new(users: &Arc<Users>, service: &Service, scope: Scope) -> Result<Self, Error> {
+impl SubscriptionHandle {
+    pub(crate) fn new(
+        shared: &Arc<ClientGuard>,
+        service: &Service,
+        scope: Scope,
+    ) -> Result<Self, Error> {
         let id = service.id()?;
-        let registration = |_| Registration::Subscriber(id, scope);
-        let kept = Kept::new(users, registration, Boxes::default());
-        Ok(Self { kept, seen: None })
+        let registration = |_| RegistrationKey::Subscriber(id, scope);
+        let handle = RegistrationHandle::new(shared, registration, Boxes::default());
+        Ok(Self { handle, seen: None })
     }
 
     pub(crate) fn peek(&self) -> Option<List> {
-        self.kept.look(|topic| topic.lists.all().cloned())
+        self.handle.with_state(|topic| topic.lists.all().cloned())
     }
 
     /// Ready when the list differs from the last one returned, or with `None` after a permanent
     /// refusal.
     pub(crate) fn poll_change(&mut self, context: &Context<'_>) -> Poll<Option<Change>> {
-        let (number, seen) = (self.kept.number, &self.seen);
-        let list = self.kept.look(|topic| match topic.lists.all() {
+        let (number, seen) = (self.handle.number, &self.seen);
+        let list = self.handle.with_state(|topic| match topic.lists.all() {
             Some(list) if Some(list) != seen.as_ref() => Poll::Ready(Some(list.clone())),
-            _ if matches!(topic.standing, Standing::Refused(_)) => Poll::Ready(None),
+            _ if matches!(topic.status, AckStatus::Refused(_)) => Poll::Ready(None),
             _ => {
                 topic.wait(number, context);
                 Poll::Pending
@@ -186,30 +192,34 @@ impl Following {
 }
 
 /// A configuration watch, and the last version returned to the caller.
-pub(crate) struct Watching {
-    pub(crate) kept: Kept,
+pub(crate) struct ConfigWatchHandle {
+    pub(crate) handle: RegistrationHandle,
     seen: Option<i64>,
 }
 
-impl Watching {
-    pub(crate) fn new(users: &Arc<Users>, name: &Service) -> Result<Self, Error> {
+impl ConfigWatchHandle {
+    pub(crate) fn new(shared: &Arc<ClientGuard>, name: &Service) -> Result<Self, Error> {
         let id = name.id()?;
-        let kept = Kept::new(users, |_| Registration::Configurator(id), Boxes::default());
-        Ok(Self { kept, seen: None })
+        let handle = RegistrationHandle::new(
+            shared,
+            |_| RegistrationKey::Configurator(id),
+            Boxes::default(),
+        );
+        Ok(Self { handle, seen: None })
     }
 
     pub(crate) fn peek(&self) -> Option<String> {
-        self.kept.look(|topic| topic.value.clone()?.1)
+        self.handle.with_state(|topic| topic.value.clone()?.1)
     }
 
     pub(crate) fn poll_value(&mut self, context: &Context<'_>) -> Poll<Option<Option<String>>> {
-        let (number, seen) = (self.kept.number, &mut self.seen);
-        self.kept.look(|topic| match &topic.value {
+        let (number, seen) = (self.handle.number, &mut self.seen);
+        self.handle.with_state(|topic| match &topic.value {
             Some((version, value)) if *seen != Some(*version) => {
                 *seen = Some(*version);
                 Poll::Ready(Some(value.clone()))
             }
-            _ if matches!(topic.standing, Standing::Refused(_)) => Poll::Ready(None),
+            _ if matches!(topic.status, AckStatus::Refused(_)) => Poll::Ready(None),
             _ => {
                 topic.wait(number, context);
                 Poll::Pending

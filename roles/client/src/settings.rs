@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::auth::Signer;
-use rollcall_core::client::{Identity, Servers};
+use rollcall_core::client::{ClientIdentity, ServerList};
 use rollcall_core::model::names::DEFAULT_ZONE;
 
 use crate::{Error, Event};
@@ -14,7 +14,7 @@ use crate::{Error, Event};
 use crate::tls::Tls;
 
 /// The default timeout for an acknowledgement.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The registry's addresses and the client's options.
 ///
@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Settings {
     /// The nodes to fetch the server list from. Empty if the servers are given directly.
-    pub(crate) tellers: Vec<Box<str>>,
+    pub(crate) discovery_nodes: Vec<Box<str>>,
     pub(crate) servers: Vec<Box<str>>,
     app: String,
     zone: String,
@@ -59,14 +59,14 @@ impl Settings {
         Self::with(Vec::new(), addresses(servers))
     }
 
-    fn with(tellers: Vec<Box<str>>, servers: Vec<Box<str>>) -> Self {
+    fn with(discovery_nodes: Vec<Box<str>>, servers: Vec<Box<str>>) -> Self {
         Self {
-            tellers,
+            discovery_nodes,
             servers,
             app: String::new(),
             zone: DEFAULT_ZONE.to_owned(),
             key: None,
-            patience: PATIENCE,
+            patience: DEFAULT_TIMEOUT,
             on_event: None,
             #[cfg(feature = "tls")]
             tls: None,
@@ -98,8 +98,8 @@ impl Settings {
     /// Sets how long [`publish`](crate::Client::publish), [`republish`](crate::Publisher::republish) and
     /// [`unregister`](crate::Publisher::unregister) wait for an acknowledgement. The default is 5 seconds.
     #[must_use]
-    pub fn patience(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn patience(mut self, timeout: Duration) -> Self {
+        self.patience = timeout;
         self
     }
 
@@ -120,7 +120,7 @@ impl Settings {
 
     /// Validates the addresses and the TLS files.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        let all = || self.tellers.iter().chain(&self.servers);
+        let all = || self.discovery_nodes.iter().chain(&self.servers);
         if all().next().is_none() {
             let text = "no registry address: give at least one, like 127.0.0.1:9603";
             return Err(Error::Settings(text.to_owned()));
@@ -142,18 +142,18 @@ impl Settings {
     }
 
     /// Whether an event callback is set.
-    pub(crate) fn tells_events(&self) -> bool {
+    pub(crate) fn has_event_callback(&self) -> bool {
         self.on_event.is_some()
     }
 
-    pub(crate) fn tell(&self, event: &Event) {
+    pub(crate) fn emit(&self, event: &Event) {
         if let Some(call) = &self.on_event {
             call(event);
         }
     }
 
-    pub(crate) fn identity(&self, id: u64) -> Identity {
-        Identity {
+    pub(crate) fn identity(&self, id: u64) -> ClientIdentity {
+        ClientIdentity {
             id,
             app: self.app.as_str().into(),
             zone: self.zone.as_str().into(),
@@ -161,9 +161,9 @@ impl Settings {
         }
     }
 
-    pub(crate) fn known_servers(&self) -> Servers {
-        let mut servers = Servers::default();
-        servers.be(self.servers.iter().cloned());
+    pub(crate) fn initial_servers(&self) -> ServerList {
+        let mut servers = ServerList::default();
+        servers.replace(self.servers.iter().cloned());
         servers
     }
 }
@@ -189,7 +189,7 @@ impl From<String> for Settings {
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings")
-            .field("tellers", &self.tellers)
+            .field("tellers", &self.discovery_nodes)
             .field("servers", &self.servers)
             .field("app", &self.app)
             .field("zone", &self.zone)

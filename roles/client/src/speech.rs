@@ -3,40 +3,40 @@
 use std::io;
 
 #[cfg(feature = "tls")]
-use crate::tls::Sealed;
+use crate::tls::ClientTlsSession;
 
 /// Whether a connection uses TLS.
-pub(crate) enum Speech {
+pub(crate) enum ClientTlsMode {
     Plain,
     #[cfg(feature = "tls")]
-    Sealed(Box<Sealed>),
+    Tls(Box<ClientTlsSession>),
 }
 
-impl Speech {
+impl ClientTlsMode {
     /// Whether the connection is plaintext.
     pub(crate) fn is_plain(&self) -> bool {
         matches!(self, Self::Plain)
     }
 
     /// Moves the encoded frames into `unsent`, encrypting them if needed.
-    pub(crate) fn say(&mut self, said: &mut Vec<u8>, unsent: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn encode(&mut self, frames: &mut Vec<u8>, unsent: &mut Vec<u8>) -> io::Result<()> {
         match self {
-            Self::Plain => unsent.append(said),
+            Self::Plain => unsent.append(frames),
             #[cfg(feature = "tls")]
-            Self::Sealed(sealed) => {
-                sealed.say(said, unsent)?;
-                said.clear();
+            Self::Tls(session) => {
+                session.encrypt(frames, unsent)?;
+                frames.clear();
             }
         }
         Ok(())
     }
 
     /// Appends the plaintext of the received bytes.
-    pub(crate) fn hear(&mut self, received: &[u8], heard: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn decode(&mut self, received: &[u8], plaintext: &mut Vec<u8>) -> io::Result<()> {
         match self {
-            Self::Plain => heard.extend_from_slice(received),
+            Self::Plain => plaintext.extend_from_slice(received),
             #[cfg(feature = "tls")]
-            Self::Sealed(sealed) => sealed.hear(received, heard)?,
+            Self::Tls(session) => session.decrypt(received, plaintext)?,
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ impl Tls {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&self.authority)? {
             let added = roots.add(certificate);
-            added.map_err(|error| unusable(&self.authority, error))?;
+            added.map_err(|error| file_error(&self.authority, error))?;
         }
         let provider = Arc::new(aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
@@ -61,9 +61,9 @@ impl Tls {
         let Some((certificate, key)) = &self.shown else {
             return Ok(builder.with_no_client_auth());
         };
-        let held = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error))?;
+        let held = PrivateKeyDer::from_pem_file(key).map_err(|error| file_error(key, error))?;
         let config = builder.with_client_auth_cert(certificates(certificate)?, held);
-        config.map_err(|error| unusable(key, error))
+        config.map_err(|error| file_error(key, error))
     }
 
     fn connection(&self, host: &str) -> io::Result<ClientConnection> {
@@ -74,7 +74,7 @@ impl Tls {
     }
 
     /// Wraps a blocking socket in TLS.
-    pub(crate) fn over(
+    pub(crate) fn wrap(
         &self,
         host: &str,
         stream: TcpStream,
@@ -83,34 +83,34 @@ impl Tls {
     }
 
     /// Creates a session with `host` that does no I/O itself.
-    pub(crate) fn sealed(&self, host: &str) -> io::Result<Sealed> {
+    pub(crate) fn session(&self, host: &str) -> io::Result<ClientTlsSession> {
         let mut connection = self.connection(host)?;
         // Output is buffered until the handshake completes. The state machine limits its size.
         connection.set_buffer_limit(None);
-        Ok(Sealed(connection))
+        Ok(ClientTlsSession(connection))
     }
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found = CertificateDer::pem_file_iter(file).map_err(|error| unusable(file, error))?;
+    let found = CertificateDer::pem_file_iter(file).map_err(|error| file_error(file, error))?;
     let found = found.collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|error| unusable(file, error))?;
+    let found = found.map_err(|error| file_error(file, error))?;
     if found.is_empty() {
-        Err(unusable(file, "contains no certificate"))
+        Err(file_error(file, "contains no certificate"))
     } else {
         Ok(found)
     }
 }
 
-fn unusable(file: &Path, why: impl fmt::Display) -> Error {
+fn file_error(file: &Path, why: impl fmt::Display) -> Error {
     Error::Settings(format!("TLS file {}: {why}", file.display()))
 }
 
 /// A TLS session without I/O.
-pub(crate) struct Sealed(ClientConnection);
+pub(crate) struct ClientTlsSession(ClientConnection);
 
-impl Sealed {
-    pub(crate) fn say(&mut self, text: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
+impl ClientTlsSession {
+    pub(crate) fn encrypt(&mut self, text: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
         self.0.writer().write_all(text)?;
         while self.0.wants_write() {
             self.0.write_tls(records)?;
@@ -118,7 +118,7 @@ impl Sealed {
         Ok(())
     }
 
-    pub(crate) fn hear(&mut self, mut records: &[u8], text: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn decrypt(&mut self, mut records: &[u8], text: &mut Vec<u8>) -> io::Result<()> {
         while !records.is_empty() {
             // After `close_notify`, rustls consumes no more input.
             if self.0.read_tls(&mut records)? == 0 {

@@ -28,7 +28,7 @@ use std::task::{Context, Poll};
 use ::tokio::time::timeout;
 use futures_core::Stream;
 
-use crate::kept::{Following, Kept, Users, Watching, texts};
+use crate::kept::{ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts};
 use crate::{Change, Error, List, Scope, Service, Settings};
 
 /// An async registry client for tokio.
@@ -37,7 +37,7 @@ use crate::{Change, Error, List, Scope, Service, Settings};
 /// clone, [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped, or when the runtime shuts down.
 #[derive(Clone)]
 pub struct Client {
-    users: Arc<Users>,
+    shared: Arc<ClientGuard>,
 }
 
 impl Client {
@@ -48,12 +48,12 @@ impl Client {
     /// # Errors
     /// [`Error::Settings`] if the settings are invalid or no tokio runtime is running.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
-        let users = Users {
+        let shared = ClientGuard {
             registry: driver::start(settings.into())?,
-            can_wait: false,
+            waits_on_drop: false,
         };
         Ok(Self {
-            users: Arc::new(users),
+            shared: Arc::new(shared),
         })
     }
 
@@ -71,7 +71,7 @@ impl Client {
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
         let publisher = self.announce(service, strings)?;
-        publisher.taken().await?;
+        publisher.wait_for_ack().await?;
         Ok(publisher)
     }
 
@@ -82,8 +82,8 @@ impl Client {
         service: impl Into<Service>,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
-        let kept = Kept::publisher(&self.users, &service.into(), texts(strings)?)?;
-        Ok(Publisher { kept })
+        let handle = RegistrationHandle::publisher(&self.shared, &service.into(), texts(strings)?)?;
+        Ok(Publisher { handle })
     }
 
     /// Subscribes to the providers of a service in this data center.
@@ -97,20 +97,20 @@ impl Client {
         scope: Scope,
         service: impl Into<Service>,
     ) -> Result<Subscriber, Error> {
-        let following = Following::new(&self.users, &service.into(), scope)?;
-        Ok(Subscriber { following })
+        let subscription = SubscriptionHandle::new(&self.shared, &service.into(), scope)?;
+        Ok(Subscriber { subscription })
     }
 
     /// Watches a configuration value that operators store under this name (`persistentData` in SOFARegistry).
     pub fn configure(&self, name: impl Into<Service>) -> Result<Configurator, Error> {
-        let watching = Watching::new(&self.users, &name.into())?;
-        Ok(Configurator { watching })
+        let watch = ConfigWatchHandle::new(&self.shared, &name.into())?;
+        Ok(Configurator { watch })
     }
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = &self.users.registry.settings;
+        let settings = &self.shared.registry.settings;
         f.debug_tuple("Client").field(settings).finish()
     }
 }
@@ -118,7 +118,7 @@ impl fmt::Debug for Client {
 /// A registered provider of a service. Dropping it unregisters the provider.
 #[must_use = "dropping a Publisher unregisters it"]
 pub struct Publisher {
-    kept: Kept,
+    handle: RegistrationHandle,
 }
 
 impl Publisher {
@@ -129,7 +129,7 @@ impl Publisher {
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
         self.announce(strings)?;
-        self.taken().await
+        self.wait_for_ack().await
     }
 
     /// Like [`republish`](Self::republish), but returns at once. Of several updates in quick succession, only the last may be sent.
@@ -137,29 +137,29 @@ impl Publisher {
         &self,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
-        self.kept.republish(texts(strings)?);
+        self.handle.republish(texts(strings)?);
         Ok(())
     }
 
     /// Unregisters the provider and waits for the registry's acknowledgement, for at most [`Settings::patience`]. Dropping the publisher
     /// also unregisters it, without waiting; if the runtime shuts down right away, that request may not be sent.
     pub async fn unregister(self) -> Result<(), Error> {
-        self.kept.take_back();
-        let gone = poll_fn(|context| self.kept.poll_gone(context));
-        let gone = timeout(self.kept.patience(), gone).await;
-        gone.map_err(|_| self.kept.not_taken())
+        self.handle.unregister();
+        let gone = poll_fn(|context| self.handle.poll_unregistered(context));
+        let gone = timeout(self.handle.timeout(), gone).await;
+        gone.map_err(|_| self.handle.timeout_error())
     }
 
     /// Returns the reason why the registry has not accepted this publisher, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
-        self.kept.trouble()
+        self.handle.last_error()
     }
 
-    fn taken(&self) -> impl Future<Output = Result<(), Error>> {
-        let taken = poll_fn(|context| self.kept.poll_taken(context));
+    fn wait_for_ack(&self) -> impl Future<Output = Result<(), Error>> {
+        let taken = poll_fn(|context| self.handle.poll_acknowledged(context));
         async {
-            let taken = timeout(self.kept.patience(), taken).await;
-            taken.unwrap_or_else(|_| Err(self.kept.not_taken()))
+            let taken = timeout(self.handle.timeout(), taken).await;
+            taken.unwrap_or_else(|_| Err(self.handle.timeout_error()))
         }
     }
 }
@@ -167,7 +167,7 @@ impl Publisher {
 impl fmt::Debug for Publisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Publisher")
-            .field(&self.kept.service())
+            .field(&self.handle.service())
             .finish()
     }
 }
@@ -178,25 +178,25 @@ impl fmt::Debug for Publisher {
 /// last received, so a slow reader only skips intermediate states. The stream ends only if the registry refuses the subscription
 /// permanently.
 pub struct Subscriber {
-    following: Following,
+    subscription: SubscriptionHandle,
 }
 
 impl Subscriber {
     /// Returns the latest provider list without waiting, or `None` before the first push. The list stays available while no server is
     /// reachable.
     pub fn peek(&self) -> Option<List> {
-        self.following.peek()
+        self.subscription.peek()
     }
 
     /// Waits for the next change. Returns `None` if the subscription was refused permanently. Cancel safe: dropping the future loses no
     /// change.
     pub async fn next(&mut self) -> Option<Change> {
-        poll_fn(|context| self.following.poll_change(context)).await
+        poll_fn(|context| self.subscription.poll_change(context)).await
     }
 
     /// Returns the reason why the registry has not accepted this subscription, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
-        self.following.kept.trouble()
+        self.subscription.handle.last_error()
     }
 }
 
@@ -204,38 +204,38 @@ impl Stream for Subscriber {
     type Item = Change;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Change>> {
-        self.following.poll_change(context)
+        self.subscription.poll_change(context)
     }
 }
 
 impl fmt::Debug for Subscriber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let service = self.following.kept.service();
+        let service = self.subscription.handle.service();
         f.debug_tuple("Subscriber").field(&service).finish()
     }
 }
 
 /// A subscription to a configuration value that operators set. Dropping it unsubscribes.
 pub struct Configurator {
-    watching: Watching,
+    watch: ConfigWatchHandle,
 }
 
 impl Configurator {
     /// Returns the latest value without waiting, or `None` if it is not set or has not been received yet.
     pub fn peek(&self) -> Option<String> {
-        self.watching.peek()
+        self.watch.peek()
     }
 
     /// Waits for the next value. Returns `Some(None)` if the value is not set or was removed, and `None` if the subscription was refused
     /// permanently.
     pub async fn next(&mut self) -> Option<Option<String>> {
-        poll_fn(|context| self.watching.poll_value(context)).await
+        poll_fn(|context| self.watch.poll_value(context)).await
     }
 }
 
 impl fmt::Debug for Configurator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.watching.kept.service();
+        let name = self.watch.handle.service();
         f.debug_tuple("Configurator").field(&name).finish()
     }
 }

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use rollcall_core::client::{Heard, Lists};
+use rollcall_core::client::{ProviderLists, ServerEvent};
 use rollcall_core::machine::Instant;
 
 use crate::Event;
 
 /// A registration as its handles see it.
 #[derive(Debug)]
-pub(crate) struct Topic {
+pub(crate) struct TrackedRegistration {
     /// The number of handles.
-    pub(crate) users: usize,
-    pub(crate) standing: Standing,
+    pub(crate) handles: usize,
+    pub(crate) status: AckStatus,
     /// When the registration was made or last changed.
     pub(crate) since: Instant,
     /// The lists pushed to a subscriber.
-    pub(crate) lists: Lists,
+    pub(crate) lists: ProviderLists,
     /// The version and value pushed to a configurator.
     pub(crate) value: Option<(i64, Option<String>)>,
     /// The waiting handles, by number.
@@ -27,49 +27,51 @@ pub(crate) struct Topic {
 
 /// The server's response to a registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum AckStatus {
     /// No response yet.
-    Awaited,
-    Taken,
+    Pending,
+    Accepted,
     /// Refused temporarily.
-    NotTaken(String),
+    Retrying(String),
     Refused(String),
 }
 
-impl Topic {
+impl TrackedRegistration {
     pub(crate) fn new(since: Instant) -> Self {
         Self {
-            users: 0,
-            standing: Standing::Awaited,
+            handles: 0,
+            status: AckStatus::Pending,
             since,
-            lists: Lists::default(),
+            lists: ProviderLists::default(),
             value: None,
             waiting: BTreeMap::new(),
         }
     }
 
     /// Applies a response or push. Returns false for a push that changes nothing.
-    pub(crate) fn take(&mut self, heard: &Heard) -> bool {
-        match heard {
-            Heard::Taken(_) => self.standing = Standing::Taken,
-            Heard::Refused {
-                why, is_for_good, ..
+    pub(crate) fn apply(&mut self, update: &ServerEvent) -> bool {
+        match update {
+            ServerEvent::Accepted(_) => self.status = AckStatus::Accepted,
+            ServerEvent::Refused {
+                reason,
+                is_permanent,
+                ..
             } => {
-                self.standing = if *is_for_good {
-                    Standing::Refused(why.clone())
+                self.status = if *is_permanent {
+                    AckStatus::Refused(reason.clone())
                 } else {
-                    Standing::NotTaken(why.clone())
+                    AckStatus::Retrying(reason.clone())
                 }
             }
-            Heard::List {
+            ServerEvent::List {
                 data_center,
                 version,
                 zones,
                 ..
-            } => return self.lists.take(data_center, *version, zones).is_some(),
-            Heard::Value { version, value, .. } => {
-                let known = self.value.as_ref();
-                if known.is_some_and(|(known, _)| version <= known) {
+            } => return self.lists.apply(data_center, *version, zones).is_some(),
+            ServerEvent::Value { version, value, .. } => {
+                let current = self.value.as_ref();
+                if current.is_some_and(|(current, _)| version <= current) {
                     return false;
                 }
                 self.value = Some((*version, value.clone()));
@@ -83,19 +85,21 @@ impl Topic {
         &self,
         service: String,
         after: Duration,
-        heard: Heard,
+        update: ServerEvent,
         is_news: bool,
     ) -> Event {
-        match heard {
-            Heard::Taken(_) => Event::Taken { service, after },
-            Heard::Refused {
-                why, is_for_good, ..
+        match update {
+            ServerEvent::Accepted(_) => Event::Taken { service, after },
+            ServerEvent::Refused {
+                reason,
+                is_permanent,
+                ..
             } => Event::Refused {
                 service,
-                why,
-                is_for_good,
+                why: reason,
+                is_for_good: is_permanent,
             },
-            Heard::List { .. } | Heard::Value { .. } => Event::Told {
+            ServerEvent::List { .. } | ServerEvent::Value { .. } => Event::Told {
                 service,
                 is_news,
                 providers: self.lists.all().map_or(0, |list| list.len()),
@@ -104,20 +108,20 @@ impl Topic {
     }
 
     /// Registers a handle to be woken by the next update.
-    pub(crate) fn wait(&mut self, user: u64, context: &Context<'_>) {
-        self.waiting.insert(user, context.waker().clone());
+    pub(crate) fn wait(&mut self, handle: u64, context: &Context<'_>) {
+        self.waiting.insert(handle, context.waker().clone());
     }
 
     /// Takes the wakers of all waiting handles.
-    pub(crate) fn woken(&mut self) -> impl Iterator<Item = Waker> {
+    pub(crate) fn take_wakers(&mut self) -> impl Iterator<Item = Waker> {
         std::mem::take(&mut self.waiting).into_values()
     }
 
     /// The reason for a refusal.
-    pub(crate) fn trouble(&self) -> Option<&str> {
-        match &self.standing {
-            Standing::Awaited | Standing::Taken => None,
-            Standing::NotTaken(why) | Standing::Refused(why) => Some(why),
+    pub(crate) fn refusal(&self) -> Option<&str> {
+        match &self.status {
+            AckStatus::Pending | AckStatus::Accepted => None,
+            AckStatus::Retrying(why) | AckStatus::Refused(why) => Some(why),
         }
     }
 }

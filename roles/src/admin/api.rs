@@ -22,45 +22,45 @@ pub(super) mod voters;
 use std::rc::Rc;
 
 use hyper::HeaderMap;
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_io::http::Request;
+use rollcall_io::http::HttpRequest;
 
-use crate::admin::auth::access::lacking;
+use crate::admin::auth::access::permission_denied;
 use crate::admin::params::Params;
-use crate::admin::reply::Problem;
-use discovery::Warnings;
+use crate::admin::reply::ApiError;
+use discovery::DiscoveryWarnings;
 
 /// An admitted request, as a handler receives it.
-pub(super) struct Asked {
-    pub(super) request: Request,
+pub(super) struct ApiCall {
+    pub(super) request: HttpRequest,
     /// The path segment that matched the route's `{…}`.
     pub(super) capture: String,
     /// The caller's admin role.
-    pub(super) power: Power,
+    pub(super) admin_role: AdminRole,
     pub(super) params: Params,
-    pub(super) warnings: Rc<Warnings>,
+    pub(super) warnings: Rc<DiscoveryWarnings>,
 }
 
-impl Asked {
+impl ApiCall {
     fn headers(&self) -> &HeaderMap {
         &self.request.head.headers
     }
 
     /// Checks that the caller may set this value. Access keys and remote data centers are stored as
     /// values, and need the same role as `/api/access` and `/api/centers`.
-    fn may_set(&self, id: &DataInfoId) -> Result<(), Problem> {
-        let is_reserved = Key::is_stored_as(id) || Center::is_stored_as(id);
-        if is_reserved && self.power < Power::Administer {
-            Err(lacking(Power::Administer))
+    fn check_may_set(&self, id: &DataInfoId) -> Result<(), ApiError> {
+        let is_reserved = AccessKey::is_key_id(id) || Center::is_center_id(id);
+        if is_reserved && self.admin_role < AdminRole::Administer {
+            Err(permission_denied(AdminRole::Administer))
         } else {
             Ok(())
         }
     }
 
     /// Whether the caller may see registration ids. An id is enough to cancel a registration.
-    fn sees_ids(&self) -> bool {
-        self.power >= Power::Operate
+    fn may_see_ids(&self) -> bool {
+        self.admin_role >= AdminRole::Operate
     }
 }

@@ -27,16 +27,16 @@ use hyper::header::{
 use hyper::{Method, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use rollcall_io::http::{RequestHead, Response};
+use rollcall_io::http::{HttpResponse, RequestHead};
 
-use crate::admin::endpoint::{File, Page};
-use crate::admin::node::Node;
+use crate::admin::endpoint::{ConsoleAsset, ConsolePage};
+use crate::admin::node::AdminNode;
 use crate::admin::params::Params;
-use crate::admin::reply::{Problem, typed};
+use crate::admin::reply::{ApiError, typed};
 
 pub(crate) use address::url;
-pub(crate) use chronicle::{Chronicle, keep};
-pub(crate) use deeds::done;
+pub(crate) use chronicle::{RecentHistory, record_history};
+pub(crate) use deeds::result_page;
 pub(crate) use overview::STAGES;
 
 /// The path prefix of the console.
@@ -54,100 +54,110 @@ const MENU: [(&str, &str); 4] = [
 ];
 
 /// The inputs for rendering a page.
-pub(crate) struct Visit<'a> {
-    pub(crate) node: &'a dyn Node,
+pub(crate) struct PageContext<'a> {
+    pub(crate) node: &'a dyn AdminNode,
     pub(crate) params: &'a Params,
     /// The page's path and query string.
     pub(crate) page: &'a str,
-    pub(crate) chronicle: &'a RefCell<Chronicle>,
-    pub(crate) visitor: Visitor,
+    pub(crate) history: &'a RefCell<RecentHistory>,
+    pub(crate) user: ConsoleUser,
     pub(crate) now_ms: u64,
 }
 
 /// The user who views a page.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Visitor {
+pub(crate) struct ConsoleUser {
     pub(crate) is_signed_in: bool,
     /// Whether the user may make changes in the console.
-    pub(crate) operates: bool,
+    pub(crate) may_operate: bool,
     /// Whether a token or an access key exists.
     pub(crate) can_sign_in: bool,
 }
 
-impl Visit<'_> {
+impl PageContext<'_> {
     fn value(&self, name: &str) -> Option<&str> {
         self.params.value(name)
     }
 
     /// The link to the sign-in page, which then returns to this page.
-    fn sign_in(&self) -> String {
+    fn sign_in_link(&self) -> String {
         link(SIGN_IN, &[("next", self.page)])
     }
 }
 
 /// Whether a path belongs to the console.
-pub(crate) fn has(path: &str) -> bool {
-    let behind = path.strip_prefix(ROOT);
-    behind.is_some_and(|behind| behind.is_empty() || behind.starts_with('/'))
+pub(crate) fn is_console_path(path: &str) -> bool {
+    let rest = path.strip_prefix(ROOT);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Renders a page.
-pub(super) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Problem> {
-    let (title, here, content) = match page {
-        Page::Overview => ("Overview", ROOT, overview::page(visit).await),
-        Page::Services => ("Services", MENU[1].0, services::page(visit).await),
-        Page::Service => {
-            let name = visit.value("id").unwrap_or_default();
-            (name, MENU[1].0, service::page(visit).await?)
+pub(super) async fn render(
+    context: &PageContext<'_>,
+    page: ConsolePage,
+) -> Result<HttpResponse, ApiError> {
+    let (title, active_path, content) = match page {
+        ConsolePage::Overview => ("Overview", ROOT, overview::page(context).await),
+        ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await),
+        ConsolePage::Service => {
+            let name = context.value("id").unwrap_or_default();
+            (name, MENU[1].0, service::page(context).await?)
         }
-        Page::Connections => ("Connections", MENU[2].0, connections::page(visit).await),
-        Page::Operators => ("Admin", MENU[3].0, operators::page(visit)),
-        Page::Ask(deed) => ("Confirm", MENU[3].0, deeds::ask(visit, deed).await?),
-        Page::SignIn => ("Sign in", "", sign_in::page(visit, None)),
-        Page::File(file) => return Ok(file.response()),
+        ConsolePage::Connections => ("Connections", MENU[2].0, connections::page(context).await),
+        ConsolePage::Operators => ("Admin", MENU[3].0, operators::page(context)),
+        ConsolePage::Confirm(action) => (
+            "Confirm",
+            MENU[3].0,
+            deeds::confirmation(context, action).await?,
+        ),
+        ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
+        ConsolePage::Asset(file) => return Ok(file.response()),
     };
     let who = match page {
-        Page::SignIn => html! {},
-        _ => who(visit),
+        ConsolePage::SignIn => html! {},
+        _ => account_menu(context),
     };
-    Ok(made(StatusCode::OK, frame(title, here, &who, &content)))
+    Ok(html_response(
+        StatusCode::OK,
+        layout(title, active_path, &who, &content),
+    ))
 }
 
 /// Renders the sign-in form after a failed attempt.
-pub(crate) fn sign_in_again(visit: &Visit<'_>, problem: &Problem) -> Response {
-    let content = sign_in::page(visit, Some(&problem.to_string()));
-    made(problem.status(), frame("Sign in", "", &html! {}, &content))
+pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> HttpResponse {
+    let content = sign_in::page(context, Some(&error.to_string()));
+    html_response(error.status(), layout("Sign in", "", &html! {}, &content))
 }
 
 /// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
 /// page.
-pub(crate) fn turned_away(problem: &Problem, head: &RequestHead) -> Response {
-    let lacks_right = matches!(
-        problem,
-        Problem::Unauthorized { .. } | Problem::Forbidden { .. }
+pub(crate) fn rejection(error: &ApiError, head: &RequestHead) -> HttpResponse {
+    let is_denied = matches!(
+        error,
+        ApiError::Unauthorized { .. } | ApiError::Forbidden { .. }
     );
-    if !lacks_right || head.method != Method::GET {
-        return refusal(problem);
+    if !is_denied || head.method != Method::GET {
+        return error_page(error);
     }
-    let asked = head
+    let target = head
         .uri
         .path_and_query()
-        .map_or(ROOT, |asked| asked.as_str());
-    redirect(&link(SIGN_IN, &[("next", asked)]))
+        .map_or(ROOT, |target| target.as_str());
+    redirect(&link(SIGN_IN, &[("next", target)]))
 }
 
 /// Renders an error page.
-pub(crate) fn refusal(problem: &Problem) -> Response {
-    let content = html! { p { (problem) } };
-    page_alone(problem.status(), "Request failed", &content)
+pub(crate) fn error_page(error: &ApiError) -> HttpResponse {
+    let content = html! { p { (error) } };
+    message_page(error.status(), "Request failed", &content)
 }
 
 /// Redirects to a console page. Any other target is replaced by the overview.
-pub(crate) fn redirect(to: &str) -> Response {
+pub(crate) fn redirect(to: &str) -> HttpResponse {
     let path = to.split('?').next().unwrap_or_default();
-    let to = if has(path) { to } else { ROOT };
+    let to = if is_console_path(path) { to } else { ROOT };
     let to = HeaderValue::from_str(to).unwrap_or(HeaderValue::from_static(ROOT));
-    let mut response = made(StatusCode::SEE_OTHER, html! {});
+    let mut response = html_response(StatusCode::SEE_OTHER, html! {});
     response.headers_mut().insert(LOCATION, to);
     response
 }
@@ -164,25 +174,25 @@ fn link(path: &str, given: &[(&str, &str)]) -> String {
     link
 }
 
-fn page_alone(status: StatusCode, title: &str, content: &Markup) -> Response {
+fn message_page(status: StatusCode, title: &str, content: &Markup) -> HttpResponse {
     let content = html! { section.ask {
         h1 { (title) }
         (content)
         p { a href=(ROOT) { "Back to the overview" } }
     } };
-    made(status, frame(title, "", &html! {}, &content))
+    html_response(status, layout(title, "", &html! {}, &content))
 }
 
 /// The sign-in link or sign-out button.
-fn who(visit: &Visit<'_>) -> Markup {
-    html! { @if visit.visitor.is_signed_in {
+fn account_menu(context: &PageContext<'_>) -> Markup {
+    html! { @if context.user.is_signed_in {
         form method="post" action="/console/sign-out" { button.quiet { "Sign out" } }
-    } @else if visit.visitor.can_sign_in {
-        a href=(visit.sign_in()) { "Sign in" }
+    } @else if context.user.can_sign_in {
+        a href=(context.sign_in_link()) { "Sign in" }
     } }
 }
 
-fn frame(title: &str, here: &str, who: &Markup, content: &Markup) -> Markup {
+fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -200,7 +210,7 @@ fn frame(title: &str, here: &str, who: &Markup, content: &Markup) -> Markup {
                 header {
                     a.mark href=(ROOT) { img src="/console/icon.svg" alt="" width="22" height="22"; "Rollcall" }
                     nav aria-label="Pages" { @for (path, name) in MENU {
-                        a href=(path) aria-current=[(path == here).then_some("page")] { (name) }
+                        a href=(path) aria-current=[(path == active_path).then_some("page")] { (name) }
                     } }
                     div.who { span #state role="status" {} (who) }
                 }
@@ -211,14 +221,14 @@ fn frame(title: &str, here: &str, who: &Markup, content: &Markup) -> Markup {
 }
 
 /// Wraps a page in a response. Pages show live data, so they must not be cached.
-fn made(status: StatusCode, page: Markup) -> Response {
+fn html_response(status: StatusCode, page: Markup) -> HttpResponse {
     let mut response = typed("text/html; charset=utf-8", page.into_string());
     *response.status_mut() = status;
-    guarded(response, "no-store")
+    with_security_headers(response, "no-store")
 }
 
-impl File {
-    fn response(self) -> Response {
+impl ConsoleAsset {
+    fn response(self) -> HttpResponse {
         let (content_type, text) = match self {
             Self::Style => ("text/css; charset=utf-8", include_str!("console/style.css")),
             Self::Script => (
@@ -228,18 +238,18 @@ impl File {
             Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
         };
         // The files change with the program's version, so browsers must revalidate them.
-        guarded(typed(content_type, text), "no-cache")
+        with_security_headers(typed(content_type, text), "no-cache")
     }
 }
 
-fn guarded(mut response: Response, kept: &'static str) -> Response {
-    let alone = HeaderName::from_static("cross-origin-resource-policy");
+fn with_security_headers(mut response: HttpResponse, cache_control: &'static str) -> HttpResponse {
+    let resource_policy = HeaderName::from_static("cross-origin-resource-policy");
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),
-        (CACHE_CONTROL, kept),
+        (CACHE_CONTROL, cache_control),
         // Forms must reveal their origin to this node, but nothing to other sites.
         (REFERRER_POLICY, "same-origin"),
-        (alone, "same-origin"),
+        (resource_policy, "same-origin"),
     ];
     for (name, value) in headers {
         let value = HeaderValue::from_static(value);

@@ -1,6 +1,6 @@
 //! Identifies the handler of each route, and the admin role that each change requires.
 
-use rollcall_core::auth::Power;
+use rollcall_core::auth::AdminRole;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
 
@@ -23,13 +23,13 @@ pub(super) enum Endpoint {
     Centers,
     Keys,
     Root,
-    Console(Page),
+    Console(ConsolePage),
     SignIn,
     SignOut,
 
-    Change(Change),
+    Change(AdminChange),
     ClientsOffQuery,
-    ClientsOffOfZone,
+    ClientsOffByZone,
 
     Discovery(DiscoveryEndpoint),
     Session(SessionEndpoint),
@@ -55,7 +55,7 @@ impl Endpoint {
                 | Self::SignIn
                 | Self::SignOut
                 // A cluster that lost its meta nodes needs these to start serving.
-                | Self::Change(Change::BeginAnew | Change::ResetPeers | Change::RunMeta(_))
+                | Self::Change(AdminChange::Recover | AdminChange::ResetPeers | AdminChange::RunMeta(_))
         )
     }
 }
@@ -83,7 +83,7 @@ pub(super) enum SessionEndpoint {
     IdsByCount,
     Publishers,
     ServerList,
-    Nacos(View),
+    Nacos(NacosView),
     Connections,
     ConnectionDetails,
 }
@@ -115,38 +115,38 @@ pub(super) enum MetaEndpoint {
 
 /// An endpoint that changes something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
-    Connections(Turn),
-    ClientsHere(Turn),
-    Clients(Turn),
-    ClientsVersioned(Turn),
+pub(super) enum AdminChange {
+    Connections(ClientAction),
+    LocalClients(ClientAction),
+    Clients(ClientAction),
+    ClientsVersioned(ClientAction),
     ClientsOffBySide,
-    Turn(&'static [Switch], bool),
+    SetSwitches(&'static [Switch], bool),
     Node(NodeState),
     RunMeta(bool),
-    BeginAnew,
+    Recover,
     SetPeers,
     ResetPeers,
     RemovePeers,
-    Copies,
+    ReplicaCount,
     AddKey,
     RemoveKey,
     AddCenter,
     RemoveCenter,
-    PutBack,
+    Restore,
     Blacklist,
     Put,
     Remove,
     Shutdown,
-    SendAway(Move),
+    MoveClients(NacosMove),
 }
 
-impl Change {
+impl AdminChange {
     /// The admin role that the change requires.
-    pub(super) fn needs(self) -> Power {
+    pub(super) fn required_role(self) -> AdminRole {
         match self {
             Self::RunMeta(_)
-            | Self::BeginAnew
+            | Self::Recover
             | Self::SetPeers
             | Self::ResetPeers
             | Self::RemovePeers
@@ -154,34 +154,34 @@ impl Change {
             | Self::RemoveKey
             | Self::AddCenter
             | Self::RemoveCenter
-            | Self::PutBack
-            | Self::Shutdown => Power::Administer,
+            | Self::Restore
+            | Self::Shutdown => AdminRole::Administer,
             Self::Connections(_)
-            | Self::ClientsHere(_)
+            | Self::LocalClients(_)
             | Self::Clients(_)
             | Self::ClientsVersioned(_)
             | Self::ClientsOffBySide
-            | Self::Turn(..)
+            | Self::SetSwitches(..)
             | Self::Node(_)
-            | Self::Copies
+            | Self::ReplicaCount
             | Self::Blacklist
             | Self::Put
             | Self::Remove
-            | Self::SendAway(_) => Power::Operate,
+            | Self::MoveClients(_) => AdminRole::Operate,
         }
     }
 }
 
 /// Whether to disable or enable clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
-    Off,
-    On,
+pub(super) enum ClientAction {
+    Disable,
+    Enable,
 }
 
 /// A read-only endpoint of the Nacos admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum View {
+pub(super) enum NacosView {
     /// The details of this node's connections.
     Current,
     /// The number of clients on each node.
@@ -202,7 +202,7 @@ pub(super) enum View {
 
 /// Which clients to move to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Move {
+pub(super) enum NacosMove {
     /// Those above a given count.
     DownTo,
     /// One client.
@@ -213,20 +213,20 @@ pub(super) enum Move {
 
 /// A page or asset of the console.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Page {
+pub(super) enum ConsolePage {
     Overview,
     Services,
     Service,
     Connections,
     Operators,
-    Ask(Deed),
+    Confirm(ConsoleAction),
     SignIn,
-    File(File),
+    Asset(ConsoleAsset),
 }
 
 /// A static file of the console.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum File {
+pub(super) enum ConsoleAsset {
     Style,
     Script,
     Icon,
@@ -234,25 +234,25 @@ pub(super) enum File {
 
 /// An admin action that the console offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deed {
+pub(super) enum ConsoleAction {
     /// Ignores the clients' registrations until they are enabled again.
-    TakeOff,
-    TakeOn,
+    DisableClients,
+    EnableClients,
     StopPushing,
-    PushAgain,
+    ResumePushing,
     /// Pauses rebalancing.
     PauseMoves,
     ResumeMoves,
 }
 
-impl Deed {
+impl ConsoleAction {
     /// The path of both the confirmation page (GET) and the action (POST).
     pub(super) const fn path(self) -> &'static str {
         match self {
-            Self::TakeOff => "/console/clients/off",
-            Self::TakeOn => "/console/clients/on",
+            Self::DisableClients => "/console/clients/off",
+            Self::EnableClients => "/console/clients/on",
             Self::StopPushing => "/console/pushing/stop",
-            Self::PushAgain => "/console/pushing/resume",
+            Self::ResumePushing => "/console/pushing/resume",
             Self::PauseMoves => "/console/moves/pause",
             Self::ResumeMoves => "/console/moves/resume",
         }

@@ -6,30 +6,30 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::cluster::link::Advertised;
-use rollcall_core::cluster::slots::{NodeState, Row, Slot};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::Node as Listed;
-use rollcall_core::meta::{Applied, MetaCommand, MetaState};
+use rollcall_core::meta::cluster::NodeRecord as Listed;
+use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
 use rollcall_core::model::publisher::{Holder, Publisher};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::query::{
-    Answer, BusyRow, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, DatumRow,
-    HeldPublisher, Introduction, Order, PublisherRow, Query, RegistrationRow, Selection, Slice,
-    SubscribedRow, SubscriberRow,
+    AdminCommand, BusyRow, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow,
+    DatumRow, PageCursor, PublisherRow, Query, QueryResult, RegistrationRow, ResultPage, Selection,
+    SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::session::lane;
 use rollcall_core::session::pushes::TopicKey;
 use rollcall_core::stats::Stats;
 
-use crate::meta::raft::{Resumed, Times};
-use crate::runtime::messages::Departure;
+use crate::meta::raft::{LatencyTotals, RecoveryPoint};
+use crate::runtime::messages::ClientMove;
 
 use super::node::{
-    ClusterFacts, Facts, Node, NotProposed, Pending, Phase, Proposed, Roles, Unanswered, Welcome,
-    WholeAnswer,
+    AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
+    Pending, ProposalError, ProposalOutcome, QueryError, Roles,
 };
-use super::peer_query::Digest;
+use super::peer_query::AdminPeerQuery;
 
 /// Rows of one core.
 #[derive(Default)]
@@ -43,25 +43,25 @@ pub(super) struct FakeCore {
 }
 
 pub(super) struct FakeNode {
-    pub(super) facts: RefCell<Facts>,
+    pub(super) facts: RefCell<NodeFacts>,
     pub(super) cores: RefCell<Vec<FakeCore>>,
     pub(super) meta: RefCell<MetaState>,
-    pub(super) orders: RefCell<Vec<Order>>,
-    pub(super) departures: RefCell<Vec<Departure>>,
+    pub(super) commands: RefCell<Vec<AdminCommand>>,
+    pub(super) departures: RefCell<Vec<ClientMove>>,
     /// The addresses of its only interface other than loopback.
     pub(super) interface: RefCell<Vec<IpAddr>>,
     /// Rows per slice; few, so that paging is always tested.
     pub(super) slice: usize,
     /// A core that does not respond.
-    pub(super) silent: Option<CoreId>,
+    pub(super) unresponsive: Option<CoreId>,
     pub(super) now: Cell<Instant>,
     /// The simulated duration of each query.
-    pub(super) answers_within: Duration,
+    pub(super) query_duration: Duration,
     /// The number of queries so far.
-    pub(super) asked: Cell<usize>,
+    pub(super) queries: Cell<usize>,
     /// The number of calls to `yield_now`.
-    pub(super) rests: Cell<usize>,
-    pub(super) whole_answer: WholeAnswer,
+    pub(super) yields: Cell<usize>,
+    pub(super) large_response_permit: LargeResponsePermit,
     /// Its cluster; `None` for a single node.
     pub(super) cluster: RefCell<Option<ClusterFacts>>,
     /// What its peers answer, in the order of the queries; after that they do not respond.
@@ -120,38 +120,38 @@ pub(super) fn empty() -> FakeNode {
 }
 
 pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
-    let facts = Facts {
+    let facts = NodeFacts {
         cores: u16::try_from(cores.len()).expect("a few"),
-        phase: Phase::Serving,
+        phase: NodePhase::Serving,
         roles: Roles::ALL,
         data_center: "DefaultDataCenter".into(),
         zone: "DEFAULT_ZONE".into(),
         bolt: "0.0.0.0:9600".parse().expect("an address"),
         advertise: None,
         started_ms: 1_795_364_900_000,
-        troubles: Vec::new(),
+        degraded_reasons: Vec::new(),
         warnings: [].into(),
         runtime: "io_uring",
-        welcome: Welcome::AsOthers,
-        others: Vec::new(),
+        preference: DiscoveryPreference::Normal,
+        peers: Vec::new(),
         raft: None,
         cluster: None,
-        tls_ends_ms: None,
+        tls_expires_ms: None,
     };
     FakeNode {
         facts: RefCell::new(facts),
         cores: RefCell::new(cores),
         meta: RefCell::default(),
-        orders: RefCell::default(),
+        commands: RefCell::default(),
         departures: RefCell::default(),
         interface: RefCell::default(),
         slice: 2,
-        silent: None,
+        unresponsive: None,
         now: Cell::default(),
-        answers_within: Duration::ZERO,
-        asked: Cell::default(),
-        rests: Cell::default(),
-        whole_answer: WholeAnswer::default(),
+        query_duration: Duration::ZERO,
+        queries: Cell::default(),
+        yields: Cell::default(),
+        large_response_permit: LargeResponsePermit::default(),
         cluster: RefCell::default(),
         peer_answers: RefCell::default(),
     }
@@ -171,7 +171,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         zone: "DEFAULT_ZONE".into(),
         weight: 2,
         version: "1.0.0".into(),
-        remembers: true,
+        has_previous_data: true,
     };
     ClusterFacts {
         name: "test".into(),
@@ -179,13 +179,13 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         node: NodeId(1),
         epoch: 1,
         generation: 0,
-        place: 1,
+        log_index: 1,
         leader: Some(NodeId(1)),
-        is_in_step: true,
+        is_up_to_date: true,
         nodes: vec![node(1), node(2)],
         slots: None,
         health: None,
-        commits: Times::default(),
+        commits: LatencyTotals::default(),
     }
 }
 
@@ -212,16 +212,16 @@ pub(super) fn connection(text: &str) -> ConnectionRow {
         address: address(text),
         core: CoreId(0),
         protocol: "bolt1".into(),
-        told: Introduction {
+        client_info: ClientInfo {
             labels: vec![("zone".into(), "DEFAULT_ZONE".into())],
-            ..Introduction::default()
+            ..ClientInfo::default()
         },
         app: Some("golden-app".into()),
         zone: Some("DEFAULT_ZONE".into()),
         received_bytes: 1200,
         sent_bytes: 3400,
         opened_ms: 1_795_364_962_000,
-        heard_ms: None,
+        last_received_ms: None,
         publishers: 1,
         subscribers: 1,
         configurators: 1,
@@ -233,56 +233,69 @@ fn address(text: &str) -> SocketAddr {
 }
 
 impl FakeNode {
-    fn answer(&self, core: CoreId, query: Query) -> Answer {
+    fn answer(&self, core: CoreId, query: Query) -> QueryResult {
         let cores = self.cores.borrow();
         let core = &cores[core.index()];
         match query {
-            Query::Counts => Answer::Counts(core.counts()),
-            Query::Publishers { of, after } | Query::StoredPublishers { of, after } => {
-                let rows = self.slice(&core.publishers, after, |row| is_of(&of, &row.registration));
-                Answer::Publishers(Slice {
+            Query::Counts => QueryResult::Counts(core.counts()),
+            Query::Publishers {
+                selection: services,
+                after,
+            }
+            | Query::StoredPublishers {
+                selection: services,
+                after,
+            } => {
+                let rows = self.slice(&core.publishers, after, |row| {
+                    is_of(&services, &row.registration)
+                });
+                QueryResult::Publishers(ResultPage {
                     rows: rows.rows.iter().map(held).collect(),
                     next: rows.next,
                 })
             }
-            Query::Subscribers { of, after } => {
-                Answer::Subscribers(self.slice(&core.subscribers, after, |row| {
-                    is_of(&of, &row.registration)
-                }))
-            }
+            Query::Subscribers {
+                selection: services,
+                after,
+            } => QueryResult::Subscribers(self.slice(&core.subscribers, after, |row| {
+                is_of(&services, &row.registration)
+            })),
             Query::Subscribed { after } => {
-                Answer::Subscribed(self.slice(&core.subscribed(), after, |_| true))
+                QueryResult::Subscribed(self.slice(&core.subscribed(), after, |_| true))
             }
-            Query::Configurators { of, after } => {
-                Answer::Configurators(self.slice(&core.configurators, after, |row| {
-                    is_of(&of, &row.registration)
-                }))
-            }
+            Query::Configurators {
+                selection: services,
+                after,
+            } => QueryResult::Configurators(self.slice(&core.configurators, after, |row| {
+                is_of(&services, &row.registration)
+            })),
             Query::DataInfoIds { after } => {
-                Answer::DataInfoIds(self.slice(&core.ids(), after, |_| true))
+                QueryResult::DataInfoIds(self.slice(&core.ids(), after, |_| true))
             }
-            Query::Datum { data_info_id } => Answer::Datum(
+            Query::Datum { data_info_id } => QueryResult::Datum(
                 core.datums
                     .iter()
                     .find(|datum| datum.data_info_id == data_info_id)
                     .cloned(),
             ),
-            Query::Datums { after } => Answer::Datums(self.slice(&core.datums, after, |_| true)),
+            Query::Datums { after } => {
+                QueryResult::Datums(self.slice(&core.datums, after, |_| true))
+            }
             Query::Connections { address, after } => {
-                let is_meant = |row: &ConnectionRow| address.is_none_or(|it| row.address == it);
-                Answer::Connections(self.slice(&core.connections, after, is_meant))
+                let is_match = |row: &ConnectionRow| address.is_none_or(|it| row.address == it);
+                QueryResult::Connections(self.slice(&core.connections, after, is_match))
             }
-            Query::Busiest { .. } => Answer::Busiest(core.busy()),
-            Query::Parts { of } => Answer::Parts(core.parts(&of)),
-            Query::SubscribedTo { parts } => {
+            Query::Busiest { .. } => QueryResult::Busiest(core.busy()),
+            Query::Topics { services } => QueryResult::Topics(core.parts(&services)),
+            Query::SubscribedTo { topics } => {
                 let rows = core.subscribed().into_iter();
-                let is_meant = |row: &SubscribedRow| {
-                    let mut parts = parts.iter();
-                    parts.any(|part| part.data_info_id == row.data_info_id)
+                let is_match = |row: &SubscribedRow| {
+                    let mut topics = topics.iter();
+                    topics.any(|part| part.data_info_id == row.data_info_id)
                 };
-                Answer::Subscribed(Slice::last(rows.filter(is_meant).collect()))
+                QueryResult::Subscribed(ResultPage::last(rows.filter(is_match).collect()))
             }
-            Query::Stats => Answer::Stats(Box::new(core.stats.clone())),
+            Query::Stats => QueryResult::Stats(Box::new(core.stats.clone())),
         }
     }
 
@@ -291,39 +304,41 @@ impl FakeNode {
     fn slice<T: Clone>(
         &self,
         rows: &[T],
-        after: Cursor,
-        is_wanted: impl Fn(&T) -> bool,
-    ) -> Slice<T> {
+        after: PageCursor,
+        is_match: impl Fn(&T) -> bool,
+    ) -> ResultPage<T> {
         let start = match after {
-            Cursor::Place { place, .. } => usize::try_from(place).expect("a small place"),
+            PageCursor::Position { position, .. } => {
+                usize::try_from(position).expect("a small place")
+            }
             _ => 0,
         };
         let end = rows.len().min(start + self.slice);
-        let wanted = rows[start..end].iter().filter(|row| is_wanted(row));
-        Slice {
-            rows: wanted.cloned().collect(),
-            next: (end < rows.len()).then_some(Cursor::at(end as u64)),
+        let matching = rows[start..end].iter().filter(|row| is_match(row));
+        ResultPage {
+            rows: matching.cloned().collect(),
+            next: (end < rows.len()).then_some(PageCursor::at(end as u64)),
         }
     }
 
     /// Applies a command, as every core and the control executor would.
-    pub(super) fn apply(&self, command: MetaCommand) -> Result<Applied, NotProposed> {
+    pub(super) fn apply(&self, command: MetaCommand) -> Result<AppliedCommand, ProposalError> {
         self.meta
             .borrow_mut()
             .apply(command)
-            .map_err(NotProposed::Refused)
+            .map_err(ProposalError::Refused)
     }
 
     pub(super) fn is_off(&self, ip: &str, app: &str) -> bool {
         let ip: IpAddr = ip.parse().expect("an address");
-        let side = rollcall_core::meta::Side::Publisher;
+        let side = rollcall_core::meta::RegistrationSide::Publisher;
         self.meta.borrow().is_client_off(side, ip, app)
     }
 }
 
 impl FakeCore {
-    fn counts(&self) -> Counts {
-        Counts {
+    fn counts(&self) -> CoreCounts {
+        CoreCounts {
             connections: self.connections.len() as u64,
             publishers: self.publishers.len() as u64,
             subscribers: self.subscribers.len() as u64,
@@ -348,7 +363,7 @@ impl FakeCore {
         let ids = self.datums.iter().map(|datum| &datum.data_info_id);
         let parts = ids.filter(|id| of.contains(id)).map(|id| TopicKey {
             data_info_id: id.clone(),
-            slice: lane::Slice::All,
+            projection: lane::Projection::All,
         });
         parts.collect()
     }
@@ -372,17 +387,17 @@ impl FakeCore {
 }
 
 /// The record that a core would hold.
-fn held(row: &PublisherRow) -> HeldPublisher {
+fn held(row: &PublisherRow) -> SharedPublisher {
     let registration = &row.registration;
-    let order = rollcall_core::model::publisher::Order {
+    let precedence = rollcall_core::model::publisher::Precedence {
         version: registration.version,
         stamp: 1,
         timestamp: registration.client_ms,
     };
     let publisher = Publisher {
         register_id: registration.regist_id.clone(),
-        holder: Holder::NOBODY,
-        order,
+        holder: Holder::RESTORED,
+        precedence,
         zone: registration.zone.clone().expect("publishers have a zone"),
         app: registration.app.clone().unwrap_or_default(),
         address: registration.address.into(),
@@ -392,7 +407,7 @@ fn held(row: &PublisherRow) -> HeldPublisher {
             .expect("a time of our age"),
         boxes: row.boxes.iter().map(String::as_str).collect::<Boxes>(),
     };
-    HeldPublisher {
+    SharedPublisher {
         data_info_id: registration.data_info_id.clone(),
         publisher: publisher.into(),
     }
@@ -406,12 +421,12 @@ fn is_of(of: &Selection, row: &RegistrationRow) -> bool {
     }
 }
 
-impl Node for Rc<FakeNode> {
-    fn facts(&self) -> Facts {
+impl AdminNode for Rc<FakeNode> {
+    fn facts(&self) -> NodeFacts {
         self.facts.borrow().clone()
     }
 
-    fn addresses_beside(&self, ip: IpAddr) -> Vec<IpAddr> {
+    fn interface_addresses(&self, ip: IpAddr) -> Vec<IpAddr> {
         let interface = self.interface.borrow();
         if interface.contains(&ip) {
             interface.clone()
@@ -428,26 +443,26 @@ impl Node for Rc<FakeNode> {
         self.now.get()
     }
 
-    fn rest(&self) -> Pending<()> {
-        self.rests.set(self.rests.get() + 1);
+    fn yield_now(&self) -> Pending<()> {
+        self.yields.set(self.yields.get() + 1);
         Box::pin(std::future::ready(()))
     }
 
-    fn whole_answer(&self) -> Option<WholeAnswer> {
-        self.whole_answer.take()
+    fn large_response_permit(&self) -> Option<LargeResponsePermit> {
+        self.large_response_permit.take()
     }
 
     fn meta(&self) -> Ref<'_, MetaState> {
         self.meta.borrow()
     }
 
-    fn ask(&self, core: CoreId, query: Query) -> Pending<Result<Answer, Unanswered>> {
+    fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>> {
         let node = Self::clone(self);
-        self.now.set(self.now.get() + self.answers_within);
-        self.asked.set(self.asked.get() + 1);
+        self.now.set(self.now.get() + self.query_duration);
+        self.queries.set(self.queries.get() + 1);
         Box::pin(async move {
-            match node.silent {
-                Some(silent) if silent == core => Err(Unanswered {
+            match node.unresponsive {
+                Some(unresponsive) if unresponsive == core => Err(QueryError {
                     core: Some(core),
                     why: "it is busy".into(),
                 }),
@@ -456,12 +471,12 @@ impl Node for Rc<FakeNode> {
         })
     }
 
-    fn order(&self, order: Order) -> Pending<Result<u64, Unanswered>> {
-        self.orders.borrow_mut().push(order);
+    fn execute(&self, order: AdminCommand) -> Pending<Result<u64, QueryError>> {
+        self.commands.borrow_mut().push(order);
         Box::pin(std::future::ready(Ok(1)))
     }
 
-    fn send_away(&self, departure: Departure) {
+    fn move_clients(&self, departure: ClientMove) {
         self.departures.borrow_mut().push(departure);
     }
 
@@ -469,21 +484,21 @@ impl Node for Rc<FakeNode> {
         self.cluster.borrow().clone()
     }
 
-    fn slot_of(&self, _: &DataInfoId) -> Option<(Slot, Row)> {
+    fn slot_of(&self, _: &DataInfoId) -> Option<(Slot, SlotRow)> {
         None
     }
 
-    fn counts_of(&self, _: NodeId) -> Pending<Option<Counts>> {
+    fn counts_of(&self, _: NodeId) -> Pending<Option<CoreCounts>> {
         Box::pin(std::future::ready(None))
     }
 
-    fn digest_of(&self, _: NodeId, _: Digest) -> Pending<Option<Vec<u8>>> {
+    fn query_peer(&self, _: NodeId, _: AdminPeerQuery) -> Pending<Option<Vec<u8>>> {
         let mut answers = self.peer_answers.borrow_mut();
         let answer = (!answers.is_empty()).then(|| answers.remove(0).into_bytes());
         Box::pin(std::future::ready(answer))
     }
 
-    fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), NotProposed>> {
+    fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), ProposalError>> {
         unreachable!("it is in no cluster")
     }
 
@@ -491,13 +506,16 @@ impl Node for Rc<FakeNode> {
         unreachable!("it is in no cluster")
     }
 
-    fn begin_anew(&self) -> Pending<Result<Resumed, String>> {
+    fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
         unreachable!("it is in no cluster")
     }
 
-    fn propose(&self, command: MetaCommand) -> Pending<Result<Proposed, NotProposed>> {
+    fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
         let applied = self.apply(command);
-        let proposed = applied.map(|applied| Proposed { applied, met: 2 });
+        let proposed = applied.map(|applied| ProposalOutcome {
+            applied,
+            affected: 2,
+        });
         Box::pin(std::future::ready(proposed))
     }
 }

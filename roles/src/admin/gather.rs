@@ -7,35 +7,35 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::query::{
-    Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, DatumRow, HeldPublisher,
-    PublisherRow, Query, RegistrationRow, Slice, SubscribedRow, SubscriberRow,
+    ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, PageCursor, PublisherRow,
+    Query, QueryResult, RegistrationRow, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::stats::Stats;
-use rollcall_io::http::{Body, Interrupted, Response, Sink};
+use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
 
-use super::node::{Node, Unanswered};
-use super::reply::{JSON, Problem, typed_body};
+use super::node::{AdminNode, QueryError};
+use super::reply::{ApiError, JSON, typed_body};
 
 /// The counts summed over all cores.
-pub(crate) async fn counts(node: &dyn Node) -> Result<Counts, Unanswered> {
-    let mut total = Counts::default();
+pub(crate) async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {
+    let mut total = CoreCounts::default();
     for core in cores(node) {
-        match node.ask(core, Query::Counts).await? {
-            Answer::Counts(counts) => total.add(&counts),
-            other => return Err(misunderstood(core, &other)),
+        match node.query_core(core, Query::Counts).await? {
+            QueryResult::Counts(counts) => total.add(&counts),
+            other => return Err(unexpected_answer(core, &other)),
         }
     }
     Ok(total)
 }
 
 /// The counters of each core.
-pub(crate) async fn stats(node: &dyn Node) -> Result<Vec<Stats>, Unanswered> {
+pub(crate) async fn stats(node: &dyn AdminNode) -> Result<Vec<Stats>, QueryError> {
     let mut all = Vec::with_capacity(usize::from(node.facts().cores));
     for core in cores(node) {
-        match node.ask(core, Query::Stats).await? {
-            Answer::Stats(stats) => all.push(*stats),
-            other => return Err(misunderstood(core, &other)),
+        match node.query_core(core, Query::Stats).await? {
+            QueryResult::Stats(stats) => all.push(*stats),
+            other => return Err(unexpected_answer(core, &other)),
         }
     }
     if let Some(first) = all.first_mut() {
@@ -46,14 +46,14 @@ pub(crate) async fn stats(node: &dyn Node) -> Result<Vec<Stats>, Unanswered> {
 
 /// Finds a datum on the one core that stores it.
 pub(crate) async fn find_datum(
-    node: &dyn Node,
+    node: &dyn AdminNode,
     id: &DataInfoId,
-) -> Result<Option<DatumRow>, Unanswered> {
+) -> Result<Option<DatumRow>, QueryError> {
     for core in cores(node) {
         let query = Query::Datum {
             data_info_id: id.clone(),
         };
-        if let Answer::Datum(Some(datum)) = node.ask(core, query).await? {
+        if let QueryResult::Datum(Some(datum)) = node.query_core(core, query).await? {
             return Ok(Some(datum));
         }
     }
@@ -61,22 +61,22 @@ pub(crate) async fn find_datum(
 }
 
 /// A row type that cores return in slices.
-pub(crate) trait Row: From<Self::Told> {
+pub(crate) trait PagedRow: From<Self::Raw> {
     /// The type in which a core returns the row.
-    type Told;
+    type Raw;
 
     /// Extracts the slice, or returns an answer of another kind unchanged.
-    fn slice_of(answer: Answer) -> Result<Slice<Self::Told>, Answer>;
+    fn slice_of(answer: QueryResult) -> Result<ResultPage<Self::Raw>, QueryResult>;
 }
 
 macro_rules! rows {
-    ($($row:ty, $told:ty = $variant:ident),* $(,)?) => { $(
-        impl Row for $row {
-            type Told = $told;
+    ($($row:ty, $raw:ty = $variant:ident),* $(,)?) => { $(
+        impl PagedRow for $row {
+            type Raw = $raw;
 
-            fn slice_of(answer: Answer) -> Result<Slice<$told>, Answer> {
+            fn slice_of(answer: QueryResult) -> Result<ResultPage<$raw>, QueryResult> {
                 match answer {
-                    Answer::$variant(slice) => Ok(slice),
+                    QueryResult::$variant(slice) => Ok(slice),
                     other => Err(other),
                 }
             }
@@ -85,8 +85,8 @@ macro_rules! rows {
 }
 
 rows! {
-    PublisherRow, HeldPublisher = Publishers,
-    HeldPublisher, HeldPublisher = Publishers,
+    PublisherRow, SharedPublisher = Publishers,
+    SharedPublisher, SharedPublisher = Publishers,
     SubscriberRow, SubscriberRow = Subscribers,
     SubscribedRow, SubscribedRow = Subscribed,
     ConfiguratorRow, ConfiguratorRow = Configurators,
@@ -96,23 +96,23 @@ rows! {
 }
 
 /// The deadline of a response that starts now.
-pub(crate) fn deadline(node: &dyn Node) -> Instant {
-    node.monotonic() + limits::HTTP_ANSWER_MAX
+pub(crate) fn deadline(node: &dyn AdminNode) -> Instant {
+    node.monotonic() + limits::HTTP_RESPONSE_TIMEOUT
 }
 
 /// Passes every row of every core to `each`, holding one slice at a time. Fails if `each` does, or
 /// once `until` has passed.
-pub(crate) async fn for_each<T: Row>(
-    node: &dyn Node,
+pub(crate) async fn for_each<T: PagedRow>(
+    node: &dyn AdminNode,
     until: Instant,
-    query: impl Fn(Cursor) -> Query,
-    mut each: impl AsyncFnMut(T) -> Result<(), Unanswered>,
-) -> Result<(), Unanswered> {
+    query: impl Fn(PageCursor) -> Query,
+    mut each: impl AsyncFnMut(T) -> Result<(), QueryError>,
+) -> Result<(), QueryError> {
     for core in cores(node) {
-        let mut next = Some(Cursor::Start);
+        let mut next = Some(PageCursor::Start);
         while let Some(after) = next {
-            let answer = node.ask(core, query(after)).await?;
-            let slice = T::slice_of(answer).map_err(|other| misunderstood(core, &other))?;
+            let answer = node.query_core(core, query(after)).await?;
+            let slice = T::slice_of(answer).map_err(|other| unexpected_answer(core, &other))?;
             for row in slice.rows {
                 // A slow reader makes `each` wait, so check the deadline for every row.
                 if node.monotonic() >= until {
@@ -127,80 +127,83 @@ pub(crate) async fn for_each<T: Row>(
 }
 
 /// The ids of this node's cores.
-pub(super) fn cores(node: &dyn Node) -> impl Iterator<Item = CoreId> + use<> {
+pub(super) fn cores(node: &dyn AdminNode) -> impl Iterator<Item = CoreId> + use<> {
     (0..node.facts().cores).map(CoreId)
 }
 
-fn too_slow() -> Unanswered {
-    let limit = limits::HTTP_ANSWER_MAX.as_secs();
-    Unanswered {
+fn too_slow() -> QueryError {
+    let limit = limits::HTTP_RESPONSE_TIMEOUT.as_secs();
+    QueryError {
         core: None,
         why: format!("the response was not produced and read within {limit} s"),
     }
 }
 
-fn one_at_a_time() -> Unanswered {
-    Unanswered {
+fn large_response_busy() -> QueryError {
+    QueryError {
         core: None,
         why: "another large response is in progress; retry".to_owned(),
     }
 }
 
 /// The error for an answer of the wrong kind.
-pub(super) fn misunderstood(core: CoreId, answer: &Answer) -> Unanswered {
+pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryError {
     let variant = match answer {
-        Answer::Counts(_) => "counts",
-        Answer::Publishers(_) => "publishers",
-        Answer::Subscribers(_) => "subscribers",
-        Answer::Subscribed(_) => "subscriptions",
-        Answer::Configurators(_) => "configurators",
-        Answer::DataInfoIds(_) => "ids",
-        Answer::Datum(_) => "a datum",
-        Answer::Datums(_) => "datums",
-        Answer::Connections(_) => "connections",
-        Answer::Stats(_) => "stats",
-        Answer::Busiest(_) => "the busiest services",
-        Answer::Parts(_) => "parts",
+        QueryResult::Counts(_) => "counts",
+        QueryResult::Publishers(_) => "publishers",
+        QueryResult::Subscribers(_) => "subscribers",
+        QueryResult::Subscribed(_) => "subscriptions",
+        QueryResult::Configurators(_) => "configurators",
+        QueryResult::DataInfoIds(_) => "ids",
+        QueryResult::Datum(_) => "a datum",
+        QueryResult::Datums(_) => "datums",
+        QueryResult::Connections(_) => "connections",
+        QueryResult::Stats(_) => "stats",
+        QueryResult::Busiest(_) => "the busiest services",
+        QueryResult::Topics(_) => "parts",
     };
-    Unanswered {
+    QueryError {
         core: Some(core),
         why: format!("unexpected reply with {variant}"),
     }
 }
 
 /// Writes a JSON response while it is being sent.
-pub(super) struct Out {
-    pub(super) node: Rc<dyn Node>,
+pub(super) struct JsonStream {
+    pub(super) node: Rc<dyn AdminNode>,
     pub(super) until: Instant,
     sink: Sink,
     buffer: Vec<u8>,
     /// The error that aborts the response.
-    broken: Option<Unanswered>,
+    error: Option<QueryError>,
     /// Whether the caller may see registration ids.
     pub(super) shows_ids: bool,
 }
 
-impl Out {
+impl JsonStream {
     /// Starts a JSON response whose body `write` produces incrementally.
-    pub(super) async fn answer<W>(node: &Rc<dyn Node>, write: W) -> Result<Response, Problem>
+    pub(super) async fn respond<W>(
+        node: &Rc<dyn AdminNode>,
+        write: W,
+    ) -> Result<HttpResponse, ApiError>
     where
-        W: AsyncFnOnce(&mut Self) -> Result<(), Unanswered> + 'static,
+        W: AsyncFnOnce(&mut Self) -> Result<(), QueryError> + 'static,
     {
         let node = Rc::clone(node);
-        let body = Body::produced(async move |sink| {
+        let body = HttpBody::produced(async move |sink| {
             let mut out = Self {
                 until: deadline(&*node),
                 node,
                 sink,
                 buffer: Vec::new(),
-                broken: None,
+                error: None,
                 shows_ids: true,
             };
             let written = write(&mut out).await;
-            let written = out.broken.take().map_or(written, Err);
-            written.map_err(|unanswered| {
-                tracing::warn!(target: "rollcall::admin::gather", %unanswered, "HTTP response aborted");
-                Interrupted(unanswered.to_string())
+            let written = out.error.take().map_or(written, Err);
+            written.map_err(|error| {
+                tracing::warn!(target: "rollcall::admin::gather", unanswered = %error, "HTTP response aborted");
+                Interrupted(error.to_string())
             })?;
             out.sink.send(out.buffer.into()).await;
             Ok(())
@@ -211,18 +214,18 @@ impl Out {
     /// Writes `text` without escaping it.
     pub(super) async fn raw(&mut self, text: &str) {
         self.buffer.extend_from_slice(text.as_bytes());
-        self.pass_on().await;
+        self.flush_if_full().await;
     }
 
     /// Serializes a value.
     pub(super) async fn value(&mut self, value: &impl Serialize) {
         serde_json::to_writer(&mut self.buffer, value)
             .expect("strings, numbers and lists always serialize");
-        self.pass_on().await;
+        self.flush_if_full().await;
     }
 
     /// Replaces the registration's id with an alias, unless the caller may see ids.
-    pub(super) fn veil(&self, registration: &mut RegistrationRow) {
+    pub(super) fn redact_id(&self, registration: &mut RegistrationRow) {
         if !self.shows_ids {
             registration.regist_id = registration.regist_id.alias();
         }
@@ -230,68 +233,68 @@ impl Out {
 
     /// Writes all rows, separated by commas and preceded by `before` if there are any. Returns
     /// their number.
-    pub(super) async fn rows<T: Row>(
+    pub(super) async fn rows<T: PagedRow>(
         &mut self,
         before: &str,
-        query: impl Fn(Cursor) -> Query,
+        query: impl Fn(PageCursor) -> Query,
         write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<u64, Unanswered> {
-        self.some_rows(before, query, |_| true, write).await
+    ) -> Result<u64, QueryError> {
+        self.filtered_rows(before, query, |_| true, write).await
     }
 
     /// Like `rows`, for the rows that match a filter.
-    pub(super) async fn some_rows<T: Row>(
+    pub(super) async fn filtered_rows<T: PagedRow>(
         &mut self,
         before: &str,
-        query: impl Fn(Cursor) -> Query,
-        is_meant: impl Fn(&T) -> bool,
+        query: impl Fn(PageCursor) -> Query,
+        filter: impl Fn(&T) -> bool,
         mut write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<u64, Unanswered> {
+    ) -> Result<u64, QueryError> {
         let node = Rc::clone(&self.node);
         let (until, mut rows) = (self.until, 0);
         for_each(&*node, until, query, async |row| {
-            if !is_meant(&row) {
+            if !filter(&row) {
                 return Ok(());
             }
             self.raw(if rows == 0 { before } else { "," }).await;
             rows += 1;
             write(self, row).await;
-            self.broken.take().map_or(Ok(()), Err)
+            self.error.take().map_or(Ok(()), Err)
         })
         .await?;
         Ok(rows)
     }
 
     /// Writes all rows as a JSON array.
-    pub(super) async fn list<T: Row>(
+    pub(super) async fn list<T: PagedRow>(
         &mut self,
-        query: impl Fn(Cursor) -> Query,
+        query: impl Fn(PageCursor) -> Query,
         write: impl AsyncFnMut(&mut Self, T),
-    ) -> Result<(), Unanswered> {
+    ) -> Result<(), QueryError> {
         self.raw("[").await;
         self.rows("", query, write).await?;
         self.raw("]").await;
         Ok(())
     }
 
-    async fn pass_on(&mut self) {
+    async fn flush_if_full(&mut self) {
         if self.buffer.len() < limits::HTTP_CHUNK_BYTES {
             return;
         }
-        let mut piece = Bytes::from(std::mem::take(&mut self.buffer));
+        let mut chunk = Bytes::from(std::mem::take(&mut self.buffer));
         // One publisher can expand to 50 MB of JSON, which a slow reader could pin for hours.
-        let is_long = piece.len() > limits::HTTP_ROW_BYTES;
-        let place = is_long.then(|| self.node.whole_answer());
-        if matches!(place, Some(None)) {
-            self.broken = Some(one_at_a_time());
+        let is_long = chunk.len() > limits::HTTP_ROW_BYTES;
+        let permit = is_long.then(|| self.node.large_response_permit());
+        if matches!(permit, Some(None)) {
+            self.error = Some(large_response_busy());
             return;
         }
-        while !piece.is_empty() && self.broken.is_none() {
-            let next = piece.split_to(piece.len().min(limits::HTTP_ROW_BYTES));
+        while !chunk.is_empty() && self.error.is_none() {
+            let next = chunk.split_to(chunk.len().min(limits::HTTP_ROW_BYTES));
             self.sink.send(next).await;
-            self.node.rest().await;
+            self.node.yield_now().await;
             if self.node.monotonic() >= self.until {
-                self.broken = Some(too_slow());
+                self.error = Some(too_slow());
             }
         }
     }

@@ -16,10 +16,10 @@ use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, St
 use rollcall_io::host;
 
 use super::Role;
-use super::node::{ClusterFacts, Facts, Phase};
+use super::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// The number of HTTP responses, by role and status.
-pub(crate) type Answered = BTreeMap<(Role, u16), u64>;
+pub(crate) type ResponseCounts = BTreeMap<(Role, u16), u64>;
 
 /// The content type of a scrape.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -27,22 +27,22 @@ pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 /// Renders a scrape.
 pub(crate) fn exposition(
     cores: &[Stats],
-    facts: &Facts,
+    facts: &NodeFacts,
     member: Option<&ClusterFacts>,
     push_stopped: bool,
-    answered: &Answered,
+    responses: &ResponseCounts,
 ) -> String {
     let mut total = Stats::default();
     for stats in cores {
         total.add(stats);
     }
     let mut text = Exposition::default();
-    about_the_node(&mut text, facts, push_stopped, answered);
+    node_metrics(&mut text, facts, push_stopped, responses);
     if let Some(cluster) = &facts.cluster {
-        links::tell(&mut text, cluster.register());
+        links::write(&mut text, cluster.link_table());
     }
     if let Some(member) = member {
-        cluster::tell(&mut text, member);
+        cluster::write(&mut text, member);
     }
     for family in Stats::NUMBERS {
         let kind = if family.kind == MetricKind::Counter {
@@ -76,7 +76,12 @@ pub(crate) fn exposition(
     text.0
 }
 
-fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answered: &Answered) {
+fn node_metrics(
+    text: &mut Exposition,
+    facts: &NodeFacts,
+    push_stopped: bool,
+    responses: &ResponseCounts,
+) {
     text.family(
         "build_info",
         "Always 1. The label gives the Rollcall version.",
@@ -100,13 +105,13 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
         "",
         seconds(facts.started_ms.saturating_mul(1_000_000)),
     );
-    if let Some(ends_ms) = facts.tls_ends_ms {
+    if let Some(expires_ms) = facts.tls_expires_ms {
         text.family(
             "tls_certificate_ends_seconds",
             "Expiry time of the node's TLS certificate as a Unix timestamp. Present only with a certificate.",
             "gauge",
         );
-        text.sample("tls_certificate_ends_seconds", "", ends_ms / 1000);
+        text.sample("tls_certificate_ends_seconds", "", expires_ms / 1000);
     }
     if let Some(bytes) = host::resident_bytes() {
         text.family("resident_bytes", "Resident memory of the process.", "gauge");
@@ -119,7 +124,7 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
         "1 while the node is stopping and moving its clients to other nodes.",
         "gauge",
     );
-    text.sample("draining", "", u8::from(facts.phase == Phase::Draining));
+    text.sample("draining", "", u8::from(facts.phase == NodePhase::Draining));
     text.family(
         "push_stopped",
         "1 while pushes are stopped by an operator.",
@@ -131,7 +136,7 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
         "Admin and discovery HTTP requests, by role and status code.",
         "counter",
     );
-    for ((role, status), count) in answered {
+    for ((role, status), count) in responses {
         let labels = format!("role=\"{}\",status=\"{status}\"", role.as_str());
         text.sample("http_requests_total", &labels, count);
     }
@@ -220,26 +225,26 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::admin::{Roles, Welcome};
+    use crate::admin::{DiscoveryPreference, Roles};
 
-    pub(super) fn facts() -> Facts {
-        Facts {
+    pub(super) fn facts() -> NodeFacts {
+        NodeFacts {
             cores: 2,
-            phase: Phase::Serving,
+            phase: NodePhase::Serving,
             roles: Roles::ALL,
             data_center: "DefaultDataCenter".into(),
             zone: "DEFAULT_ZONE".into(),
             bolt: "127.0.0.1:9600".parse().expect("an address"),
             advertise: None,
             started_ms: 1_500,
-            troubles: Vec::new(),
+            degraded_reasons: Vec::new(),
             warnings: [].into(),
             runtime: "io_uring",
-            welcome: Welcome::default(),
-            others: Vec::new(),
+            preference: DiscoveryPreference::default(),
+            peers: Vec::new(),
             raft: None,
             cluster: None,
-            tls_ends_ms: None,
+            tls_expires_ms: None,
         }
     }
 
@@ -255,8 +260,8 @@ mod tests {
             ..Stats::default()
         };
         other.push_total.record(10);
-        let answered = BTreeMap::from([((Role::Session, 200), 7)]);
-        exposition(&[one, other], &facts(), None, false, &answered)
+        let responses = BTreeMap::from([((Role::Session, 200), 7)]);
+        exposition(&[one, other], &facts(), None, false, &responses)
     }
 
     #[test]
@@ -273,7 +278,7 @@ mod tests {
             "rollcall_runtime_info{runtime=\"io_uring\"} 1",
             "rollcall_http_requests_total{role=\"session\",status=\"200\"} 7",
         ] {
-            assert!(text.lines().any(|known| known == line), "{line}");
+            assert!(text.lines().any(|actual| actual == line), "{line}");
         }
     }
 
@@ -290,7 +295,7 @@ mod tests {
             "rollcall_push_latency_seconds_count{stage=\"total\"} 2",
             "rollcall_core_push_latency_seconds_count{core=\"1\",stage=\"total\"} 1",
         ] {
-            assert!(text.lines().any(|known| known == line), "{line}\n{text}");
+            assert!(text.lines().any(|actual| actual == line), "{line}\n{text}");
         }
     }
 

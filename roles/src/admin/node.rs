@@ -9,29 +9,29 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::{NodeState, Row, Slot};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
-use rollcall_core::meta::{Applied, MetaCommand, MetaState, Refusal};
+use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
-use rollcall_core::query::{Answer, Counts, Order, Query};
-use rollcall_io::links::Local;
+use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
+use rollcall_io::links::LinkEndpoint;
 
-use super::peer_query::Digest;
-use crate::meta::raft::{Health, Resumed, Times};
-use crate::runtime::messages::Departure;
+use super::peer_query::AdminPeerQuery;
+use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
+use crate::runtime::messages::ClientMove;
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
 
 /// The node as the admin server sees it. Used only on the control executor.
-pub trait Node {
+pub trait AdminNode {
     /// The node's current status. Cheap to call.
-    fn facts(&self) -> Facts;
+    fn facts(&self) -> NodeFacts;
 
     /// All addresses of the network interface that has `ip`.
-    fn addresses_beside(&self, ip: IpAddr) -> Vec<IpAddr>;
+    fn interface_addresses(&self, ip: IpAddr) -> Vec<IpAddr>;
 
     /// The Unix time in milliseconds.
     fn wall_ms(&self) -> u64;
@@ -42,66 +42,66 @@ pub trait Node {
     /// Yields to other tasks, including those with pending I/O events. Called between the chunks of
     /// a long response: a fast reader never blocks the producer, which would otherwise occupy the
     /// executor until the end.
-    fn rest(&self) -> Pending<()>;
+    fn yield_now(&self) -> Pending<()>;
 
     /// Takes the permit to hold a large response in memory. Returns `None` while another response
     /// has it.
-    fn whole_answer(&self) -> Option<WholeAnswer>;
+    fn large_response_permit(&self) -> Option<LargeResponsePermit>;
 
     /// The meta state that this node has applied. Must not be held across an `await`.
     fn meta(&self) -> Ref<'_, MetaState>;
 
     /// Queries one core in `0..facts().cores`. Fails after a timeout if the core does not respond.
-    fn ask(&self, core: CoreId, query: Query) -> Pending<Result<Answer, Unanswered>>;
+    fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>>;
 
     /// Runs a command on all cores of this node, and returns the number of affected connections.
-    fn order(&self, order: Order) -> Pending<Result<u64, Unanswered>>;
+    fn execute(&self, command: AdminCommand) -> Pending<Result<u64, QueryError>>;
 
     /// Makes some clients reconnect to another node, spread over a few seconds.
-    fn send_away(&self, departure: Departure);
+    fn move_clients(&self, departure: ClientMove);
 
     /// The cluster's state, or `None` on a standalone node.
     fn cluster(&self) -> Option<ClusterFacts>;
 
     /// A service's slot and its row in the slot table.
-    fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, Row)>;
+    fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, SlotRow)>;
 
     /// The counts of a cluster node, or `None` if it does not respond in time.
-    fn counts_of(&self, node: NodeId) -> Pending<Option<Counts>>;
+    fn counts_of(&self, node: NodeId) -> Pending<Option<CoreCounts>>;
 
     /// Another node's JSON answer to a query, or `None` if it does not respond in time.
-    fn digest_of(&self, node: NodeId, digest: Digest) -> Pending<Option<Vec<u8>>>;
+    fn query_peer(&self, node: NodeId, query: AdminPeerQuery) -> Pending<Option<Vec<u8>>>;
 
     /// Drains a cluster node, or lets it hold slots again.
-    fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), NotProposed>>;
+    fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>>;
 
     /// Starts or stops the meta role on a cluster node. The error is the reason for the operator.
-    fn change_meta(&self, node: NodeId, runs: bool) -> Pending<Result<(), String>>;
+    fn change_meta(&self, node: NodeId, runs_meta: bool) -> Pending<Result<(), String>>;
 
     /// Restarts the cluster from this node's state after a majority of meta nodes was permanently
     /// lost.
-    fn begin_anew(&self) -> Pending<Result<Resumed, String>>;
+    fn recover(&self) -> Pending<Result<RecoveryPoint, String>>;
 
     /// Commits a command durably and applies it. On success, `meta` and every core of this node
     /// reflect it.
-    fn propose(&self, command: MetaCommand) -> Pending<Result<Proposed, NotProposed>>;
+    fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>>;
 }
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposed {
+pub struct ProposalOutcome {
     /// Its effect on the meta state.
-    pub applied: Applied,
+    pub applied: AppliedCommand,
     /// The number of this node's connections that it affected.
-    pub met: u64,
+    pub affected: u64,
 }
 
 /// The node's single permit to hold a large response in memory, so that concurrent requests do not
 /// multiply the cost.
 #[derive(Clone, Debug, Default)]
-pub struct WholeAnswer(Rc<()>);
+pub struct LargeResponsePermit(Rc<()>);
 
-impl WholeAnswer {
+impl LargeResponsePermit {
     /// Takes the permit if it is free. Dropping the result releases it.
     pub fn take(&self) -> Option<Self> {
         (Rc::strong_count(&self.0) == 1).then(|| self.clone())
@@ -110,11 +110,11 @@ impl WholeAnswer {
 
 /// The node's status, available without querying a core.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct NodeFacts {
     /// The number of data cores.
     pub cores: u16,
     /// The node's lifecycle phase.
-    pub phase: Phase,
+    pub phase: NodePhase,
     /// The node's roles.
     pub roles: Roles,
     /// The node's data center.
@@ -124,30 +124,30 @@ pub struct Facts {
     /// The bound address of the Bolt listeners, with the actual port.
     pub bolt: SocketAddr,
     /// The address to give to clients instead, if one is configured.
-    pub advertise: Option<Advertise>,
+    pub advertise: Option<AdvertisedBolt>,
     /// The process start time, in Unix milliseconds.
     pub started_ms: u64,
     /// The reasons why the node is degraded although it serves.
-    pub troubles: Vec<String>,
+    pub degraded_reasons: Vec<String>,
     /// Settings that are accepted but risky or deprecated. They do not affect health.
     pub warnings: Arc<[String]>,
     /// The I/O runtime in use: `io_uring` or `epoll`.
     pub runtime: &'static str,
     /// The node's preference for new clients.
-    pub welcome: Welcome,
+    pub preference: DiscoveryPreference,
     /// The other nodes of the cluster.
-    pub others: Vec<NodeEntry>,
+    pub peers: Vec<NodeEntry>,
     /// The state of the meta role, on a meta node of a cluster.
     pub raft: Option<RaftFacts>,
     /// The state shared by the node's peer links, in a cluster.
-    pub cluster: Option<Arc<Local>>,
+    pub cluster: Option<Arc<LinkEndpoint>>,
     /// The expiry of the TLS certificate in Unix milliseconds, if there is one.
-    pub tls_ends_ms: Option<u64>,
+    pub tls_expires_ms: Option<u64>,
 }
 
 /// The configured address for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertise {
+pub struct AdvertisedBolt {
     /// A host name or IP address.
     pub host: String,
     /// `None` means the actual Bolt port.
@@ -156,7 +156,7 @@ pub struct Advertise {
 
 /// The lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum NodePhase {
     /// Some ports are not served yet.
     Starting,
     /// Serving clients.
@@ -179,17 +179,17 @@ pub struct NodeEntry {
     /// The number of client connections, if known.
     pub connections: Option<u64>,
     /// The node's preference for new clients.
-    pub welcome: Welcome,
+    pub preference: DiscoveryPreference,
 }
 
 /// How discovery ranks a session node among those that serve the same clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Welcome {
+pub enum DiscoveryPreference {
     /// The node has fewer clients than the others, so new clients should prefer it.
     First,
     /// No preference.
     #[default]
-    AsOthers,
+    Normal,
     /// The node is about to leave, so it is offered only if there is no other.
     Last,
 }
@@ -198,7 +198,7 @@ pub enum Welcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftFacts {
     /// Whether this node is the leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// Whether there is a leader and this node can participate.
     pub is_ready: bool,
 }
@@ -217,19 +217,19 @@ pub struct ClusterFacts {
     /// The number of recoveries from the loss of a meta majority.
     pub generation: u32,
     /// The index of the last committed log entry that this node received.
-    pub place: u64,
+    pub log_index: u64,
     /// The Raft leader.
     pub leader: Option<NodeId>,
     /// Whether this node is a member and has the current operator settings.
-    pub is_in_step: bool,
+    pub is_up_to_date: bool,
     /// All nodes.
     pub nodes: Vec<Listed>,
     /// A summary of the slot table. `None` until a data node has joined.
     pub slots: Option<SlotFacts>,
     /// The Raft state of this node, if it runs the meta role.
-    pub health: Option<Health>,
+    pub health: Option<RaftStatus>,
     /// The time from proposing a command on this node until it is applied here.
-    pub commits: Times,
+    pub commits: LatencyTotals,
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.
@@ -243,7 +243,7 @@ pub struct SlotFacts {
     /// The number of slots.
     pub count: usize,
     /// The target number of nodes per slot.
-    pub copies: usize,
+    pub replica_count: usize,
     /// The nodes that are being drained.
     pub leaving: Vec<NodeId>,
     /// The number of slots that are changing owner.
@@ -251,23 +251,23 @@ pub struct SlotFacts {
     /// The number of slots whose owner is still loading and does not push yet.
     pub incomplete: usize,
     /// The number of slots with a replica that is not in sync.
-    pub not_level: usize,
+    pub out_of_sync: usize,
     /// The number of slots with fewer replicas than the nodes could provide.
-    pub short: usize,
+    pub under_replicated: usize,
     /// For each node, the number of slots it owns and the number it replicates.
     pub held: BTreeMap<NodeId, (usize, usize)>,
 }
 
 /// A query that could not be completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unanswered {
+pub struct QueryError {
     /// The core that did not respond, if that is the cause.
     pub core: Option<CoreId>,
     /// The reason.
     pub why: String,
 }
 
-impl fmt::Display for Unanswered {
+impl fmt::Display for QueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.core {
             Some(core) => write!(f, "core {} did not respond: {}", core.0, self.why),
@@ -276,14 +276,14 @@ impl fmt::Display for Unanswered {
     }
 }
 
-impl std::error::Error for Unanswered {}
+impl std::error::Error for QueryError {}
 
 /// Why a command is not known to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotProposed {
+pub enum ProposalError {
     /// The meta state refused the command.
     #[error("{0}")]
-    Refused(Refusal),
+    Refused(MetaRefusal),
     /// The command could not be persisted, for the given reason, and was not applied.
     #[error("{0}")]
     NotStored(String),
@@ -292,5 +292,5 @@ pub enum NotProposed {
     NotCommitted(NotCommitted),
     /// The command was not processed in time.
     #[error("{0}")]
-    Unanswered(Unanswered),
+    NoResponse(QueryError),
 }

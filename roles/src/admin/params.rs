@@ -7,7 +7,7 @@ use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 use serde_json::Value;
 
-use super::reply::{Problem, check_type};
+use super::reply::{ApiError, check_type};
 
 /// Decoded parameter names and values.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
     /// Parses a query string. Never fails, because Java clients do not encode their values.
-    pub(crate) fn of_query(query: Option<&str>) -> Self {
+    pub(crate) fn from_query(query: Option<&str>) -> Self {
         let pairs = query
             .unwrap_or_default()
             .split('&')
@@ -24,12 +24,12 @@ impl Params {
     }
 
     /// Parses a form in the request body.
-    pub(crate) fn of_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, Problem> {
+    pub(crate) fn from_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
         check_type(headers, "application/x-www-form-urlencoded")?;
-        let body = std::str::from_utf8(body).map_err(|_| Problem::Body {
+        let body = std::str::from_utf8(body).map_err(|_| ApiError::Body {
             why: "is not valid UTF-8".into(),
         })?;
-        Ok(Self::of_query(Some(body)))
+        Ok(Self::from_query(Some(body)))
     }
 
     /// All parameters in request order.
@@ -41,20 +41,18 @@ impl Params {
     /// The first value of a parameter, trimmed. An empty value counts as absent, and so does
     /// `null`, which Java clients send for no value.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        let value = self.given(name)?.trim();
+        let value = self.raw(name)?.trim();
         (!value.is_empty() && value != "null").then_some(value)
     }
 
     /// The first value of a parameter, unmodified.
-    pub(super) fn given(&self, name: &str) -> Option<&str> {
+    pub(super) fn raw(&self, name: &str) -> Option<&str> {
         let mut pairs = self.pairs();
-        pairs
-            .find(|(known, _)| *known == name)
-            .map(|(_, value)| value)
+        pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 
-    pub(crate) fn required(&self, name: &'static str) -> Result<&str, Problem> {
-        self.value(name).ok_or(Problem::missing(name))
+    pub(crate) fn required(&self, name: &'static str) -> Result<&str, ApiError> {
+        self.value(name).ok_or(ApiError::missing(name))
     }
 }
 
@@ -95,13 +93,13 @@ fn hex(digit: u8) -> Option<u8> {
 
 /// Parses `dataId#@#instanceId#@#group`. A data id may contain the separator, so only the last two
 /// split.
-pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, Problem> {
+pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiError> {
     let mut parts = text.rsplitn(3, "#@#");
     match (parts.next(), parts.next(), parts.next()) {
         (Some(group), Some(instance_id), Some(data_id)) if !data_id.trim().is_empty() => {
             Ok(DataInfoId::new(data_id, instance_id, group))
         }
-        _ => Err(Problem::Parameter {
+        _ => Err(ApiError::Parameter {
             name,
             why: format!("must be dataId#@#instanceId#@#group, not {text:?}"),
         }),
@@ -109,10 +107,10 @@ pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId,
 }
 
 /// Parses a connection id: `ip:port` or, as in SOFARegistry 6.x, `ip:port_sessionIp:port`.
-pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, Problem> {
+pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
-    parsed.map_err(|_| Problem::Parameter {
+    parsed.map_err(|_| ApiError::Parameter {
         name,
         why: format!("must be ip:port, not {text:?}"),
     })
@@ -124,36 +122,36 @@ pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
 }
 
 /// Parses an IP address.
-pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, Problem> {
+pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
     let parsed = text.trim().parse::<IpAddr>();
     parsed
         .map(|ip| ip.to_canonical())
-        .map_err(|_| Problem::Parameter {
+        .map_err(|_| ApiError::Parameter {
             name,
             why: format!("must list IP addresses, not {text:?}"),
         })
 }
 
 /// Parses IP addresses separated by semicolons or commas.
-pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, Problem> {
+pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
     let parts = text
         .split([';', ','])
         .filter(|part| !part.trim().is_empty());
-    let ips: Result<Vec<IpAddr>, Problem> = parts.map(|part| ip(name, part)).collect();
+    let ips: Result<Vec<IpAddr>, ApiError> = parts.map(|part| ip(name, part)).collect();
     ips.and_then(|ips| bounded(name, ips))
 }
 
 /// Parses an application name. An empty name is an error, so that it cannot select all clients at
 /// an address by accident.
-pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
-    let wrong = |why: String| Err(Problem::Parameter { name, why });
+pub(super) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
+    let invalid = |why: String| Err(ApiError::Parameter { name, why });
     match text.trim() {
         "" => {
-            wrong("must name an application; omit it to select all clients at the address".into())
+            invalid("must name an application; omit it to select all clients at the address".into())
         }
         app if app.len() > limits::NAME_BYTES_MAX => {
             let limit = limits::NAME_BYTES_MAX;
-            wrong(format!(
+            invalid(format!(
                 "must be at most {limit} bytes long, not {}",
                 app.len()
             ))
@@ -163,10 +161,10 @@ pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
 }
 
 /// Checks the limit on addresses per request.
-pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Problem> {
+pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError> {
     let limit = limits::HTTP_ADDRESSES_MAX;
     if items.len() > limit {
-        Err(Problem::Parameter {
+        Err(ApiError::Parameter {
             name,
             why: format!("must list at most {limit} addresses, not {}", items.len()),
         })
@@ -176,9 +174,9 @@ pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Pr
 }
 
 /// Parses the body as JSON.
-pub(super) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, Problem> {
+pub(super) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
     check_type(headers, super::reply::JSON)?;
-    serde_json::from_slice(body).map_err(|error| Problem::Body {
+    serde_json::from_slice(body).map_err(|error| ApiError::Body {
         why: format!("is not JSON: {error}"),
     })
 }
@@ -188,8 +186,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_decoded_and_what_is_no_escape_stays() {
-        let params = Params::of_query(Some("a=x%23%40%23y&b=100%&c=%zz+%e4%bd%a0&c=second"));
+    fn values_are_decoded_and_invalid_escapes_are_kept() {
+        let params = Params::from_query(Some("a=x%23%40%23y&b=100%&c=%zz+%e4%bd%a0&c=second"));
 
         assert_eq!(params.value("a"), Some("x#@#y"));
         assert_eq!(params.value("b"), Some("100%"));
@@ -198,7 +196,7 @@ mod tests {
 
     #[test]
     fn null_and_empty_values_are_absent() {
-        let params = Params::of_query(Some("env=null&instanceId=&zone=%20&flag"));
+        let params = Params::from_query(Some("env=null&instanceId=&zone=%20&flag"));
 
         for name in ["env", "instanceId", "zone", "flag", "missing"] {
             assert_eq!(params.value(name), None, "{name}");

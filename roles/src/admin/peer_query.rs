@@ -7,14 +7,14 @@
 use std::net::SocketAddr;
 
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::Sought;
+use rollcall_core::protocol::dns::NameSearch;
 use serde::{Deserialize, Serialize};
 
 /// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Digest {
+pub enum AdminPeerQuery {
     /// A service's registrations on the peer's connections.
-    Registrations(Kinds, DataInfoId),
+    Registrations(RegistrationKinds, DataInfoId),
     /// A service with all its publishers, if the peer stores it.
     Datum(DataInfoId),
     /// The names of the peer's services that have publishers, in the tenant and group of this id.
@@ -22,12 +22,12 @@ pub enum Digest {
     /// The peer's part of a survey.
     Console(Survey),
     /// The peer's services that match these DNS names.
-    Named(Vec<Sought>),
+    Named(Vec<NameSearch>),
 }
 
 /// The kinds of registrations to include.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Kinds {
+pub struct RegistrationKinds {
     pub(super) subscribers: bool,
     pub(super) watchers: bool,
     pub(super) publishers: bool,
@@ -37,11 +37,11 @@ pub struct Kinds {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Survey {
     /// One page of services.
-    Services(Search),
+    Services(ServiceFilter),
     /// The publishers and subscribers of one service.
     Service(DataInfoId),
     /// One page of client connections.
-    Connections(Wanted),
+    Connections(ConnectionFilter),
     /// The most frequently changing services whose names contain this text.
     Busiest(String),
     /// The number of subscribers of each of these services.
@@ -52,7 +52,7 @@ pub enum Survey {
 
 /// Selects a page of services.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Search {
+pub struct ServiceFilter {
     /// A case-insensitive substring of the name.
     pub(super) named: String,
     /// The page starts after this id.
@@ -61,11 +61,11 @@ pub struct Search {
 
 /// Selects a page of connections. An empty field matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct ConnectionFilter {
     /// An address, with or without a port, or a prefix of one.
     pub(super) address: String,
     /// The application name.
-    pub(super) app: Text,
+    pub(super) app: TextMatch,
     pub(super) zone: String,
     pub(super) protocol: String,
     /// The page starts after this address.
@@ -74,12 +74,12 @@ pub struct Wanted {
 
 /// A case-insensitive substring, or an exact value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Text {
+pub(super) enum TextMatch {
     Part(String),
     Whole(String),
 }
 
-impl Default for Text {
+impl Default for TextMatch {
     fn default() -> Self {
         Self::Part(String::new())
     }

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
-use rollcall_core::meta::Refusal;
-use rollcall_io::http::{Body, Interrupted, Response};
+use rollcall_core::meta::MetaRefusal;
+use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde::Serialize;
 
-use super::node::{NotProposed, Unanswered};
+use super::node::{ProposalError, QueryError};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain";
 
 /// The content types that a route can return, for checking the `Accept` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Makes {
+pub(crate) enum Produces {
     Json,
     Text,
     /// Text that is labelled as JSON, as in SOFARegistry 5.4.2, unless the client accepts only
@@ -26,7 +26,7 @@ pub(crate) enum Makes {
     Anything,
 }
 
-impl Makes {
+impl Produces {
     fn types(self) -> &'static [&'static str] {
         match self {
             Self::Json => &[JSON],
@@ -39,14 +39,14 @@ impl Makes {
 
 /// The format of `Result` and `CommonResponse` in SOFARegistry 5.4.2.
 #[derive(Serialize)]
-pub(super) struct Outcome<'a> {
+pub(super) struct CommonResponse<'a> {
     pub(super) success: bool,
     pub(super) message: Option<&'a str>,
 }
 
 /// The format of `GenericResponse` in SOFARegistry 6.x.
 #[derive(Serialize)]
-pub(super) struct OutcomeWith<'a, T> {
+pub(super) struct GenericResponse<'a, T> {
     pub(super) success: bool,
     pub(super) message: Option<&'a str>,
     pub(super) data: T,
@@ -54,15 +54,15 @@ pub(super) struct OutcomeWith<'a, T> {
 
 /// Why a request failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Problem {
+pub(crate) enum ApiError {
     #[error("no such path on this port: {path}")]
     NotFound { path: String },
     #[error("method not allowed; allowed methods: {allow}")]
     MethodNotAllowed { allow: String },
-    #[error("this path returns {}; change the Accept header", .makes.join(" or "))]
-    NotAcceptable { makes: &'static [&'static str] },
-    #[error("the Content-Type must be {takes}")]
-    UnsupportedType { takes: &'static str },
+    #[error("this path returns {}; change the Accept header", .available.join(" or "))]
+    NotAcceptable { available: &'static [&'static str] },
+    #[error("the Content-Type must be {expected}")]
+    UnsupportedType { expected: &'static str },
     #[error("parameter {name} {why}")]
     Parameter { name: &'static str, why: String },
     #[error("{why}")]
@@ -76,12 +76,12 @@ pub(crate) enum Problem {
     #[error("{why}")]
     Misdirected { why: &'static str },
     #[error("too many failed authentication attempts from this address; try again in {} s", .wait.as_secs() + 1)]
-    TooOften { wait: Duration },
+    TooManyAttempts { wait: Duration },
     #[error("{why}")]
     Unavailable { why: String },
 }
 
-impl Problem {
+impl ApiError {
     pub(crate) fn missing(name: &'static str) -> Self {
         Self::Parameter {
             name,
@@ -101,14 +101,14 @@ impl Problem {
             Self::Unauthorized { .. } => StatusCode::UNAUTHORIZED,
             Self::Forbidden { .. } => StatusCode::FORBIDDEN,
             Self::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
-            Self::TooOften { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooManyAttempts { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
-    pub(super) fn into_response(self) -> Response {
+    pub(super) fn into_response(self) -> HttpResponse {
         let message = self.to_string();
-        let outcome = Outcome {
+        let outcome = CommonResponse {
             success: false,
             message: Some(&message),
         };
@@ -120,7 +120,7 @@ impl Problem {
             Self::Unauthorized { .. } => {
                 Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")))
             }
-            Self::TooOften { wait } => Some((RETRY_AFTER, (wait.as_secs() + 1).into())),
+            Self::TooManyAttempts { wait } => Some((RETRY_AFTER, (wait.as_secs() + 1).into())),
             _ => None,
         };
         if let Some((name, value)) = header {
@@ -130,27 +130,27 @@ impl Problem {
     }
 
     /// The response to an OPTIONS request: 204 with the allowed methods if the path exists.
-    pub(super) fn into_options(self) -> Response {
-        let is_known = matches!(self, Self::MethodNotAllowed { .. });
+    pub(super) fn into_options(self) -> HttpResponse {
+        let path_exists = matches!(self, Self::MethodNotAllowed { .. });
         let mut response = self.into_response();
-        if is_known {
+        if path_exists {
             *response.status_mut() = StatusCode::NO_CONTENT;
-            *response.body_mut() = Body::empty();
+            *response.body_mut() = HttpBody::empty();
             response.headers_mut().remove(CONTENT_TYPE);
         }
         response
     }
 }
 
-impl From<Unanswered> for Problem {
-    fn from(unanswered: Unanswered) -> Self {
+impl From<QueryError> for ApiError {
+    fn from(error: QueryError) -> Self {
         Self::Unavailable {
-            why: unanswered.to_string(),
+            why: error.to_string(),
         }
     }
 }
 
-impl From<Interrupted> for Problem {
+impl From<Interrupted> for ApiError {
     fn from(interrupted: Interrupted) -> Self {
         Self::Unavailable {
             why: interrupted.to_string(),
@@ -159,27 +159,27 @@ impl From<Interrupted> for Problem {
 }
 
 /// A response with a complete body.
-pub(crate) fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> Response {
-    typed_body(content_type, Body::whole(body))
+pub(crate) fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> HttpResponse {
+    typed_body(content_type, HttpBody::whole(body))
 }
 
-pub(crate) fn typed_body(content_type: &'static str, body: Body) -> Response {
-    let mut response = Response::new(body);
+pub(crate) fn typed_body(content_type: &'static str, body: HttpBody) -> HttpResponse {
+    let mut response = HttpResponse::new(body);
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-pub(crate) fn text(body: impl Into<bytes::Bytes>) -> Response {
+pub(crate) fn text(body: impl Into<bytes::Bytes>) -> HttpResponse {
     typed(TEXT, body)
 }
 
-pub(crate) fn json(value: &impl Serialize) -> Response {
+pub(crate) fn json(value: &impl Serialize) -> HttpResponse {
     json_with(StatusCode::OK, value)
 }
 
-pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> Response {
+pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> HttpResponse {
     let body = serde_json::to_vec(value).expect("strings, numbers and lists always serialize");
     let mut response = typed(JSON, body);
     *response.status_mut() = status;
@@ -187,91 +187,96 @@ pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> Response 
 }
 
 /// `{"success":true,"message":null}`: the response to a successful change on the meta port.
-pub(super) fn success() -> Response {
-    json(&Outcome {
+pub(super) fn success() -> HttpResponse {
+    json(&CommonResponse {
         success: true,
         message: None,
     })
 }
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
-pub(super) fn refused(why: &str) -> Response {
-    let outcome = Outcome {
+pub(super) fn refused(why: &str) -> HttpResponse {
+    let outcome = CommonResponse {
         success: false,
         message: Some(why),
     };
-    with_note(json(&outcome), Came::Refused(why.to_owned()))
+    with_result(json(&outcome), ChangeResult::Refused(why.to_owned()))
 }
 
 /// The result of a change, attached to its response. A response without one means that the change
 /// was applied and affected no clients.
 #[derive(Clone)]
-pub(crate) enum Came {
+pub(crate) enum ChangeResult {
     /// Applied to this many connections and recovered publishers awaiting their client.
-    Met(u64),
+    Applied(u64),
     /// Refused for this reason.
     Refused(String),
 }
 
 /// Attaches the result for the audit log and the console. It is not sent to the client.
-pub(super) fn with_note(mut response: Response, came: Came) -> Response {
-    response.extensions_mut().insert(came);
+pub(super) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
+    response.extensions_mut().insert(result);
     response
 }
 
 /// Splits the result of a proposal: a refusal becomes a normal response, and any other failure an
 /// error.
-pub(super) fn of_command<T>(result: Result<T, NotProposed>) -> Result<Result<T, Refusal>, Problem> {
+pub(super) fn split_refusal<T>(
+    result: Result<T, ProposalError>,
+) -> Result<Result<T, MetaRefusal>, ApiError> {
     match result {
         Ok(applied) => Ok(Ok(applied)),
-        Err(NotProposed::Refused(refusal)) => Ok(Err(refusal)),
-        Err(NotProposed::NotStored(why)) => Err(Problem::Unavailable { why }),
-        Err(NotProposed::NotCommitted(why)) => Err(Problem::Unavailable {
+        Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
+        Err(ProposalError::NotCommitted(why)) => Err(ApiError::Unavailable {
             why: why.to_string(),
         }),
-        Err(NotProposed::Unanswered(unanswered)) => Err(unanswered.into()),
+        Err(ProposalError::NoResponse(error)) => Err(error.into()),
     }
 }
 
 /// Checks that the client accepts the route's content type. Without an `Accept` header it accepts
 /// all.
-pub(super) fn check_accept(headers: &HeaderMap, makes: Makes) -> Result<(), Problem> {
-    let types = makes.types();
-    let is_wanted = |header: &HeaderValue| {
+pub(super) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiError> {
+    let types = produces.types();
+    let is_accepted = |header: &HeaderValue| {
         let text = header.to_str().unwrap_or("*/*");
-        text.split(',')
-            .any(|range| types.iter().any(|made| takes(range, made)))
+        text.split(',').any(|range| {
+            types
+                .iter()
+                .any(|media_type| range_covers(range, media_type))
+        })
     };
     let mut accepts = headers.get_all(ACCEPT).iter().peekable();
-    if types.is_empty() || accepts.peek().is_none() || accepts.any(is_wanted) {
+    if types.is_empty() || accepts.peek().is_none() || accepts.any(is_accepted) {
         return Ok(());
     }
-    Err(Problem::NotAcceptable { makes: types })
+    Err(ApiError::NotAcceptable { available: types })
 }
 
 /// Whether the client does not accept JSON.
 pub(super) fn wants_text(headers: &HeaderMap) -> bool {
-    check_accept(headers, Makes::Json).is_err()
+    check_accept(headers, Produces::Json).is_err()
 }
 
 /// Whether a media range such as `text/*;q=0.8` covers a type.
-fn takes(range: &str, made: &str) -> bool {
+fn range_covers(range: &str, media_type: &str) -> bool {
     let mut parts = range.split(';').map(str::trim);
-    let wanted = parts.next().unwrap_or_default();
+    let media_range = parts.next().unwrap_or_default();
     let is_refused = parts.any(|part| matches!(part, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"));
-    let covers = match wanted.split_once('/') {
+    let covers = match media_range.split_once('/') {
         Some(("*", "*")) => true,
-        Some((kind, "*")) => made
+        Some((kind, "*")) => media_type
             .split('/')
             .next()
-            .is_some_and(|made| made.eq_ignore_ascii_case(kind)),
-        _ => wanted.eq_ignore_ascii_case(made),
+            .is_some_and(|media_type| media_type.eq_ignore_ascii_case(kind)),
+        _ => media_range.eq_ignore_ascii_case(media_type),
     };
     covers && !is_refused
 }
 
 /// Checks the request's `Content-Type`. A request without one passes.
-pub(super) fn check_type(headers: &HeaderMap, takes: &'static str) -> Result<(), Problem> {
+pub(super) fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
     let Some(given) = headers.get(CONTENT_TYPE) else {
         return Ok(());
     };
@@ -282,10 +287,10 @@ pub(super) fn check_type(headers: &HeaderMap, takes: &'static str) -> Result<(),
         .next()
         .unwrap_or_default()
         .trim();
-    if given.eq_ignore_ascii_case(takes) {
+    if given.eq_ignore_ascii_case(expected) {
         Ok(())
     } else {
-        Err(Problem::UnsupportedType { takes })
+        Err(ApiError::UnsupportedType { expected })
     }
 }
 
@@ -293,23 +298,23 @@ pub(super) fn check_type(headers: &HeaderMap, takes: &'static str) -> Result<(),
 mod tests {
     use super::*;
 
-    fn is_accepted(accept: &str, makes: Makes) -> bool {
+    fn is_accepted(accept: &str, produces: Produces) -> bool {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, accept.parse().expect("a header value"));
-        check_accept(&headers, makes).is_ok()
+        check_accept(&headers, produces).is_ok()
     }
 
     #[test]
-    fn what_a_client_accepts_is_respected() {
-        assert!(is_accepted("*/*", Makes::Json));
+    fn the_accept_header_is_respected() {
+        assert!(is_accepted("*/*", Produces::Json));
         assert!(is_accepted(
             "text/html, application/json;q=0.5",
-            Makes::Json
+            Produces::Json
         ));
-        assert!(is_accepted("text/*", Makes::Text));
-        assert!(is_accepted("text/html,*/*;q=0.8", Makes::Text));
-        assert!(!is_accepted("text/html", Makes::Json));
-        assert!(!is_accepted("application/json;q=0", Makes::Json));
-        assert!(is_accepted("text/html", Makes::Anything));
+        assert!(is_accepted("text/*", Produces::Text));
+        assert!(is_accepted("text/html,*/*;q=0.8", Produces::Text));
+        assert!(!is_accepted("text/html", Produces::Json));
+        assert!(!is_accepted("application/json;q=0", Produces::Json));
+        assert!(is_accepted("text/html", Produces::Anything));
     }
 }

@@ -3,7 +3,7 @@
 mod console;
 
 use hyper::Method;
-use rollcall_core::auth::Power;
+use rollcall_core::auth::AdminRole;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
@@ -11,10 +11,10 @@ use rollcall_io::http::Urgency;
 use super::Role;
 use super::endpoint::Endpoint::{Data, Discovery, Meta, Session};
 use super::endpoint::{
-    Change, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, Move, SessionEndpoint, Turn,
-    View,
+    AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, NacosMove,
+    NacosView, SessionEndpoint,
 };
-use super::reply::{Makes, Problem};
+use super::reply::{ApiError, Produces};
 
 /// An entry of a route table.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Route {
     pub(super) method: Method,
     /// The path pattern. At most one segment is `{…}`, which matches any non-empty segment.
     pub(super) path: &'static str,
-    pub(super) makes: Makes,
+    pub(super) produces: Produces,
     pub(super) urgency: Urgency,
     pub(super) endpoint: Endpoint,
 }
@@ -30,30 +30,30 @@ pub(super) struct Route {
 impl Route {
     /// Whether the route changes something. Such requests need permission, are audited, and are
     /// never triggered by HEAD.
-    pub(super) fn changes(&self) -> bool {
+    pub(super) fn is_change(&self) -> bool {
         matches!(self.endpoint, Endpoint::Change(_))
     }
 
     /// The admin role that the route requires.
-    pub(super) fn needs(&self) -> Power {
+    pub(super) fn required_role(&self) -> AdminRole {
         match self.endpoint {
-            Endpoint::Change(change) => change.needs(),
-            _ if self.urgency == Urgency::Vital => Power::Nothing,
-            _ => Power::Read,
+            Endpoint::Change(change) => change.required_role(),
+            _ if self.urgency == Urgency::Vital => AdminRole::Nothing,
+            _ => AdminRole::Read,
         }
     }
 }
 
 /// A route and the segment that matched its `{…}`.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct RouteMatch {
     pub(super) route: &'static Route,
     pub(super) capture: String,
 }
 
 /// Finds a request's route. A trailing slash is ignored, and HEAD matches GET routes that change
 /// nothing.
-pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Problem> {
+pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<RouteMatch, ApiError> {
     let trimmed = path
         .strip_suffix('/')
         .filter(|path| !path.is_empty())
@@ -63,9 +63,9 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Pro
         let Some(capture) = capture(route.path, trimmed) else {
             continue;
         };
-        let answers_head = route.method == Method::GET && !route.changes();
+        let answers_head = route.method == Method::GET && !route.is_change();
         if route.method == *method || (answers_head && *method == Method::HEAD) {
-            return Ok(Found {
+            return Ok(RouteMatch {
                 route,
                 capture: capture.to_owned(),
             });
@@ -76,11 +76,11 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Pro
         }
     }
     if allowed.is_empty() {
-        Err(Problem::NotFound {
+        Err(ApiError::NotFound {
             path: path.to_owned(),
         })
     } else {
-        Err(Problem::MethodNotAllowed {
+        Err(ApiError::MethodNotAllowed {
             allow: allowed.join(", "),
         })
     }
@@ -112,51 +112,51 @@ pub(super) fn all(role: Role) -> Vec<&'static Route> {
 }
 
 fn table(role: Role) -> [&'static [Route]; 5] {
-    let (pages, deeds) = (console::PAGES, console::DEEDS);
+    let (pages, actions) = (console::PAGES, console::ACTIONS);
     match role {
-        Role::Session => [SESSION, SESSION_COMMON, NACOS, pages, deeds],
-        Role::Meta => [META, META_COMMON, &[], pages, deeds],
-        Role::Data => [DATA, DATA_COMMON, &[], pages, deeds],
+        Role::Session => [SESSION, SESSION_COMMON, NACOS, pages, actions],
+        Role::Meta => [META, META_COMMON, &[], pages, actions],
+        Role::Data => [DATA, DATA_COMMON, &[], pages, actions],
     }
 }
 
-const fn get(path: &'static str, makes: Makes, endpoint: Endpoint) -> Route {
+const fn get(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
     Route {
         method: Method::GET,
         path,
-        makes,
+        produces,
         urgency: Urgency::Ordinary,
         endpoint,
     }
 }
 
 /// A route for clients and probes, which must be served even when the port is overloaded.
-const fn vital(path: &'static str, makes: Makes, endpoint: Endpoint) -> Route {
+const fn vital(path: &'static str, produces: Produces, endpoint: Endpoint) -> Route {
     Route {
         method: Method::GET,
         path,
-        makes,
+        produces,
         urgency: Urgency::Vital,
         endpoint,
     }
 }
 
 /// A read-only POST route, whose parameters are in the body.
-const fn ask(path: &'static str, endpoint: Endpoint) -> Route {
+const fn post_query(path: &'static str, endpoint: Endpoint) -> Route {
     Route {
         method: Method::POST,
         path,
-        makes: Makes::Json,
+        produces: Produces::Json,
         urgency: Urgency::Ordinary,
         endpoint,
     }
 }
 
-const fn change(method: Method, path: &'static str, change: Change) -> Route {
+const fn change(method: Method, path: &'static str, change: AdminChange) -> Route {
     Route {
         method,
         path,
-        makes: Makes::Json,
+        produces: Produces::Json,
         urgency: Urgency::Ordinary,
         endpoint: Endpoint::Change(change),
     }
@@ -164,51 +164,67 @@ const fn change(method: Method, path: &'static str, change: Change) -> Route {
 
 const fn common(role: Role) -> [Route; 26] {
     [
-        vital("/health/check", Makes::Json, Endpoint::Health(role)),
-        vital("/livez", Makes::Anything, Endpoint::Alive),
-        vital("/readyz", Makes::Anything, Endpoint::Ready(role)),
-        get("/version", Makes::Text, Endpoint::Version),
-        vital("/metrics", Makes::Anything, Endpoint::Metrics),
-        get("/api/links", Makes::Json, Endpoint::Links),
-        get("/api/cluster", Makes::Json, Endpoint::Cluster),
-        get("/api/servers/slot", Makes::Json, Endpoint::Slot),
-        get("/api/load", Makes::Json, Endpoint::Load),
-        get("/api/services/busiest", Makes::Json, Endpoint::Busiest),
+        vital("/health/check", Produces::Json, Endpoint::Health(role)),
+        vital("/livez", Produces::Anything, Endpoint::Alive),
+        vital("/readyz", Produces::Anything, Endpoint::Ready(role)),
+        get("/version", Produces::Text, Endpoint::Version),
+        vital("/metrics", Produces::Anything, Endpoint::Metrics),
+        get("/api/links", Produces::Json, Endpoint::Links),
+        get("/api/cluster", Produces::Json, Endpoint::Cluster),
+        get("/api/servers/slot", Produces::Json, Endpoint::Slot),
+        get("/api/load", Produces::Json, Endpoint::Load),
+        get("/api/services/busiest", Produces::Json, Endpoint::Busiest),
         change(
             Method::POST,
             "/api/cluster/drain",
-            Change::Node(NodeState::Leaving),
+            AdminChange::Node(NodeState::Leaving),
         ),
         change(
             Method::POST,
             "/api/cluster/undrain",
-            Change::Node(NodeState::Working),
+            AdminChange::Node(NodeState::Working),
         ),
-        change(Method::POST, "/api/cluster/meta/add", Change::RunMeta(true)),
+        change(
+            Method::POST,
+            "/api/cluster/meta/add",
+            AdminChange::RunMeta(true),
+        ),
         change(
             Method::POST,
             "/api/cluster/meta/remove",
-            Change::RunMeta(false),
+            AdminChange::RunMeta(false),
         ),
-        change(Method::POST, "/api/cluster/meta/recover", Change::BeginAnew),
-        change(Method::POST, "/api/cluster/copies", Change::Copies),
-        get("/api/access", Makes::Json, Endpoint::Keys),
-        change(Method::POST, "/api/access/add", Change::AddKey),
-        change(Method::POST, "/api/access/remove", Change::RemoveKey),
-        get("/api/centers", Makes::Json, Endpoint::Centers),
-        change(Method::POST, "/api/centers/add", Change::AddCenter),
-        change(Method::POST, "/api/centers/remove", Change::RemoveCenter),
-        get("/api/operators", Makes::Json, Endpoint::Backup),
-        change(Method::POST, "/api/operators", Change::PutBack),
+        change(
+            Method::POST,
+            "/api/cluster/meta/recover",
+            AdminChange::Recover,
+        ),
+        change(
+            Method::POST,
+            "/api/cluster/copies",
+            AdminChange::ReplicaCount,
+        ),
+        get("/api/access", Produces::Json, Endpoint::Keys),
+        change(Method::POST, "/api/access/add", AdminChange::AddKey),
+        change(Method::POST, "/api/access/remove", AdminChange::RemoveKey),
+        get("/api/centers", Produces::Json, Endpoint::Centers),
+        change(Method::POST, "/api/centers/add", AdminChange::AddCenter),
+        change(
+            Method::POST,
+            "/api/centers/remove",
+            AdminChange::RemoveCenter,
+        ),
+        get("/api/operators", Produces::Json, Endpoint::Backup),
+        change(Method::POST, "/api/operators", AdminChange::Restore),
         change(
             Method::POST,
             "/api/cluster/moves/pause",
-            Change::Turn(&[Switch::SlotMoves], false),
+            AdminChange::SetSwitches(&[Switch::SlotMoves], false),
         ),
         change(
             Method::POST,
             "/api/cluster/moves/resume",
-            Change::Turn(&[Switch::SlotMoves], true),
+            AdminChange::SetSwitches(&[Switch::SlotMoves], true),
         ),
     ]
 }
@@ -219,221 +235,231 @@ static DATA_COMMON: &[Route] = &common(Role::Data);
 
 /// The admin routes of Nacos versions 2 and 3.
 static NACOS: &[Route] = &[
-    view("/nacos/v2/core/loader/current", View::Current),
-    view("/nacos/v2/core/loader/cluster", View::Cluster),
-    away(
+    view("/nacos/v2/core/loader/current", NacosView::Current),
+    view("/nacos/v2/core/loader/cluster", NacosView::Cluster),
+    move_clients(
         Method::GET,
         "/nacos/v2/core/loader/reloadCurrent",
-        Move::DownTo,
+        NacosMove::DownTo,
     ),
-    away(Method::GET, "/nacos/v2/core/loader/reloadClient", Move::One),
-    away(
+    move_clients(
+        Method::GET,
+        "/nacos/v2/core/loader/reloadClient",
+        NacosMove::One,
+    ),
+    move_clients(
         Method::GET,
         "/nacos/v2/core/loader/smartReloadCluster",
-        Move::ToShare,
+        NacosMove::ToShare,
     ),
-    view("/nacos/v2/ns/client", View::Client),
-    view("/nacos/v2/ns/client/list", View::Clients),
-    view("/nacos/v2/ns/client/publish/list", View::PublishedBy),
-    view("/nacos/v2/ns/client/subscribe/list", View::SubscribedBy),
+    view("/nacos/v2/ns/client", NacosView::Client),
+    view("/nacos/v2/ns/client/list", NacosView::Clients),
+    view("/nacos/v2/ns/client/publish/list", NacosView::PublishedBy),
+    view(
+        "/nacos/v2/ns/client/subscribe/list",
+        NacosView::SubscribedBy,
+    ),
     view(
         "/nacos/v2/ns/client/service/publisher/list",
-        View::PublishersOf,
+        NacosView::PublishersOf,
     ),
     view(
         "/nacos/v2/ns/client/service/subscriber/list",
-        View::SubscribersOf,
+        NacosView::SubscribersOf,
     ),
-    view("/nacos/v3/admin/core/loader/current", View::Current),
-    view("/nacos/v3/admin/core/loader/cluster", View::Cluster),
-    away(
+    view("/nacos/v3/admin/core/loader/current", NacosView::Current),
+    view("/nacos/v3/admin/core/loader/cluster", NacosView::Cluster),
+    move_clients(
         Method::POST,
         "/nacos/v3/admin/core/loader/reloadCurrent",
-        Move::DownTo,
+        NacosMove::DownTo,
     ),
-    away(
+    move_clients(
         Method::POST,
         "/nacos/v3/admin/core/loader/reloadClient",
-        Move::One,
+        NacosMove::One,
     ),
-    away(
+    move_clients(
         Method::POST,
         "/nacos/v3/admin/core/loader/smartReloadCluster",
-        Move::ToShare,
+        NacosMove::ToShare,
     ),
-    view("/nacos/v3/admin/ns/client", View::Client),
-    view("/nacos/v3/admin/ns/client/list", View::Clients),
-    view("/nacos/v3/admin/ns/client/publish/list", View::PublishedBy),
+    view("/nacos/v3/admin/ns/client", NacosView::Client),
+    view("/nacos/v3/admin/ns/client/list", NacosView::Clients),
+    view(
+        "/nacos/v3/admin/ns/client/publish/list",
+        NacosView::PublishedBy,
+    ),
     view(
         "/nacos/v3/admin/ns/client/subscribe/list",
-        View::SubscribedBy,
+        NacosView::SubscribedBy,
     ),
     view(
         "/nacos/v3/admin/ns/client/service/publisher/list",
-        View::PublishersOf,
+        NacosView::PublishersOf,
     ),
     view(
         "/nacos/v3/admin/ns/client/service/subscriber/list",
-        View::SubscribersOf,
+        NacosView::SubscribersOf,
     ),
 ];
 
-const fn view(path: &'static str, view: View) -> Route {
-    get(path, Makes::Json, Session(SessionEndpoint::Nacos(view)))
+const fn view(path: &'static str, view: NacosView) -> Route {
+    get(path, Produces::Json, Session(SessionEndpoint::Nacos(view)))
 }
 
-const fn away(method: Method, path: &'static str, which: Move) -> Route {
+const fn move_clients(method: Method, path: &'static str, which: NacosMove) -> Route {
     Route {
         method,
         path,
-        makes: Makes::Anything,
+        produces: Produces::Anything,
         urgency: Urgency::Ordinary,
-        endpoint: Endpoint::Change(Change::SendAway(which)),
+        endpoint: Endpoint::Change(AdminChange::MoveClients(which)),
     }
 }
 
 /// Whether a path requested on the Nacos port belongs to the admin API.
-pub(crate) fn is_for_operators(path: &str) -> bool {
+pub(crate) fn is_nacos_admin_path(path: &str) -> bool {
     NACOS.iter().any(|route| route.path == path)
 }
 
 static SESSION: &[Route] = &[
     vital(
         "/api/servers/query",
-        Makes::Text,
+        Produces::Text,
         Discovery(DiscoveryEndpoint::Servers),
     ),
     vital(
         "/api/servers/query.json",
-        Makes::Json,
+        Produces::Json,
         Discovery(DiscoveryEndpoint::ServersJson),
     ),
     vital(
         "/api/servers/queryWithWeight",
-        Makes::Text,
+        Produces::Text,
         Discovery(DiscoveryEndpoint::ServersWithWeight),
     ),
     vital(
         "/api/servers/dataCenter",
-        Makes::Json,
+        Produces::Json,
         Discovery(DiscoveryEndpoint::ServersOfDataCenter),
     ),
     vital(
         "/api/servers/alive",
-        Makes::Anything,
+        Produces::Anything,
         Discovery(DiscoveryEndpoint::ServersAlive),
     ),
     vital(
         "/api/servers/connectionNum",
-        Makes::Text,
+        Produces::Text,
         Discovery(DiscoveryEndpoint::ConnectionNumber),
     ),
     change(
         Method::POST,
         "/api/clients/off",
-        Change::Connections(Turn::Off),
+        AdminChange::Connections(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clients/on",
-        Change::Connections(Turn::On),
+        AdminChange::Connections(ClientAction::Enable),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOff",
-        Change::ClientsHere(Turn::Off),
+        AdminChange::LocalClients(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOpen",
-        Change::ClientsHere(Turn::On),
+        AdminChange::LocalClients(ClientAction::Enable),
     ),
     change(
         Method::POST,
         "/api/clientManager/zone/clientOff",
-        Change::ClientsHere(Turn::Off),
+        AdminChange::LocalClients(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/zone/clientOpen",
-        Change::ClientsHere(Turn::On),
+        AdminChange::LocalClients(ClientAction::Enable),
     ),
-    ask(
+    post_query(
         "/api/clientManager/zone/queryClientOff",
-        Endpoint::ClientsOffOfZone,
+        Endpoint::ClientsOffByZone,
     ),
     change(
         Method::POST,
         "/api/clientManager/persistence/clientOff",
-        Change::ClientsVersioned(Turn::Off),
+        AdminChange::ClientsVersioned(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/persistence/clientOpen",
-        Change::ClientsVersioned(Turn::On),
+        AdminChange::ClientsVersioned(ClientAction::Enable),
     ),
     get(
         "/api/clientManager/persistence/query",
-        Makes::Json,
+        Produces::Json,
         Endpoint::ClientsOffQuery,
     ),
     get(
         "/digest/data/count",
-        Makes::Either,
+        Produces::Either,
         Session(SessionEndpoint::Count),
     ),
     get(
         "/digest/data/queryPublisher",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::Publishers),
     ),
     get(
         "/digest/data/zone/queryPublisher",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::Publishers),
     ),
     get(
         "/digest/pushSwitch",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::PushSwitch),
     ),
     get(
         "/digest/getDataInfoIdList",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::Ids),
     ),
     get(
         "/digest/checkSumDataInfoIdList",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::IdsChecksum),
     ),
     get(
         "/digest/{type}/getDataInfoIdListGroupByCount",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::IdsByCount),
     ),
     get(
         "/digest/{type}/data/query",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::RegistrationsById),
     ),
-    ask(
+    post_query(
         "/digest/{type}/connect/query",
         Session(SessionEndpoint::RegistrationsByConnection),
     ),
     get(
         "/digest/{type}/serverList/query",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::ServerList),
     ),
     get(
         "/connections/query",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::Connections),
     ),
     get(
         "/connections/details",
-        Makes::Json,
+        Produces::Json,
         Session(SessionEndpoint::ConnectionDetails),
     ),
 ];
@@ -441,36 +467,36 @@ static SESSION: &[Route] = &[
 static DATA: &[Route] = &[
     get(
         "/digest/datum/query",
-        Makes::Json,
+        Produces::Json,
         Data(DataEndpoint::Datum),
     ),
-    ask(
+    post_query(
         "/digest/connect/query",
         Data(DataEndpoint::StoredByConnection),
     ),
     get(
         "/digest/datum/count",
-        Makes::Either,
+        Produces::Either,
         Data(DataEndpoint::DatumCount),
     ),
     get(
         "/digest/datum/getDataInfoIdList",
-        Makes::Json,
+        Produces::Json,
         Data(DataEndpoint::DatumIds),
     ),
     get(
         "/digest/{type}/serverList/query",
-        Makes::Json,
+        Produces::Json,
         Data(DataEndpoint::ServerList),
     ),
     get(
         "/datum/api/getDatumSizes",
-        Makes::Json,
+        Produces::Json,
         Data(DataEndpoint::DatumSizes),
     ),
     get(
         "/datum/api/summary/query",
-        Makes::Json,
+        Produces::Json,
         Data(DataEndpoint::DatumSummary),
     ),
 ];
@@ -480,102 +506,106 @@ const RENEW_SWITCHES: &[Switch] = &[Switch::SessionRenew, Switch::DatumExpire];
 static META: &[Route] = &[
     get(
         "/digest/{type}/node/query",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::Nodes),
     ),
-    get("/manage/queryPeer", Makes::Json, Meta(MetaEndpoint::Peers)),
-    change(Method::POST, "/manage/changePeer", Change::SetPeers),
-    change(Method::POST, "/manage/resetPeer", Change::ResetPeers),
-    change(Method::POST, "/manage/removePeer", Change::RemovePeers),
+    get(
+        "/manage/queryPeer",
+        Produces::Json,
+        Meta(MetaEndpoint::Peers),
+    ),
+    change(Method::POST, "/manage/changePeer", AdminChange::SetPeers),
+    change(Method::POST, "/manage/resetPeer", AdminChange::ResetPeers),
+    change(Method::POST, "/manage/removePeer", AdminChange::RemovePeers),
     get(
         "/digest/pushSwitch",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::PushSwitch),
     ),
     // "open" turns on the switch that stops pushes.
     change(
         Method::GET,
         "/stopPushDataSwitch/open",
-        Change::Turn(&[Switch::StopPush], true),
+        AdminChange::SetSwitches(&[Switch::StopPush], true),
     ),
     change(
         Method::GET,
         "/stopPushDataSwitch/close",
-        Change::Turn(&[Switch::StopPush], false),
+        AdminChange::SetSwitches(&[Switch::StopPush], false),
     ),
     get(
         "/renewSwitch/get",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::RenewSwitches),
     ),
     change(
         Method::GET,
         "/renewSwitch/enable",
-        Change::Turn(RENEW_SWITCHES, true),
+        AdminChange::SetSwitches(RENEW_SWITCHES, true),
     ),
     change(
         Method::GET,
         "/renewSwitch/disable",
-        Change::Turn(RENEW_SWITCHES, false),
+        AdminChange::SetSwitches(RENEW_SWITCHES, false),
     ),
     change(
         Method::GET,
         "/renewSwitch/session/enable",
-        Change::Turn(&[Switch::SessionRenew], true),
+        AdminChange::SetSwitches(&[Switch::SessionRenew], true),
     ),
     change(
         Method::GET,
         "/renewSwitch/session/disable",
-        Change::Turn(&[Switch::SessionRenew], false),
+        AdminChange::SetSwitches(&[Switch::SessionRenew], false),
     ),
     change(
         Method::GET,
         "/renewSwitch/data/enable",
-        Change::Turn(&[Switch::DatumExpire], true),
+        AdminChange::SetSwitches(&[Switch::DatumExpire], true),
     ),
     change(
         Method::GET,
         "/renewSwitch/data/disable",
-        Change::Turn(&[Switch::DatumExpire], false),
+        AdminChange::SetSwitches(&[Switch::DatumExpire], false),
     ),
-    ask("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
-    change(Method::POST, "/blacklist/update", Change::Blacklist),
-    change(Method::POST, "/persistentData/put", Change::Put),
-    change(Method::POST, "/persistentData/remove", Change::Remove),
+    post_query("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
+    change(Method::POST, "/blacklist/update", AdminChange::Blacklist),
+    change(Method::POST, "/persistentData/put", AdminChange::Put),
+    change(Method::POST, "/persistentData/remove", AdminChange::Remove),
     get(
         "/persistentData/query",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::Provided),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOff",
-        Change::Clients(Turn::Off),
+        AdminChange::Clients(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOffWithSub",
-        Change::ClientsOffBySide,
+        AdminChange::ClientsOffBySide,
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOpen",
-        Change::Clients(Turn::On),
+        AdminChange::Clients(ClientAction::Enable),
     ),
     get(
         "/api/clientManager/query",
-        Makes::Json,
+        Produces::Json,
         Endpoint::ClientsOffQuery,
     ),
     get(
         "/datacenter/query",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::DataCenter),
     ),
-    change(Method::POST, "/shutdown/update", Change::Shutdown),
+    change(Method::POST, "/shutdown/update", AdminChange::Shutdown),
     get(
         "/shutdown/query",
-        Makes::Json,
+        Produces::Json,
         Meta(MetaEndpoint::ShutdownQuery),
     ),
 ];
@@ -591,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_gives_what_stood_in_its_place() {
+    fn a_pattern_captures_its_variable_segment() {
         let found = find(Role::Session, &Method::GET, "/digest/pub/data/query").expect("a route");
 
         assert_eq!(
@@ -610,7 +640,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trailing_slash_is_no_other_path() {
+    fn a_trailing_slash_is_ignored() {
         let health = Some(Endpoint::Health(Role::Data));
 
         assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check/"), health);
@@ -622,7 +652,7 @@ mod tests {
     }
 
     #[test]
-    fn head_asks_but_never_changes() {
+    fn head_reads_but_never_changes() {
         assert!(endpoint(Role::Session, &Method::HEAD, "/api/servers/query").is_some());
 
         let refused = find(Role::Meta, &Method::HEAD, "/stopPushDataSwitch/open")
@@ -630,7 +660,7 @@ mod tests {
 
         assert_eq!(
             refused,
-            Problem::MethodNotAllowed {
+            ApiError::MethodNotAllowed {
                 allow: "GET".into()
             }
         );
@@ -644,15 +674,15 @@ mod tests {
     }
 
     #[test]
-    fn every_path_is_there_once_per_method_and_role() {
+    fn every_path_is_unique_per_method_and_role() {
         for role in [Role::Session, Role::Meta, Role::Data] {
             let routes: Vec<&Route> = table(role).into_iter().flatten().collect();
-            for (place, route) in routes.iter().enumerate() {
+            for (index, route) in routes.iter().enumerate() {
                 let found = find(role, &route.method, route.path).expect("its own path");
                 let first = routes
                     .iter()
                     .position(|other| std::ptr::eq(*other, found.route));
-                assert_eq!(first, Some(place), "{}", route.path);
+                assert_eq!(first, Some(index), "{}", route.path);
             }
         }
     }

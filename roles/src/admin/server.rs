@@ -10,50 +10,50 @@ use std::{fmt, io};
 
 use hyper::Method;
 use rollcall_io::http::{
-    Admitted, HttpLimits, HttpListener, HttpServer, Passage, Request, RequestHead, Response,
-    Service, Urgency,
+    Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRequest, HttpResponse, HttpServer,
+    HttpService, RequestHead, Urgency,
 };
 
-use super::api::{self, Asked};
-use super::auth::access::{Access, Right};
-use super::auth::audit::Audit;
+use super::api::{self, ApiCall};
+use super::auth::access::{AccessPolicy, AdminGrant};
+use super::auth::audit::AuditLog;
 use super::auth::sign_in::Tickets;
-use super::auth::throttle::Guesses;
-use super::console::{self, Chronicle};
+use super::auth::throttle::AuthThrottle;
+use super::console::{self, RecentHistory};
 use super::endpoint::{
-    Change, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, SessionEndpoint,
+    AdminChange, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, SessionEndpoint,
 };
-use super::metrics::{self, Answered};
-use super::node::{Node, Phase};
+use super::metrics::{self, ResponseCounts};
+use super::node::{AdminNode, NodePhase};
 use super::params::Params;
-use super::reply::{self, Problem};
-use super::routes::{self, Found};
+use super::reply::{self, ApiError};
+use super::routes::{self, RouteMatch};
 use super::{Role, auth, gather};
 
 /// The state shared by all admin ports of a node.
-pub struct Admin {
-    node: Rc<dyn Node>,
-    pub(super) access: Access,
-    guesses: RefCell<Guesses>,
-    audit: Audit,
+pub struct AdminServer {
+    node: Rc<dyn AdminNode>,
+    pub(super) access: AccessPolicy,
+    throttle: RefCell<AuthThrottle>,
+    audit: AuditLog,
     tickets: Tickets,
-    chronicle: Rc<RefCell<Chronicle>>,
-    warnings: Rc<api::discovery::Warnings>,
-    answered: RefCell<Answered>,
+    history: Rc<RefCell<RecentHistory>>,
+    warnings: Rc<api::discovery::DiscoveryWarnings>,
+    responses: RefCell<ResponseCounts>,
 }
 
-impl Admin {
+impl AdminServer {
     /// Creates the server for `node` with the given access policy.
-    pub fn new(node: Rc<dyn Node>, access: Access) -> Rc<Self> {
+    pub fn new(node: Rc<dyn AdminNode>, access: AccessPolicy) -> Rc<Self> {
         Rc::new(Self {
             node,
             tickets: Tickets::new(&access),
             access,
-            guesses: RefCell::default(),
-            audit: Audit::default(),
-            chronicle: Rc::default(),
+            throttle: RefCell::default(),
+            audit: AuditLog::default(),
+            history: Rc::default(),
             warnings: Rc::default(),
-            answered: RefCell::default(),
+            responses: RefCell::default(),
         })
     }
 
@@ -63,10 +63,10 @@ impl Admin {
         self: &Rc<Self>,
         role: Role,
         listeners: Vec<HttpListener>,
-        to_clients: Option<Passage>,
+        to_clients: Option<HandoffChannel>,
         is_client_path: fn(&str) -> bool,
     ) -> io::Result<HttpServer> {
-        let door = Door {
+        let port = AdminPort {
             admin: Rc::clone(self),
             role,
             to_clients: to_clients.clone(),
@@ -74,99 +74,110 @@ impl Admin {
         };
         let limits =
             HttpLimits::default().with_connections(crate::runtime::host::http_connections());
-        let server = HttpServer::start(listeners, limits, door.clone())?;
+        let server = HttpServer::start(listeners, limits, port.clone())?;
         if let Some(to_clients) = to_clients {
             // A connection that was handed over comes back if it then requests an admin path.
-            server.take_in(to_clients, door);
+            server.accept_handoffs(to_clients, port);
         }
         Ok(server)
     }
 
     /// The task that records the node's history for the console. It never finishes.
-    pub(crate) fn remember(&self) -> impl Future<Output = ()> + use<> {
-        console::keep(Rc::clone(&self.chronicle), Rc::clone(&self.node))
+    pub(crate) fn record_history(&self) -> impl Future<Output = ()> + use<> {
+        console::record_history(Rc::clone(&self.history), Rc::clone(&self.node))
     }
 
-    fn let_pass(
+    fn admit(
         &self,
         role: Role,
         head: &RequestHead,
         peer: SocketAddr,
-    ) -> Result<Admitted<Known>, Problem> {
+    ) -> Result<Admitted<AdmittedRoute>, ApiError> {
         let found = routes::find(role, &head.method, head.uri.path())?;
         let route = found.route;
         let urgency = route.urgency;
-        let shown = auth::access::bearer(&head.headers).filter(|_| urgency != Urgency::Vital);
+        let token = auth::access::bearer(&head.headers).filter(|_| urgency != Urgency::Vital);
         let now = Instant::now();
-        if let Some(wait) = shown.and_then(|_| self.guesses.borrow().wait(peer.ip(), now)) {
-            return Err(Problem::TooOften { wait });
+        if let Some(wait) = token.and_then(|_| self.throttle.borrow().wait(peer.ip(), now)) {
+            return Err(ApiError::TooManyAttempts { wait });
         }
         let signed_in = self.signed_in(head);
         let with_secret = signed_in.as_ref().unwrap_or(head);
         let checked = self
             .access
             .check(route, with_secret, peer, &self.node.meta());
-        if let (Some(shown), Err(Problem::Unauthorized { .. })) = (shown, &checked) {
-            self.guesses.borrow_mut().was_wrong(peer.ip(), shown, now);
+        if let (Some(token), Err(ApiError::Unauthorized { .. })) = (token, &checked) {
+            self.throttle
+                .borrow_mut()
+                .record_failure(peer.ip(), token, now);
         }
-        let right = checked?;
-        reply::check_accept(&head.headers, route.makes)?;
-        let known = Known { found, right };
-        Ok(Admitted::Here { known, urgency })
+        let grant = checked?;
+        reply::check_accept(&head.headers, route.produces)?;
+        let admitted_route = AdmittedRoute { found, grant };
+        Ok(Admitted::Here {
+            context: admitted_route,
+            urgency,
+        })
     }
 
     /// Hands a client API request over to a data core, if the client is allowed.
-    fn lead_to_clients(
+    fn hand_over(
         &self,
-        to_clients: Option<&Passage>,
+        to_clients: Option<&HandoffChannel>,
         head: &RequestHead,
         peer: SocketAddr,
-    ) -> Result<Admitted<Known>, Problem> {
+    ) -> Result<Admitted<AdmittedRoute>, ApiError> {
         self.access.check_client(head, peer, &self.node.meta())?;
-        let to_clients = to_clients.filter(|_| self.node.facts().phase == Phase::Serving);
-        let to_clients = to_clients.ok_or_else(|| Problem::Unavailable {
+        let to_clients = to_clients.filter(|_| self.node.facts().phase == NodePhase::Serving);
+        let to_clients = to_clients.ok_or_else(|| ApiError::Unavailable {
             why: "this node is not serving clients; use another session node".into(),
         })?;
-        Ok(Admitted::There(to_clients.clone()))
+        Ok(Admitted::Handoff(to_clients.clone()))
     }
 
     /// Serves an admitted request. A failure becomes a JSON error or, in the console, an error
     /// page.
-    async fn serve_known(&self, role: Role, known: Known, request: Request) -> Response {
-        let Known { found, right } = known;
-        let Found { route, capture } = found;
-        let asked = Asked {
+    async fn serve_admitted(
+        &self,
+        role: Role,
+        admitted_route: AdmittedRoute,
+        request: HttpRequest,
+    ) -> HttpResponse {
+        let AdmittedRoute { found, grant } = admitted_route;
+        let RouteMatch { route, capture } = found;
+        let call = ApiCall {
             capture,
-            power: right.power,
-            params: Params::of_query(request.head.uri.query()),
+            admin_role: grant.admin_role,
+            params: Params::from_query(request.head.uri.query()),
             warnings: Rc::clone(&self.warnings),
             request,
         };
         let audited = route
-            .changes()
-            .then(|| auth::audit::Entry::of(role, right, &asked.request, &asked.params));
-        let outcome = if route.endpoint.needs_cores() && self.node.facts().phase == Phase::Starting
+            .is_change()
+            .then(|| auth::audit::AuditEntry::new(role, grant, &call.request, &call.params));
+        let outcome = if route.endpoint.needs_cores()
+            && self.node.facts().phase == NodePhase::Starting
         {
-            Err(Problem::Unavailable {
+            Err(ApiError::Unavailable {
                 why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
             })
         } else {
-            self.dispatch(role, route.endpoint, &asked).await
+            self.dispatch(role, route.endpoint, &call).await
         };
         if let Some(entry) = audited {
-            let changed = entry.tell(&outcome, self.node.wall_ms());
-            self.chronicle.borrow_mut().add_change(changed);
+            let record = entry.finish(&outcome, self.node.wall_ms());
+            self.history.borrow_mut().add_change(record);
         }
-        match (console::has(route.path), route.changes()) {
-            (true, true) => console::done(outcome),
-            (true, false) => outcome.unwrap_or_else(|problem| console::refusal(&problem)),
-            (false, _) => outcome.unwrap_or_else(Problem::into_response),
+        match (console::is_console_path(route.path), route.is_change()) {
+            (true, true) => console::result_page(outcome),
+            (true, false) => outcome.unwrap_or_else(|error| console::error_page(&error)),
+            (false, _) => outcome.unwrap_or_else(ApiError::into_response),
         }
     }
 
-    fn count(&self, role: Role, response: &Response) {
+    fn count(&self, role: Role, response: &HttpResponse) {
         let key = (role, response.status().as_u16());
-        *self.answered.borrow_mut().entry(key).or_default() += 1;
+        *self.responses.borrow_mut().entry(key).or_default() += 1;
     }
 
     /// Calls the endpoint's handler.
@@ -174,8 +185,8 @@ impl Admin {
         &self,
         role: Role,
         endpoint: Endpoint,
-        asked: &Asked,
-    ) -> Result<Response, Problem> {
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
             Endpoint::Health(role) => Ok(api::health::check(role, &node.facts())),
@@ -185,42 +196,42 @@ impl Admin {
             Endpoint::Metrics => self.metrics().await,
             Endpoint::Links => Ok(api::links::list(&node.facts())),
             Endpoint::Cluster => Ok(api::cluster::show(&**node).await),
-            Endpoint::Slot => api::cluster::slot(&**node, asked),
-            Endpoint::Load => api::load::show(&**node, asked).await,
-            Endpoint::Busiest => Ok(api::busiest::show(&**node, asked).await),
+            Endpoint::Slot => api::cluster::slot(&**node, call),
+            Endpoint::Load => api::load::show(&**node, call).await,
+            Endpoint::Busiest => Ok(api::busiest::show(&**node, call).await),
             Endpoint::Backup => Ok(api::backup::show(&**node)),
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
             Endpoint::Root => Ok(console::redirect(console::ROOT)),
-            Endpoint::Console(page) => console::answer(&self.visit(asked), page).await,
-            Endpoint::SignIn => self.sign_in(role, asked),
-            Endpoint::SignOut => sign_in::sign_out(asked),
-            Endpoint::Change(change) => self.change(change, asked).await,
+            Endpoint::Console(page) => console::render(&self.page_context(call), page).await,
+            Endpoint::SignIn => self.sign_in(role, call),
+            Endpoint::SignOut => sign_in::sign_out(call),
+            Endpoint::Change(change) => self.dispatch_change(change, call).await,
             Endpoint::ClientsOffQuery => Ok(api::clients::query(&**node)),
-            Endpoint::ClientsOffOfZone => Ok(api::clients::query_zone(&**node, asked)),
-            Endpoint::Discovery(endpoint) => self.dispatch_discovery(endpoint, asked).await,
-            Endpoint::Session(endpoint) => self.dispatch_session(endpoint, asked).await,
-            Endpoint::Data(endpoint) => self.dispatch_data(endpoint, asked).await,
-            Endpoint::Meta(endpoint) => self.dispatch_meta(endpoint, asked),
+            Endpoint::ClientsOffByZone => Ok(api::clients::query_zone(&**node, call)),
+            Endpoint::Discovery(endpoint) => self.dispatch_discovery(endpoint, call).await,
+            Endpoint::Session(endpoint) => self.dispatch_session(endpoint, call).await,
+            Endpoint::Data(endpoint) => self.dispatch_data(endpoint, call).await,
+            Endpoint::Meta(endpoint) => self.dispatch_meta(endpoint, call),
         }
     }
 
     async fn dispatch_discovery(
         &self,
         endpoint: DiscoveryEndpoint,
-        asked: &Asked,
-    ) -> Result<Response, Problem> {
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
-            DiscoveryEndpoint::Servers => api::discovery::servers(&**node, asked),
-            DiscoveryEndpoint::ServersJson => api::discovery::servers_json(&**node, asked),
+            DiscoveryEndpoint::Servers => api::discovery::servers(&**node, call),
+            DiscoveryEndpoint::ServersJson => api::discovery::servers_json(&**node, call),
             DiscoveryEndpoint::ServersWithWeight => {
-                api::discovery::servers_with_weight(&**node, asked).await
+                api::discovery::servers_with_weight(&**node, call).await
             }
             DiscoveryEndpoint::ServersOfDataCenter => {
-                api::discovery::servers_of_data_center(&**node, asked)
+                api::discovery::servers_of_data_center(&**node, call)
             }
-            DiscoveryEndpoint::ServersAlive => Ok(api::discovery::alive(asked)),
+            DiscoveryEndpoint::ServersAlive => Ok(api::discovery::alive(call)),
             DiscoveryEndpoint::ConnectionNumber => api::discovery::connection_number(&**node).await,
         }
     }
@@ -228,25 +239,25 @@ impl Admin {
     async fn dispatch_session(
         &self,
         endpoint: SessionEndpoint,
-        asked: &Asked,
-    ) -> Result<Response, Problem> {
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
-            SessionEndpoint::RegistrationsById => api::session::by_data_info_id(node, asked).await,
+            SessionEndpoint::RegistrationsById => api::session::by_data_info_id(node, call).await,
             SessionEndpoint::RegistrationsByConnection => {
-                api::session::by_connection(node, asked).await
+                api::session::by_connection(node, call).await
             }
-            SessionEndpoint::Count => api::session::count(&**node, asked).await,
+            SessionEndpoint::Count => api::session::count(&**node, call).await,
             SessionEndpoint::PushSwitch => Ok(api::session::push_switch(&**node)),
             SessionEndpoint::Ids => api::session::data_info_ids(node).await,
             SessionEndpoint::IdsChecksum => api::session::data_info_ids_checksum(&**node).await,
-            SessionEndpoint::IdsByCount => api::session::data_info_ids_by_count(node, asked).await,
-            SessionEndpoint::Publishers => api::session::publishers_of(node, asked).await,
-            SessionEndpoint::ServerList => api::session::server_list(&**node, asked),
-            SessionEndpoint::Nacos(view) => api::nacos::show(node, asked, view).await,
+            SessionEndpoint::IdsByCount => api::session::data_info_ids_by_count(node, call).await,
+            SessionEndpoint::Publishers => api::session::publishers_of(node, call).await,
+            SessionEndpoint::ServerList => api::session::server_list(&**node, call),
+            SessionEndpoint::Nacos(view) => api::nacos::show(node, call, view).await,
             SessionEndpoint::Connections => api::session::connections(node).await,
             SessionEndpoint::ConnectionDetails => {
-                api::session::connection_details(node, asked).await
+                api::session::connection_details(node, call).await
             }
         }
     }
@@ -254,70 +265,84 @@ impl Admin {
     async fn dispatch_data(
         &self,
         endpoint: DataEndpoint,
-        asked: &Asked,
-    ) -> Result<Response, Problem> {
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
-            DataEndpoint::Datum => api::data::datum(node, asked).await,
-            DataEndpoint::StoredByConnection => api::data::by_connection(node, asked).await,
-            DataEndpoint::DatumCount => api::data::count(&**node, asked).await,
+            DataEndpoint::Datum => api::data::datum(node, call).await,
+            DataEndpoint::StoredByConnection => api::data::by_connection(node, call).await,
+            DataEndpoint::DatumCount => api::data::count(&**node, call).await,
             DataEndpoint::DatumSizes => api::data::sizes(&**node).await,
             DataEndpoint::DatumSummary => api::data::summary(node).await,
             DataEndpoint::DatumIds => api::data::data_info_ids(node).await,
-            DataEndpoint::ServerList => api::data::server_list(&**node, asked),
+            DataEndpoint::ServerList => api::data::server_list(&**node, call),
         }
     }
 
-    fn dispatch_meta(&self, endpoint: MetaEndpoint, asked: &Asked) -> Result<Response, Problem> {
+    fn dispatch_meta(
+        &self,
+        endpoint: MetaEndpoint,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
-            MetaEndpoint::Nodes => api::meta::nodes(&**node, asked),
-            MetaEndpoint::Peers => Ok(api::voters::peers(&**node, asked)),
+            MetaEndpoint::Nodes => api::meta::nodes(&**node, call),
+            MetaEndpoint::Peers => Ok(api::voters::peers(&**node, call)),
             MetaEndpoint::PushSwitch => Ok(api::meta::push_switch(&**node)),
             MetaEndpoint::RenewSwitches => Ok(api::meta::renew_switches(&**node)),
-            MetaEndpoint::DecisionMode => api::meta::decision_mode(asked),
-            MetaEndpoint::Provided => api::meta::provided(&**node, asked),
+            MetaEndpoint::DecisionMode => api::meta::decision_mode(call),
+            MetaEndpoint::Provided => api::meta::provided(&**node, call),
             MetaEndpoint::DataCenter => Ok(api::meta::data_center(&**node)),
             MetaEndpoint::ShutdownQuery => Ok(api::meta::shutdown_query(&**node)),
         }
     }
 
     /// Calls the handler of a change.
-    async fn change(&self, change: Change, asked: &Asked) -> Result<Response, Problem> {
+    async fn dispatch_change(
+        &self,
+        change: AdminChange,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let node = &*self.node;
         match change {
-            Change::Connections(turn) => api::clients::connections(node, asked, turn).await,
-            Change::ClientsHere(turn) => api::clients::here(node, asked, turn).await,
-            Change::Clients(turn) => api::clients::lasting(node, asked, turn).await,
-            Change::ClientsVersioned(turn) => api::clients::versioned(node, asked, turn).await,
-            Change::ClientsOffBySide => api::clients::lasting_by_side(node, asked).await,
-            Change::Turn(switches, on) => api::meta::turn(node, switches, on).await,
-            Change::Node(state) => api::cluster::set_state(node, asked, state).await,
-            Change::RunMeta(runs) => api::voters::change(node, asked, runs).await,
-            Change::BeginAnew => Ok(api::voters::begin_anew(node).await),
-            Change::SetPeers => api::voters::change_peers(node, asked).await,
-            Change::ResetPeers => api::voters::reset_peers(node, asked).await,
-            Change::RemovePeers => api::voters::remove_peers(node, asked).await,
-            Change::Copies => api::cluster::set_copies(node, asked).await,
-            Change::AddKey => api::keys::add(node, asked, &self.access).await,
-            Change::RemoveKey => api::keys::remove(node, asked).await,
-            Change::AddCenter => api::centers::add(node, asked).await,
-            Change::RemoveCenter => api::centers::remove(node, asked).await,
-            Change::PutBack => api::backup::put_back(node, asked).await,
-            Change::Blacklist => api::meta::blacklist(node, asked).await,
-            Change::Put => api::meta::put(node, asked).await,
-            Change::Remove => api::meta::remove(node, asked).await,
-            Change::Shutdown => api::meta::shutdown(node, asked).await,
-            Change::SendAway(which) => api::nacos::send_away(node, asked, which).await,
+            AdminChange::Connections(action) => api::clients::connections(node, call, action).await,
+            AdminChange::LocalClients(action) => {
+                api::clients::on_this_node(node, call, action).await
+            }
+            AdminChange::Clients(action) => api::clients::persistent(node, call, action).await,
+            AdminChange::ClientsVersioned(action) => {
+                api::clients::versioned(node, call, action).await
+            }
+            AdminChange::ClientsOffBySide => api::clients::disable_by_side(node, call).await,
+            AdminChange::SetSwitches(switches, on) => {
+                api::meta::set_switches(node, switches, on).await
+            }
+            AdminChange::Node(state) => api::cluster::set_state(node, call, state).await,
+            AdminChange::RunMeta(runs_meta) => api::voters::change(node, call, runs_meta).await,
+            AdminChange::Recover => Ok(api::voters::recover(node).await),
+            AdminChange::SetPeers => api::voters::change_peers(node, call).await,
+            AdminChange::ResetPeers => api::voters::reset_peers(node, call).await,
+            AdminChange::RemovePeers => api::voters::remove_peers(node, call).await,
+            AdminChange::ReplicaCount => api::cluster::set_replica_count(node, call).await,
+            AdminChange::AddKey => api::keys::add(node, call, &self.access).await,
+            AdminChange::RemoveKey => api::keys::remove(node, call).await,
+            AdminChange::AddCenter => api::centers::add(node, call).await,
+            AdminChange::RemoveCenter => api::centers::remove(node, call).await,
+            AdminChange::Restore => api::backup::restore(node, call).await,
+            AdminChange::Blacklist => api::meta::blacklist(node, call).await,
+            AdminChange::Put => api::meta::put(node, call).await,
+            AdminChange::Remove => api::meta::remove(node, call).await,
+            AdminChange::Shutdown => api::meta::shutdown(node, call).await,
+            AdminChange::MoveClients(which) => api::nacos::move_clients(node, call, which).await,
         }
     }
 
-    async fn metrics(&self) -> Result<Response, Problem> {
+    async fn metrics(&self) -> Result<HttpResponse, ApiError> {
         let facts = self.node.facts();
         let stats = match facts.phase {
             // The cores have no counters yet.
-            Phase::Starting => Vec::new(),
-            Phase::Serving | Phase::Draining => gather::stats(&*self.node).await?,
+            NodePhase::Starting => Vec::new(),
+            NodePhase::Serving | NodePhase::Draining => gather::stats(&*self.node).await?,
         };
         let stopped = self.node.meta().is_push_stopped();
         let text = metrics::exposition(
@@ -325,13 +350,13 @@ impl Admin {
             &facts,
             self.node.cluster().as_ref(),
             stopped,
-            &self.answered.borrow(),
+            &self.responses.borrow(),
         );
         Ok(reply::typed(metrics::CONTENT_TYPE, text))
     }
 }
 
-impl fmt::Debug for Admin {
+impl fmt::Debug for AdminServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Admin")
             .field("access", &self.access)
@@ -341,28 +366,28 @@ impl fmt::Debug for Admin {
 
 /// The HTTP service of one role's port.
 #[derive(Clone)]
-pub(super) struct Door {
-    pub(super) admin: Rc<Admin>,
+pub(super) struct AdminPort {
+    pub(super) admin: Rc<AdminServer>,
     pub(super) role: Role,
-    pub(super) to_clients: Option<Passage>,
+    pub(super) to_clients: Option<HandoffChannel>,
     /// Whether a path belongs to the `/v1` client API, which a data core serves.
     pub(super) is_client_path: fn(&str) -> bool,
 }
 
 /// The route and permissions determined from a request's head.
-pub(super) struct Known {
-    found: Found,
-    right: Right,
+pub(super) struct AdmittedRoute {
+    found: RouteMatch,
+    grant: AdminGrant,
 }
 
-impl Service for Door {
-    type Known = Known;
+impl HttpService for AdminPort {
+    type Context = AdmittedRoute;
 
     fn admit(
         &self,
         head: &RequestHead,
         peer: SocketAddr,
-    ) -> Result<Admitted<Known>, Box<Response>> {
+    ) -> Result<Admitted<AdmittedRoute>, Box<HttpResponse>> {
         let Self {
             admin,
             role,
@@ -370,26 +395,29 @@ impl Service for Door {
             is_client_path,
         } = self;
         let admitted = if *role == Role::Session && is_client_path(head.uri.path()) {
-            admin.lead_to_clients(to_clients.as_ref(), head, peer)
+            admin.hand_over(to_clients.as_ref(), head, peer)
         } else {
-            admin.let_pass(*role, head, peer)
+            admin.admit(*role, head, peer)
         };
-        admitted.map_err(|problem| {
-            admin.audit.refused(*role, head, peer, &problem);
+        admitted.map_err(|error| {
+            admin.audit.log_rejection(*role, head, peer, &error);
             let response = if head.method == Method::OPTIONS {
-                problem.into_options()
-            } else if console::has(head.uri.path()) {
-                console::turned_away(&problem, head)
+                error.into_options()
+            } else if console::is_console_path(head.uri.path()) {
+                console::rejection(&error, head)
             } else {
-                problem.into_response()
+                error.into_response()
             };
             admin.count(*role, &response);
             Box::new(response)
         })
     }
 
-    async fn answer(&self, known: Known, request: Request) -> Response {
-        let response = self.admin.serve_known(self.role, known, request).await;
+    async fn answer(&self, admitted_route: AdmittedRoute, request: HttpRequest) -> HttpResponse {
+        let response = self
+            .admin
+            .serve_admitted(self.role, admitted_route, request)
+            .await;
         self.admin.count(self.role, &response);
         response
     }

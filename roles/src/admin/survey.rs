@@ -18,70 +18,76 @@ use rollcall_core::model::names::Name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::node::{Node, Unanswered};
-use super::peer_query::{Digest, Survey};
-use load::Load;
+use super::node::{AdminNode, QueryError};
+use super::peer_query::{AdminPeerQuery, Survey};
+use load::NodeLoad;
 
 /// This node's result as JSON, or `None` if a core does not respond.
-pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> {
+pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
-        Survey::Services(search) => serde_json::to_vec(&services::here(node, search).await.ok()?),
-        Survey::Service(id) => serde_json::to_vec(&service::here(node, id).await.ok()?),
-        Survey::Connections(wanted) => {
-            serde_json::to_vec(&connections::here(node, wanted).await.ok()?)
+        Survey::Services(search) => {
+            serde_json::to_vec(&services::local_services(node, search).await.ok()?)
         }
-        Survey::Busiest(named) => serde_json::to_vec(&busiest::here(node, named).await.ok()?),
-        Survey::Followed(of) => serde_json::to_vec(&busiest::followed_here(node, of).await.ok()?),
-        Survey::Load => serde_json::to_vec(&Load::here(node).await.ok()?),
+        Survey::Service(id) => serde_json::to_vec(&service::local_service(node, id).await.ok()?),
+        Survey::Connections(filter) => {
+            serde_json::to_vec(&connections::local_connections(node, filter).await.ok()?)
+        }
+        Survey::Busiest(named) => {
+            serde_json::to_vec(&busiest::local_busiest(node, named).await.ok()?)
+        }
+        Survey::Followed(of) => {
+            serde_json::to_vec(&busiest::local_subscriber_counts(node, of).await.ok()?)
+        }
+        Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
     };
     json.ok()
 }
 
 /// The results of a survey.
-pub(crate) struct Told<T> {
+pub(crate) struct SurveyResults<T> {
     /// Each result with its node's name, which is empty on a standalone node.
-    pub(crate) by: Vec<(Name, T)>,
+    pub(crate) by_node: Vec<(Name, T)>,
     /// The nodes that did not respond.
-    pub(crate) silent: Vec<Name>,
+    pub(crate) unresponsive: Vec<Name>,
 }
 
 /// Sends `survey` to all other nodes at once. `here` computes this node's own answer to it.
-pub(crate) async fn everywhere<T: DeserializeOwned>(
-    node: &dyn Node,
+pub(crate) async fn survey_cluster<T: DeserializeOwned>(
+    node: &dyn AdminNode,
     survey: Survey,
-    here: impl Future<Output = Result<T, Unanswered>>,
-) -> Told<T> {
+    local: impl Future<Output = Result<T, QueryError>>,
+) -> SurveyResults<T> {
     let cluster = node.cluster();
     let nodes = cluster.iter().flat_map(|cluster| &cluster.nodes);
     let me = cluster.as_ref().map(|cluster| cluster.node);
     let my_name = nodes.clone().find(|it| Some(it.id) == me);
     let my_name = my_name.map_or_else(|| Name::from(""), |it| Name::clone(&it.name));
     let others = nodes.filter(|it| Some(it.id) != me && (it.roles.session || it.roles.data));
-    let asked = others.map(|it| {
-        let answer = node.digest_of(it.id, Digest::Console(survey.clone()));
+    let pending = others.map(|it| {
+        let answer = node.query_peer(it.id, AdminPeerQuery::Console(survey.clone()));
         (Name::clone(&it.name), answer)
     });
-    let asked: Vec<_> = asked.collect();
-    let mut told = Told {
-        by: Vec::with_capacity(asked.len() + 1),
-        silent: Vec::new(),
+    let pending: Vec<_> = pending.collect();
+    let mut results = SurveyResults {
+        by_node: Vec::with_capacity(pending.len() + 1),
+        unresponsive: Vec::new(),
     };
-    told.take(my_name, here.await.ok());
-    for (name, answer) in asked {
+    results.add(my_name, local.await.ok());
+    for (name, answer) in pending {
         let json = answer.await;
-        told.take(
+        results.add(
             name,
             json.and_then(|json| serde_json::from_slice(&json).ok()),
         );
     }
-    told
+    results
 }
 
-impl<T> Told<T> {
-    fn take(&mut self, name: Name, answer: Option<T>) {
+impl<T> SurveyResults<T> {
+    fn add(&mut self, name: Name, answer: Option<T>) {
         match answer {
-            Some(answer) => self.by.push((name, answer)),
-            None => self.silent.push(name),
+            Some(answer) => self.by_node.push((name, answer)),
+            None => self.unresponsive.push(name),
         }
     }
 }
@@ -89,11 +95,11 @@ impl<T> Told<T> {
 /// The lowest-keyed rows of any number of inserted ones: one page, plus one row that shows whether
 /// another page follows.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct First<K: Ord, T> {
+pub(super) struct FirstRows<K: Ord, T> {
     pub(super) rows: BTreeMap<K, T>,
 }
 
-impl<K: Ord + Clone, T> First<K, T> {
+impl<K: Ord + Clone, T> FirstRows<K, T> {
     pub(super) fn new() -> Self {
         Self {
             rows: BTreeMap::new(),
@@ -131,8 +137,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_the_sequence_the_first_rows_are_kept_and_added_up() {
-        let mut first = First::new();
+    fn the_lowest_keys_are_kept_in_any_insertion_order() {
+        let mut first = FirstRows::new();
         for round in 0..3 {
             for number in (0..1_000_u32).rev().chain(0..1_000) {
                 if let Some(entry) = first.entry(number) {

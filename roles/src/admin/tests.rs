@@ -19,15 +19,15 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, StatusCode};
-use rollcall_core::meta::{OffClient, Side};
-use rollcall_core::model::clients::Clients;
+use rollcall_core::meta::{OffClient, RegistrationSide};
+use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::CoreId;
-use rollcall_core::query::Order;
-use rollcall_io::http::{Admitted, Request, Service};
+use rollcall_core::query::AdminCommand;
+use rollcall_io::http::{Admitted, HttpRequest, HttpService};
 use serde_json::{Value, json};
 
 use super::fake::{self, CLIENT, FakeCore, FakeNode};
-use super::server::Door;
+use super::server::AdminPort;
 use super::*;
 
 const SESSION: Role = Role::Session;
@@ -38,13 +38,13 @@ const ECHO: &str = "com.example.golden.Echo%23%40%23DEFAULT_INSTANCE_ID%23%40%23
 
 /// A response as a client receives it.
 #[derive(Debug)]
-struct Seen {
+struct TestResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: String,
 }
 
-impl Seen {
+impl TestResponse {
     fn json(&self) -> Value {
         serde_json::from_str(&self.body).expect("JSON")
     }
@@ -61,23 +61,23 @@ impl Seen {
 }
 
 /// One client's connection to a port.
-struct Port {
-    admin: Rc<Admin>,
+struct TestPort {
+    admin: Rc<AdminServer>,
     role: Role,
     peer: SocketAddr,
     local: SocketAddr,
-    is_sealed: bool,
+    is_tls: bool,
     headers: HeaderMap,
 }
 
-impl Port {
+impl TestPort {
     fn of(node: &Rc<FakeNode>, role: Role) -> Self {
         Self {
-            admin: Admin::new(Rc::new(Rc::clone(node)), Access::default()),
+            admin: AdminServer::new(Rc::new(Rc::clone(node)), AccessPolicy::default()),
             role,
             peer: at("127.0.0.1:40000"),
             local: at("127.0.0.1:9603"),
-            is_sealed: false,
+            is_tls: false,
             headers: HeaderMap::new(),
         }
     }
@@ -88,9 +88,9 @@ impl Port {
     }
 
     /// Marks the connection as TLS.
-    fn sealed(self) -> Self {
+    fn with_tls(self) -> Self {
         Self {
-            is_sealed: true,
+            is_tls: true,
             ..self
         }
     }
@@ -101,41 +101,43 @@ impl Port {
         self
     }
 
-    fn get(&self, path: &str) -> Seen {
+    fn get(&self, path: &str) -> TestResponse {
         self.send(Method::GET, path, "")
     }
 
-    fn post(&self, path: &str, body: &str) -> Seen {
+    fn post(&self, path: &str, body: &str) -> TestResponse {
         self.send(Method::POST, path, body)
     }
 
-    fn send(&self, method: Method, path: &str, body: &str) -> Seen {
+    fn send(&self, method: Method, path: &str, body: &str) -> TestResponse {
         let mut request = hyper::Request::new(());
         *request.method_mut() = method;
         *request.uri_mut() = path.parse().expect("a path");
         *request.headers_mut() = self.headers.clone();
-        let request = Request {
+        let request = HttpRequest {
             head: request.into_parts().0,
             body: Bytes::from(body.to_owned()),
             peer: self.peer,
             local: self.local,
-            is_sealed: self.is_sealed,
+            is_tls: self.is_tls,
         };
-        let door = Door {
+        let port = AdminPort {
             admin: Rc::clone(&self.admin),
             role: self.role,
             to_clients: None,
-            is_client_path: crate::session::http::is_plain,
+            is_client_path: crate::session::http::is_v1_path,
         };
-        let response = match door.admit(&request.head, self.peer) {
-            Ok(Admitted::Here { known, .. }) => now(door.answer(known, request)),
-            Ok(Admitted::There(_)) => panic!("nobody else answers"),
+        let response = match port.admit(&request.head, self.peer) {
+            Ok(Admitted::Here {
+                context: admitted, ..
+            }) => run_ready(port.answer(admitted, request)),
+            Ok(Admitted::Handoff(_)) => panic!("nobody else answers"),
             Err(refusal) => *refusal,
         };
         let (head, body) = response.into_parts();
-        let body = now(body.collect()).expect("a whole body").to_bytes();
+        let body = run_ready(body.collect()).expect("a whole body").to_bytes();
         let body = String::from_utf8(body.to_vec()).expect("text");
-        Seen {
+        TestResponse {
             status: head.status,
             headers: head.headers,
             body,
@@ -144,7 +146,7 @@ impl Port {
 }
 
 /// Runs a future that is immediately ready.
-fn now<T>(future: impl Future<Output = T>) -> T {
+fn run_ready<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
         Poll::Pending => panic!("the fake node answers at once"),

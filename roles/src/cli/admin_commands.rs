@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_core::auth::Power;
+use rollcall_core::auth::AdminRole;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cli::status::{self, Status, StatusError};
-use crate::runtime::admin_client::Door;
+use crate::cli::status::{self, ClusterStatus, StatusError};
+use crate::runtime::admin_client::AdminClient;
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
 /// The interval at which progress is polled.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The response to a change.
 #[derive(Deserialize)]
-struct Outcome {
+struct ChangeResponse {
     success: bool,
     data: Option<Value>,
 }
@@ -37,90 +37,90 @@ type Backup = BTreeMap<String, Vec<Value>>;
 
 /// The point from which a recovered cluster continues.
 #[derive(Deserialize)]
-struct Resumed {
+struct RecoveryResponse {
     generation: u32,
     place: u64,
     unsure: u64,
 }
 
-impl Door {
+impl AdminClient {
     /// Drains a node, and reports progress until it holds no slots.
     pub fn drain<E: From<StatusError>>(
         &self,
         node: &str,
-        tell: impl Fn(&str) -> Result<(), E>,
+        report: impl Fn(&str) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.order(&format!("/api/cluster/drain?node={}", escaped(node)))?;
-        let mut told = 0;
+        self.post_change(&format!("/api/cluster/drain?node={}", escaped(node)))?;
+        let mut reported = 0;
         let status = || {
-            status::ask(self).map_err(|error| {
+            status::fetch(self).map_err(|error| {
                 error.with_consequence(&format!(
                     "the drain of {node} has started, but its progress is unknown; run the command again before you stop the node"
                 ))
             })
         };
-        while let Some(left) = status()?.kept_by(node).filter(|left| *left > 0) {
-            if left != told {
-                tell(&format!("{node}: {left} slots left"))?;
+        while let Some(left) = status()?.slots_on(node).filter(|left| *left > 0) {
+            if left != reported {
+                report(&format!("{node}: {left} slots left"))?;
             }
-            told = left;
-            thread::sleep(LOOK_EVERY);
+            reported = left;
+            thread::sleep(POLL_INTERVAL);
         }
-        tell(&format!("{node} is drained and can be stopped permanently"))
+        report(&format!("{node} is drained and can be stopped permanently"))
     }
 
     /// Waits until the cluster is stable or `timeout` has passed, and returns its status. Reports
     /// what it is waiting for whenever that changes, including a node that is not reachable yet.
-    pub fn await_rest(
+    pub fn wait_until_stable(
         &self,
-        patience: Duration,
-        tell: impl Fn(&str),
-    ) -> Result<Status, StatusError> {
-        let (began, mut told) = (Instant::now(), String::new());
+        timeout: Duration,
+        report: impl Fn(&str),
+    ) -> Result<ClusterStatus, StatusError> {
+        let (started, mut reported) = (Instant::now(), String::new());
         loop {
-            let status = status::ask(self);
+            let status = status::fetch(self);
             let awaited = match &status {
-                Ok(status) => status.unrest().join("; "),
+                Ok(status) => status.blockers().join("; "),
                 Err(StatusError::Unreached(at, error)) => format!("{at}: {error}"),
                 Err(_) => return status,
             };
-            if awaited.is_empty() || began.elapsed() >= patience {
+            if awaited.is_empty() || started.elapsed() >= timeout {
                 return status;
             }
-            if awaited != told {
-                tell(&awaited);
+            if awaited != reported {
+                report(&awaited);
             }
-            told = awaited;
-            thread::sleep(LOOK_EVERY);
+            reported = awaited;
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Lets a drained node hold slots again.
     pub fn undrain(&self, node: &str) -> Result<(), StatusError> {
-        self.order(&format!("/api/cluster/undrain?node={}", escaped(node)))
+        self.post_change(&format!("/api/cluster/undrain?node={}", escaped(node)))
     }
 
     /// Sets how many nodes store each service.
-    pub fn set_copies(&self, count: u8) -> Result<(), StatusError> {
-        self.order(&format!("/api/cluster/copies?count={count}"))
+    pub fn set_replica_count(&self, count: u8) -> Result<(), StatusError> {
+        self.post_change(&format!("/api/cluster/copies?count={count}"))
     }
 
     /// Pauses or resumes rebalancing.
     pub fn pause_moves(&self, pause: bool) -> Result<(), StatusError> {
         let word = if pause { "pause" } else { "resume" };
-        self.order(&format!("/api/cluster/moves/{word}"))
+        self.post_change(&format!("/api/cluster/moves/{word}"))
     }
 
     /// Adds a remote data center with these servers. Subscribers with global scope see its
     /// services.
     pub fn add_center(&self, name: &str, servers: &str) -> Result<(), StatusError> {
         let (name, servers) = (escaped(name), escaped(servers));
-        self.order(&format!("/api/centers/add?name={name}&servers={servers}"))
+        self.post_change(&format!("/api/centers/add?name={name}&servers={servers}"))
     }
 
     /// Removes a remote data center.
     pub fn remove_center(&self, name: &str) -> Result<(), StatusError> {
-        self.order(&format!("/api/centers/remove?name={}", escaped(name)))
+        self.post_change(&format!("/api/centers/remove?name={}", escaped(name)))
     }
 
     /// Adds an access key with these permissions, and returns the text that shows its secret.
@@ -129,26 +129,26 @@ impl Door {
         name: &str,
         publish: &str,
         subscribe: &str,
-        may: Power,
+        may: AdminRole,
         anyway: bool,
     ) -> Result<String, StatusError> {
         let [key, publish, subscribe] = [name, publish, subscribe].map(escaped);
-        let made = self.outcome(
+        let added = self.post_for_data(
             &format!("/api/access/add?name={key}&publish={publish}&subscribe={subscribe}&may={}&anyway={anyway}", may.as_str()),
             "",
         )?;
-        let AddedKey { secret_key: secret } = self.data(made)?;
+        let AddedKey { secret_key: secret } = self.data(added)?;
         Ok(format!("access key  {name}\nsecret key  {secret}\n"))
     }
 
     /// Revokes an access key.
     pub fn remove_key(&self, name: &str) -> Result<(), StatusError> {
-        self.order(&format!("/api/access/remove?name={}", escaped(name)))
+        self.post_change(&format!("/api/access/remove?name={}", escaped(name)))
     }
 
     /// All access keys, as JSON.
     pub fn keys(&self) -> Result<String, StatusError> {
-        let json = self.ask("GET", "/api/access", "")?;
+        let json = self.request("GET", "/api/access", "")?;
         let keys: Vec<Value> = self.parse(&json)?;
         if keys.iter().all(|key| key["accessKey"].is_string()) {
             Ok(json)
@@ -159,12 +159,12 @@ impl Door {
 
     /// Starts the meta role on a node.
     pub fn add_meta(&self, node: &str) -> Result<(), StatusError> {
-        self.order(&format!("/api/cluster/meta/add?node={}", escaped(node)))
+        self.post_change(&format!("/api/cluster/meta/add?node={}", escaped(node)))
     }
 
     /// Stops the meta role on a node.
     pub fn remove_meta(&self, node: &str) -> Result<(), StatusError> {
-        self.order(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
+        self.post_change(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
     }
 
     /// Adds the meta node `new`, then removes the meta node `old`.
@@ -179,8 +179,8 @@ impl Door {
 
     /// Recovers the cluster from this node's state, and returns a report for the operator.
     pub fn recover(&self) -> Result<String, StatusError> {
-        let resumed = self.outcome("/api/cluster/meta/recover", "")?;
-        let Resumed {
+        let resumed = self.post_for_data("/api/cluster/meta/recover", "")?;
+        let RecoveryResponse {
             generation,
             place,
             unsure,
@@ -194,7 +194,7 @@ impl Door {
 
     /// The operator settings, as JSON.
     pub fn back_up(&self) -> Result<String, StatusError> {
-        let json = self.ask("GET", BACKUP, "")?;
+        let json = self.request("GET", BACKUP, "")?;
         if self.parse::<Backup>(&json)?.contains_key("values") {
             Ok(json)
         } else {
@@ -213,7 +213,9 @@ impl Door {
         let total: usize = parts.values().map(Vec::len).sum();
         if total == 0 {
             // An empty backup is sent too: the result must not claim success for a node that would refuse it.
-            return self.outcome(BACKUP, &json!(parts).to_string()).map(|_| 0);
+            return self
+                .post_for_data(BACKUP, &json!(parts).to_string())
+                .map(|_| 0);
         }
         let settings = parts.iter().flat_map(|(kind, settings)| {
             settings
@@ -221,7 +223,7 @@ impl Door {
                 .map(move |setting| json!({ kind: [setting] }))
         });
         for (done, setting) in settings.enumerate() {
-            let outcome = self.outcome(BACKUP, &setting.to_string());
+            let outcome = self.post_for_data(BACKUP, &setting.to_string());
             outcome.map_err(|error| match done {
                 0 => error,
                 _ => error.with_consequence(&format!(
@@ -232,22 +234,24 @@ impl Door {
         Ok(total)
     }
 
-    fn order(&self, path: &str) -> Result<(), StatusError> {
-        self.outcome(path, "").map(drop)
+    fn post_change(&self, path: &str) -> Result<(), StatusError> {
+        self.post_for_data(path, "").map(drop)
     }
 
-    fn outcome(&self, path: &str, body: &str) -> Result<Option<Value>, StatusError> {
-        self.confirmed(&self.ask("POST", path, body)?)
+    fn post_for_data(&self, path: &str, body: &str) -> Result<Option<Value>, StatusError> {
+        self.confirmed(&self.request("POST", path, body)?)
     }
 
     /// The data of an accepted response to a change. The node must confirm the change explicitly.
     pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
         match self.parse(body)? {
-            Outcome {
+            ChangeResponse {
                 success: true,
                 data,
             } => Ok(data),
-            Outcome { success: false, .. } => Err(self.unexpected("the change was not confirmed")),
+            ChangeResponse { success: false, .. } => {
+                Err(self.unexpected("the change was not confirmed"))
+            }
         }
     }
 
@@ -273,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_goes_through_a_url_whatever_is_in_it() {
+    fn any_name_is_escaped_for_a_url() {
         assert_eq!(escaped("node-a.example:9614"), "node-a.example%3A9614");
         assert_eq!(escaped("a&b=c d"), "a%26b%3Dc%20d");
     }

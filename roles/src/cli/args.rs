@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use rollcall_core::auth::Power;
+use rollcall_core::auth::AdminRole;
 
-use crate::cli::certificates::Holder;
+use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
 pub use flags::Flags;
@@ -27,7 +27,7 @@ pub use flags::Flags;
     version = crate::version(),
     about = "A service registry for SOFARegistry, Nacos, DNS and HTTP clients"
 )]
-pub struct LowArgs {
+pub struct CommandLine {
     /// The command; `serve` by default.
     #[command(subcommand)]
     pub command: Option<Command>,
@@ -36,7 +36,7 @@ pub struct LowArgs {
     pub flags: Flags,
 }
 
-impl LowArgs {
+impl CommandLine {
     /// Parses a command line, starting with the program name. A request for help or the version is an [`Error::Usage`] too.
     pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, Error> {
         match help::command().try_get_matches_from(words) {
@@ -85,7 +85,7 @@ pub enum Command {
         wait: Option<u64>,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Show live load, push latency and the busiest services
     Top {
@@ -94,7 +94,7 @@ pub enum Command {
         once: bool,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Move all slots off a node before you remove it
     Drain {
@@ -105,7 +105,7 @@ pub enum Command {
         cancel: bool,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Set the number of replicas of each service
     Copies {
@@ -114,34 +114,34 @@ pub enum Command {
         count: u8,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Add, remove, replace or recover meta (Raft) members
     Meta {
         /// The subcommand
         #[command(subcommand)]
-        order: MetaOrder,
+        subcommand: MetaSubcommand,
     },
     /// Pause or resume rebalancing
     Moves {
         /// What to do with rebalancing
         #[arg(value_name = "ACTION")]
-        wish: Moves,
+        wish: MovesAction,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Add or remove a remote data center
     Center {
         /// The subcommand
         #[command(subcommand)]
-        order: CenterOrder,
+        subcommand: CenterCommand,
     },
     /// Print the operator settings as JSON
     Backup {
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Restore operator settings from a backup
     Restore {
@@ -150,23 +150,23 @@ pub enum Command {
         file: PathBuf,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Manage access keys and their permissions
     Access {
         /// The subcommand
         #[command(subcommand)]
-        order: AccessOrder,
+        subcommand: AccessCommand,
     },
     /// Create and revoke TLS certificates
     Tls {
         /// The subcommand
         #[command(subcommand)]
-        order: TlsOrder,
+        subcommand: TlsCommand,
     },
     /// The client commands
     #[command(flatten)]
-    Client(ClientOrder),
+    Client(ClientCommand),
     /// Run a local demo with nodes, publishers and subscribers
     Demo {
         /// Number of nodes, 1 to 9
@@ -188,7 +188,7 @@ pub enum Command {
 
 /// The commands that act as a client or inspect clients.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum ClientOrder {
+pub enum ClientCommand {
     /// Register a provider of a service for as long as this command runs
     Publish {
         /// The service
@@ -240,14 +240,14 @@ pub enum ClientOrder {
         #[arg(long, default_value = "", hide_default_value = true)]
         group: String,
         /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
-        #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+        #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
         http: String,
     },
 }
 
 /// The subcommands of `rollcall access`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum AccessOrder {
+pub enum AccessCommand {
     /// Create an access key, or replace its permissions, and print its secret
     AddKey {
         /// Name of the key; `anonymous` applies to clients without a key
@@ -270,13 +270,13 @@ pub enum AccessOrder {
         subscribe: String,
         /// Admin role of the key: nothing, read, operate or administer
         #[arg(long, value_name = "ROLE", default_value = "nothing")]
-        may: Power,
+        may: AdminRole,
         /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Remove an access key
     RemoveKey {
@@ -284,19 +284,19 @@ pub enum AccessOrder {
         name: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Print all access keys and their permissions as JSON
     List {
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
 }
 
 /// The subcommands of `rollcall tls`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum TlsOrder {
+pub enum TlsCommand {
     /// Create the certificate authorities of a cluster and its first certificates
     Init {
         /// Cluster name
@@ -315,7 +315,7 @@ pub enum TlsOrder {
         name: String,
         /// Kind of certificate [default: client]
         #[arg(long = "for", value_name = "KIND", value_enum)]
-        holder: Option<Holder>,
+        holder: Option<CertificateKind>,
         /// Host names and IP addresses of the node; required with `--for node`
         #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
         hosts: Vec<String>,
@@ -335,7 +335,7 @@ pub enum TlsOrder {
 
 /// The subcommands of `rollcall center`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum CenterOrder {
+pub enum CenterCommand {
     /// Add a remote data center, or replace its addresses
     Add {
         /// Name of the data center, as subscribers see it
@@ -345,7 +345,7 @@ pub enum CenterOrder {
         servers: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Remove a remote data center
     Remove {
@@ -353,20 +353,20 @@ pub enum CenterOrder {
         name: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
 }
 
 /// The subcommands of `rollcall meta`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum MetaOrder {
+pub enum MetaSubcommand {
     /// Make a running node a meta member
     Add {
         /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Remove a node from the meta members
     Remove {
@@ -374,7 +374,7 @@ pub enum MetaOrder {
         node: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Add one meta member, then remove another
     Replace {
@@ -384,7 +384,7 @@ pub enum MetaOrder {
         new: String,
         /// The node to contact
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
     /// Rebuild the cluster from one meta node after the majority is lost for good
     Recover {
@@ -393,12 +393,12 @@ pub enum MetaOrder {
         yes: bool,
         /// The node to recover from, which should have the highest log index
         #[command(flatten)]
-        door: DoorArgs,
+        admin: AdminArgs,
     },
 }
 
 /// The default address of the session HTTP port, which serves discovery and the client API.
-const CLIENTS: &str = "127.0.0.1:9603";
+const SESSION_HTTP_DEFAULT: &str = "127.0.0.1:9603";
 
 /// The arguments that identify a service.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -418,7 +418,7 @@ pub struct ServiceName {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SessionArgs {
     /// Session HTTP port of the node; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+    #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
     pub http: String,
 }
 
@@ -429,13 +429,13 @@ pub struct ServiceArgs {
     #[command(flatten)]
     pub name: ServiceName,
     /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+    #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
     pub http: String,
 }
 
 /// The node that receives an admin command.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct DoorArgs {
+pub struct AdminArgs {
     /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9615")]
     pub http: String,
@@ -443,7 +443,7 @@ pub struct DoorArgs {
 
 /// The argument of `rollcall moves`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Moves {
+pub enum MovesAction {
     /// Keep slots on their current nodes
     Pause,
     /// Move slots until the nodes are balanced

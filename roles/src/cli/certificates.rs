@@ -24,11 +24,11 @@ const AUTHORITY_DAYS: i64 = 10 * 365;
 /// The validity of an issued certificate.
 const SIGNED_DAYS: i64 = 365;
 /// Certificates are backdated so that hosts with slow clocks accept them.
-const BEHIND: Duration = Duration::DAY;
+const BACKDATE: Duration = Duration::DAY;
 
 /// The kind of party that a certificate identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Holder {
+pub enum CertificateKind {
     /// A client that publishes and subscribes
     Client,
     /// An operator with full admin access
@@ -37,7 +37,7 @@ pub enum Holder {
     Node,
 }
 
-impl Holder {
+impl CertificateKind {
     fn as_str(self) -> &'static str {
         match self {
             Self::Client => "client",
@@ -72,12 +72,12 @@ pub enum CertificateError {
     Exists(PathBuf),
     /// The arguments or the authority's files are invalid.
     #[error("{0}")]
-    Unfit(String),
+    Invalid(String),
 }
 
 impl From<rcgen::Error> for CertificateError {
     fn from(error: rcgen::Error) -> Self {
-        Self::Unfit(format!(
+        Self::Invalid(format!(
             "cannot create the certificate: {error}; check the names, and the authority's files in --folder"
         ))
     }
@@ -85,9 +85,9 @@ impl From<rcgen::Error> for CertificateError {
 
 /// A directory with a cluster's authorities and the certificates they issued.
 #[derive(Debug)]
-pub struct Folder(PathBuf);
+pub struct CertificateFolder(PathBuf);
 
-impl Folder {
+impl CertificateFolder {
     /// Uses the directory at `path`.
     pub fn at(path: PathBuf) -> Self {
         Self(path)
@@ -95,26 +95,26 @@ impl Folder {
 
     /// Creates both authorities of the cluster `name`, and one certificate each for its nodes, an
     /// operator and a client. Returns instructions for using them.
-    pub fn begin(&self, name: &str, hosts: &[String]) -> Result<String, CertificateError> {
+    pub fn init(&self, name: &str, hosts: &[String]) -> Result<String, CertificateError> {
         let Self(folder) = self;
         fs::create_dir_all(folder)
             .map_err(|error| CertificateError::File(folder.clone(), error))?;
-        for (authority, whose) in [(NODES, "nodes"), (CLIENTS, "clients")] {
+        for (authority, subject) in [(NODES, "nodes"), (CLIENTS, "clients")] {
             let file = self.file(authority, "pem");
             if file.exists() {
                 return Err(CertificateError::Exists(file));
             }
             let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-            let mut params = params(name, whose, &format!("{name} {whose}"), AUTHORITY_DAYS);
+            let mut params = params(name, subject, &format!("{name} {subject}"), AUTHORITY_DAYS);
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
             self.write(authority, &params.self_signed(&key)?.pem(), &key)?;
         }
-        self.sign("node", Holder::Node, hosts)?;
-        self.sign("operator", Holder::Operator, &[])?;
-        self.sign("client", Holder::Client, &[])?;
-        let path = |name: &str, end| self.file(name, end).display().to_string();
-        let told = format!(
+        self.sign("node", CertificateKind::Node, hosts)?;
+        self.sign("operator", CertificateKind::Operator, &[])?;
+        self.sign("client", CertificateKind::Client, &[])?;
+        let path = |name: &str, extension| self.file(name, extension).display().to_string();
+        let settings = format!(
             "# TLS settings for operators. Usage: rollcall status --config {} --http https://{}:9615\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\n",
             path("operator", "toml"),
@@ -124,7 +124,7 @@ impl Folder {
             path(NODES, "pem"),
         );
         let file = self.file("operator", "toml");
-        fs::write(&file, told).map_err(|error| CertificateError::File(file, error))?;
+        fs::write(&file, settings).map_err(|error| CertificateError::File(file, error))?;
         Ok(format!(
             "Copy these files to every node, and add this to its configuration:\n\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\nclient_authority = {:?}\n\n\
@@ -149,31 +149,31 @@ impl Folder {
     pub fn sign(
         &self,
         name: &str,
-        holder: Holder,
+        holder: CertificateKind,
         hosts: &[String],
     ) -> Result<String, CertificateError> {
         if name.is_empty() || name.contains(['/', '\0']) || name.starts_with('.') {
             let why = format!(
                 "invalid certificate name {name:?}: it must be a file name that does not start with a dot"
             );
-            return Err(CertificateError::Unfit(why));
+            return Err(CertificateError::Invalid(why));
         }
         if [NODES, CLIENTS].contains(&name) {
             let why =
                 format!("{name:?} would overwrite a certificate authority; choose another name");
-            return Err(CertificateError::Unfit(why));
+            return Err(CertificateError::Invalid(why));
         }
         let cluster = self.cluster(holder.authority())?;
         let names = match (holder, hosts) {
-            (Holder::Node, []) => {
+            (CertificateKind::Node, []) => {
                 let why =
                     "a node certificate needs --hosts: the host names and IP addresses of the node";
-                return Err(CertificateError::Unfit(why.to_owned()));
+                return Err(CertificateError::Invalid(why.to_owned()));
             }
-            (Holder::Node, hosts) => {
+            (CertificateKind::Node, hosts) => {
                 let node = if name == ANY_NODE { "*" } else { name };
-                let among_nodes = format!("{node}.{cluster}");
-                hosts.iter().cloned().chain([among_nodes]).collect()
+                let peer_name = format!("{node}.{cluster}");
+                hosts.iter().cloned().chain([peer_name]).collect()
             }
             (_, _) => vec![name.to_owned()],
         };
@@ -184,12 +184,12 @@ impl Folder {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if holder == Holder::Node {
-            let also = ExtendedKeyUsagePurpose::ServerAuth;
-            params.extended_key_usages.push(also);
+        if holder == CertificateKind::Node {
+            let server_auth = ExtendedKeyUsagePurpose::ServerAuth;
+            params.extended_key_usages.push(server_auth);
         }
         self.write(name, &params.signed_by(&key, &issuer)?.pem(), &key)?;
-        let [certificate, key] = ["pem", "key"].map(|end| self.file(name, end));
+        let [certificate, key] = ["pem", "key"].map(|extension| self.file(name, extension));
         Ok(format!(
             "Wrote {} and {}\n",
             certificate.display(),
@@ -203,7 +203,7 @@ impl Folder {
         let issuer = self.issuer(CLIENTS)?;
         let certificate = self.file(name, "pem");
         let serial = serial_number(&certificate);
-        let serial = serial.map_err(|error| CertificateError::Unfit(error.to_string()))?;
+        let serial = serial.map_err(|error| CertificateError::Invalid(error.to_string()))?;
         let list = self.file(CLIENTS, "revoked");
         let before = match fs::read_to_string(&list) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -216,7 +216,7 @@ impl Folder {
         let now = now();
         let revoked = all
             .lines()
-            .filter_map(|line| bytes_of(line.split(' ').next()?));
+            .filter_map(|line| decode_hex(line.split(' ').next()?));
         let revoked = revoked.map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from_slice(&serial),
             revocation_time: now,
@@ -248,7 +248,7 @@ impl Folder {
     /// The cluster name in an authority's certificate.
     fn cluster(&self, authority: &str) -> Result<String, CertificateError> {
         let organization = organization(&self.file(authority, "pem"));
-        organization.map_err(|error| CertificateError::Unfit(error.to_string()))
+        organization.map_err(|error| CertificateError::Invalid(error.to_string()))
     }
 
     fn issuer(&self, authority: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
@@ -259,22 +259,22 @@ impl Folder {
         )?)
     }
 
-    fn file(&self, name: &str, end: &str) -> PathBuf {
-        self.0.join(format!("{name}.{end}"))
+    fn file(&self, name: &str, extension: &str) -> PathBuf {
+        self.0.join(format!("{name}.{extension}"))
     }
 
-    fn read(&self, name: &str, end: &str) -> Result<String, CertificateError> {
-        let file = self.file(name, end);
+    fn read(&self, name: &str, extension: &str) -> Result<String, CertificateError> {
+        let file = self.file(name, extension);
         fs::read_to_string(&file).map_err(|error| CertificateError::File(file, error))
     }
 
     /// Writes the key first, so that a reader of the new certificate finds the matching key.
     fn write(&self, name: &str, certificate: &str, key: &KeyPair) -> Result<(), CertificateError> {
-        for (end, mode, text) in [
+        for (extension, mode, text) in [
             ("key", 0o600, &*key.serialize_pem()),
             ("pem", 0o644, certificate),
         ] {
-            let file = self.file(name, end);
+            let file = self.file(name, extension);
             replace(&file, mode, text).map_err(|error| CertificateError::File(file, error))?;
         }
         Ok(())
@@ -292,13 +292,13 @@ fn replace(file: &Path, mode: u32, text: &str) -> io::Result<()> {
 }
 
 fn params(cluster: &str, part: &str, name: &str, days: i64) -> CertificateParams {
-    let mut whose = DistinguishedName::new();
-    whose.push(DnType::OrganizationName, cluster);
-    whose.push(DnType::OrganizationalUnitName, part);
-    whose.push(DnType::CommonName, name);
+    let mut subject = DistinguishedName::new();
+    subject.push(DnType::OrganizationName, cluster);
+    subject.push(DnType::OrganizationalUnitName, part);
+    subject.push(DnType::CommonName, name);
     let mut params = CertificateParams::default();
-    params.distinguished_name = whose;
-    params.not_before = now() - BEHIND;
+    params.distinguished_name = subject;
+    params.not_before = now() - BACKDATE;
     params.not_after = now() + Duration::days(days);
     params
 }
@@ -309,7 +309,7 @@ fn now() -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-fn bytes_of(hex: &str) -> Option<Vec<u8>> {
+fn decode_hex(hex: &str) -> Option<Vec<u8>> {
     let pairs = (0..hex.len()).step_by(2);
     let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
     pairs.map(byte).collect()

@@ -21,12 +21,12 @@ use serde_json::Value;
 use crate::cli::args::help;
 use crate::cli::status::{self, StatusError};
 use crate::config::Config;
-use crate::runtime::admin_client::Door;
+use crate::runtime::admin_client::AdminClient;
 
 /// The environment variable that names the shell requesting a completion.
 pub const VARIABLE: &str = "ROLLCALL_COMPLETE";
 /// The timeout of a query. Any longer, and the shell seems to hang.
-const PATIENCE: Duration = Duration::from_millis(300);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 /// The bash script. Bash splits words at `:` and `@`, which occur in service names, so the script
 /// passes the raw line and the part of the word that bash will replace.
 const BASH: &str = r#"_rollcall() {
@@ -71,25 +71,30 @@ pub fn answer(
     arguments: impl Iterator<Item = OsString>,
     load: impl Fn(Option<PathBuf>) -> Option<Config> + Send + Sync + 'static,
 ) -> io::Result<String> {
-    let said: Vec<_> = arguments.skip_while(|it| it != "--").skip(1).collect();
-    let mut said = said.into_iter();
+    let passed: Vec<_> = arguments.skip_while(|it| it != "--").skip(1).collect();
+    let mut passed = passed.into_iter();
     let mut out = Vec::new();
     match completer(shell) {
         // There is no word to complete, and the completers subtract one from the word count.
-        Some(_) if said.len() == 0 => {}
+        Some(_) if passed.len() == 0 => {}
         Some(other) => {
-            let words: Vec<_> = said.collect();
-            let mut command = taught(&words, load);
+            let words: Vec<_> = passed.collect();
+            let mut command = command_with_completers(&words, load);
             other.write_complete(&mut command, words, None, &mut out)?;
         }
         None => {
-            let [line, replaced] = [said.next(), said.next()].map(|it| it.unwrap_or_default());
+            let [line, replaced] = [passed.next(), passed.next()].map(|it| it.unwrap_or_default());
             let words = words_of(&line.to_string_lossy());
             let last = words.len() - 1;
-            let kept = words[last].len().saturating_sub(replaced.len());
-            let found = complete(&mut taught(&words, load), words, last, None)?;
+            let prefix_len = words[last].len().saturating_sub(replaced.len());
+            let found = complete(
+                &mut command_with_completers(&words, load),
+                words,
+                last,
+                None,
+            )?;
             let values = found.iter().map(|it| it.get_value().to_string_lossy());
-            let ends = values.filter_map(|it| it.get(kept..).map(|end| format!("{end}\n")));
+            let ends = values.filter_map(|it| it.get(prefix_len..).map(|end| format!("{end}\n")));
             out.extend(ends.collect::<String>().into_bytes());
         }
     }
@@ -99,14 +104,14 @@ pub fn answer(
 /// Splits a line into words, the last of which is being typed. Quotes are ignored, because no
 /// offered name contains any.
 fn words_of(line: &str) -> Vec<OsString> {
-    let begun = line.rsplit(char::is_whitespace).next().unwrap_or_default();
-    let before = line[..line.len() - begun.len()].split_whitespace();
-    before.chain([begun]).map(OsString::from).collect()
+    let prefix = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+    let before = line[..line.len() - prefix.len()].split_whitespace();
+    before.chain([prefix]).map(OsString::from).collect()
 }
 
 /// A kind of name that can be queried from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Names {
+enum NameKind {
     Services,
     Clients,
     Nodes,
@@ -114,7 +119,7 @@ enum Names {
     Centers,
 }
 
-impl Names {
+impl NameKind {
     /// The kind of name that an argument takes.
     fn of(parent: &str, command: &str, argument: &str) -> Option<Self> {
         match (parent, command, argument) {
@@ -129,42 +134,42 @@ impl Names {
 }
 
 /// The command tree with completers that query a node.
-fn taught(
+fn command_with_completers(
     words: &[OsString],
     load: impl Fn(Option<PathBuf>) -> Option<Config> + Send + Sync + 'static,
 ) -> Command {
     let config = value_of(words, "--config").map(PathBuf::from);
     let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
-    let question = Question {
+    let query = NameQuery {
         http: value_of(words, "--http"),
         group: value_of(words, "--group").unwrap_or_default(),
         config: Arc::new(move || load(config.clone())),
     };
-    teach(help::command(), "", &question)
+    add_completers(help::command(), "", &query)
 }
 
-fn teach(command: Command, parent: &str, question: &Question) -> Command {
+fn add_completers(command: Command, parent: &str, query: &NameQuery) -> Command {
     let name = command.get_name().to_owned();
-    let usual = usual_http(&command);
+    let default_address = default_http(&command);
     let command = command.mut_args(|argument| {
-        let names = Names::of(parent, &name, argument.get_id().as_str());
-        let Some((names, usual)) = names.zip(usual.clone()) else {
+        let names = NameKind::of(parent, &name, argument.get_id().as_str());
+        let Some((names, default_address)) = names.zip(default_address.clone()) else {
             return argument;
         };
-        let question = question.clone();
-        argument.add(ArgValueCompleter::new(move |begun: &OsStr| {
-            question.ask(names, &usual, &begun.to_string_lossy())
+        let query = query.clone();
+        argument.add(ArgValueCompleter::new(move |prefix: &OsStr| {
+            query.candidates(names, &default_address, &prefix.to_string_lossy())
         }))
     });
-    command.mut_subcommands(|it| teach(it, &name, question))
+    command.mut_subcommands(|it| add_completers(it, &name, query))
 }
 
 /// A command's default for `--http`.
-fn usual_http(command: &Command) -> Option<String> {
+fn default_http(command: &Command) -> Option<String> {
     let mut arguments = command.get_arguments();
     let http = arguments.find(|it| it.get_id() == "http")?;
-    let usual = http.get_default_values().first()?;
-    Some(usual.to_string_lossy().into_owned())
+    let default_address = http.get_default_values().first()?;
+    Some(default_address.to_string_lossy().into_owned())
 }
 
 /// The value of a flag in a possibly incomplete command line.
@@ -182,40 +187,54 @@ fn value_of(words: &[OsString], flag: &str) -> Option<String> {
 
 /// The node and group to query, as far as the command line gives them.
 #[derive(Clone)]
-struct Question {
+struct NameQuery {
     http: Option<String>,
     group: String,
     config: Arc<dyn Fn() -> Option<Config> + Send + Sync>,
 }
 
-impl Question {
+impl NameQuery {
     /// The names that start with `prefix`, or none if the node does not respond in time.
-    fn ask(&self, names: Names, usual: &str, begun: &str) -> Vec<CompletionCandidate> {
-        let (tell, told) = mpsc::sync_channel(1);
-        let (question, usual, of) = (self.clone(), usual.to_owned(), begun.to_owned());
-        thread::spawn(move || tell.send(question.names(names, usual, &of)));
-        let found = told
-            .recv_timeout(PATIENCE)
+    fn candidates(
+        &self,
+        names: NameKind,
+        default_address: &str,
+        prefix: &str,
+    ) -> Vec<CompletionCandidate> {
+        let (sender, receiver) = mpsc::sync_channel(1);
+        let (query, default_address, of) =
+            (self.clone(), default_address.to_owned(), prefix.to_owned());
+        thread::spawn(move || sender.send(query.names(names, default_address, &of)));
+        let found = receiver
+            .recv_timeout(QUERY_TIMEOUT)
             .ok()
             .flatten()
             .unwrap_or_default();
-        let meant = found
+        let matching = found
             .into_iter()
-            .filter(|it| it.starts_with(begun) && is_plain(it));
-        meant.map(CompletionCandidate::new).collect()
+            .filter(|it| it.starts_with(prefix) && is_shell_safe(it));
+        matching.map(CompletionCandidate::new).collect()
     }
 
-    fn names(&self, names: Names, usual: String, begun: &str) -> Option<BTreeSet<String>> {
-        let door = Door::of(self.http.clone().unwrap_or(usual), (self.config)()?);
+    fn names(
+        &self,
+        names: NameKind,
+        default_address: String,
+        prefix: &str,
+    ) -> Option<BTreeSet<String>> {
+        let client = AdminClient::from_config(
+            self.http.clone().unwrap_or(default_address),
+            (self.config)()?,
+        );
         let names = match names {
-            Names::Services => door.services(&self.group).map(BTreeSet::from_iter),
-            Names::Clients => door.addresses(begun),
-            Names::Nodes => status::ask(&door).map(|status| {
+            NameKind::Services => client.services(&self.group).map(BTreeSet::from_iter),
+            NameKind::Clients => client.addresses(prefix),
+            NameKind::Nodes => status::fetch(&client).map(|status| {
                 let nodes = status.nodes.into_iter();
                 nodes.map(|node| node.name).collect()
             }),
-            Names::Keys => door.names_in("/api/access", "", "accessKey"),
-            Names::Centers => door.names_in("/api/centers", "/others", "name"),
+            NameKind::Keys => client.names_in("/api/access", "", "accessKey"),
+            NameKind::Centers => client.names_in("/api/centers", "/others", "name"),
         };
         names.ok()
     }
@@ -223,19 +242,19 @@ impl Question {
 
 /// Whether a name is free of shell metacharacters. Untrusted clients choose names, and a completed
 /// word is about to be executed.
-fn is_plain(name: &str) -> bool {
+fn is_shell_safe(name: &str) -> bool {
     let is_plain = |letter: char| letter.is_alphanumeric() || "._-:@/+=,%#[]".contains(letter);
     !name.starts_with(['-', '#']) && name.chars().all(is_plain)
 }
 
-impl Door {
+impl AdminClient {
     /// The clients' hosts or, once a host is fully typed, its addresses with ports.
-    fn addresses(&self, begun: &str) -> Result<BTreeSet<String>, StatusError> {
-        let all: Vec<String> = self.told("GET", "/connections/query", "")?;
+    fn addresses(&self, prefix: &str) -> Result<BTreeSet<String>, StatusError> {
+        let all: Vec<String> = self.request_json("GET", "/connections/query", "")?;
         let addresses = all
             .into_iter()
             .map(|address| match address.rsplit_once(':') {
-                Some((host, _)) if !begun.starts_with(host) => host.to_owned(),
+                Some((host, _)) if !prefix.starts_with(host) => host.to_owned(),
                 _ => address,
             });
         Ok(addresses.collect())
@@ -248,8 +267,8 @@ impl Door {
         list: &str,
         name: &str,
     ) -> Result<BTreeSet<String>, StatusError> {
-        let told: Value = self.told("GET", path, "")?;
-        let all = told.pointer(list).and_then(Value::as_array);
+        let response: Value = self.request_json("GET", path, "")?;
+        let all = response.pointer(list).and_then(Value::as_array);
         let names = all.into_iter().flatten().filter_map(|it| it[name].as_str());
         Ok(names.map(str::to_owned).collect())
     }
@@ -262,8 +281,8 @@ mod tests {
     /// The candidates for bash at the end of `line`, of which it will replace `replaced`.
     fn completed(line: &str, replaced: &str) -> Vec<String> {
         let arguments = ["rollcall", "--", line, replaced].map(OsString::from);
-        let told = answer(Shell::Bash, arguments.into_iter(), |_| None).expect("an answer");
-        told.lines().map(str::to_owned).collect()
+        let output = answer(Shell::Bash, arguments.into_iter(), |_| None).expect("an answer");
+        output.lines().map(str::to_owned).collect()
     }
 
     #[test]
@@ -280,20 +299,24 @@ mod tests {
 
     #[test]
     fn each_command_knows_which_names_it_takes() {
-        let asks = |parent: &str, command: &str, argument| Names::of(parent, command, argument);
+        let kind_of =
+            |parent: &str, command: &str, argument| NameKind::of(parent, command, argument);
 
         assert_eq!(
-            asks("rollcall", "publish", "service"),
-            Some(Names::Services)
+            kind_of("rollcall", "publish", "service"),
+            Some(NameKind::Services)
         );
-        assert_eq!(asks("rollcall", "publish", "provider"), None);
-        assert_eq!(asks("meta", "replace", "old"), Some(Names::Nodes));
-        assert_eq!(asks("access", "remove-key", "name"), Some(Names::Keys));
-        assert_eq!(asks("center", "add", "name"), None);
+        assert_eq!(kind_of("rollcall", "publish", "provider"), None);
+        assert_eq!(kind_of("meta", "replace", "old"), Some(NameKind::Nodes));
+        assert_eq!(
+            kind_of("access", "remove-key", "name"),
+            Some(NameKind::Keys)
+        );
+        assert_eq!(kind_of("center", "add", "name"), None);
     }
 
     #[test]
-    fn a_flag_has_its_value_behind_it_or_in_it() {
+    fn a_flag_value_follows_a_space_or_an_equals_sign() {
         let words = words_of("rollcall who --http 10.0.0.1:9603 --group=a 10.");
 
         assert_eq!(value_of(&words, "--http").as_deref(), Some("10.0.0.1:9603"));
@@ -303,12 +326,12 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_a_shell_would_carry_out_is_never_told() {
+    fn a_name_with_shell_metacharacters_is_never_offered() {
         for name in ["com.example.Echo:1.0@DEFAULT", "[::1]:5000", "服务"] {
-            assert!(is_plain(name), "{name}");
+            assert!(is_shell_safe(name), "{name}");
         }
         for name in ["$(reboot)", "a;b", "a b", "--config", "`a`", "a\nb", "~"] {
-            assert!(!is_plain(name), "{name}");
+            assert!(!is_shell_safe(name), "{name}");
         }
     }
 }

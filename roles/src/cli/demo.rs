@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::cli::error::Error;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::Door;
+use crate::runtime::admin_client::AdminClient;
 
 const SERVICES: [&str; 3] = [
     "com.example.Orders",
@@ -29,12 +29,12 @@ const PROVIDERS: usize = 9;
 /// The interval at which a provider starts, stops or crashes.
 const STEP: Duration = Duration::from_secs(2);
 /// How long the nodes may take to become ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event between two steps.
 enum Event {
     /// A subscriber of this service printed this line.
-    Seen(&'static str, String),
+    Received(&'static str, String),
     /// A stop signal arrived.
     Stop,
 }
@@ -43,11 +43,11 @@ enum Event {
 struct Process(Child);
 
 impl Process {
-    fn start(words: &[&str], changed: impl Fn(&mut Command)) -> Result<Self, StatusError> {
+    fn start(words: &[&str], configure: impl Fn(&mut Command)) -> Result<Self, StatusError> {
         let program = std::env::current_exe().map_err(failed)?;
         let mut command = Command::new(program);
         command.args(words).stdin(Stdio::null());
-        changed(&mut command);
+        configure(&mut command);
         command.spawn().map(Self).map_err(failed)
     }
 }
@@ -73,28 +73,28 @@ struct Demo {
 
 /// Runs the demo until a stop signal. The nodes use the default ports on consecutive addresses,
 /// starting at `bind` or loopback.
-pub fn show(
+pub fn run(
     bind: Option<IpAddr>,
     nodes: u8,
-    tell: impl Fn(&str) -> Result<(), Error>,
+    print: impl Fn(&str) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let first = match bind {
         Some(IpAddr::V4(first)) => first,
         _ => Ipv4Addr::LOCALHOST,
     };
-    let (happens, events) = mpsc::sync_channel(SERVICES.len());
-    let by_signal = happens.clone();
+    let (sender, events) = mpsc::sync_channel(SERVICES.len());
+    let by_signal = sender.clone();
     signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(failed)?;
     let addresses = consecutive(first, nodes.max(1)).ok_or_else(|| {
         StatusError::Refused(format!(
             "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
         ))
     })?;
-    tell(&format!("Starting {} …\n", count(addresses.len(), "node")))?;
+    print(&format!("Starting {} …\n", count(addresses.len(), "node")))?;
     let mut demo = Demo::start(&addresses)?;
-    demo.consume(&happens)?;
-    tell(&what_to_try(&addresses))?;
-    demo.play(&events, tell)
+    demo.consume(&sender)?;
+    print(&instructions(&addresses))?;
+    demo.play(&events, print)
 }
 
 /// `count` addresses starting at `first`, or `None` if they would overflow.
@@ -110,10 +110,10 @@ impl Demo {
         let list = list.collect::<Vec<_>>().join(",");
         let start = |address: &Ipv4Addr| node(*address, &list, folder.path());
         let mut nodes: Vec<_> = addresses.iter().map(start).collect::<Result<_, _>>()?;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + START_TIMEOUT;
         for (address, node) in addresses.iter().zip(&mut nodes) {
-            let door = Door::open_to_all(format!("{address}:9615"), None);
-            while door.ask("GET", "/readyz", "").is_err() {
+            let client = AdminClient::anonymous(format!("{address}:9615"), None);
+            while client.request("GET", "/readyz", "").is_err() {
                 let has_ended = node.0.try_wait().map_err(failed)?.is_some();
                 if has_ended || Instant::now() > until {
                     let log = fs::read_to_string(log_of(*address, folder.path()));
@@ -139,19 +139,19 @@ impl Demo {
     }
 
     /// Starts a subscriber for each service.
-    fn consume(&mut self, happens: &SyncSender<Event>) -> Result<(), StatusError> {
+    fn consume(&mut self, sender: &SyncSender<Event>) -> Result<(), StatusError> {
         for service in SERVICES {
             let words = ["subscribe", service, "--http", &self.http];
             let mut consumer = Process::start(&words, |command| {
                 command.stdout(Stdio::piped()).stderr(Stdio::null());
             })?;
-            let (happens, told) = (happens.clone(), consumer.0.stdout.take());
-            let lines = told.map(BufReader::new).into_iter();
+            let (sender, output) = (sender.clone(), consumer.0.stdout.take());
+            let lines = output.map(BufReader::new).into_iter();
             let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
             thread::spawn(move || {
                 lines
-                    .map(|line| happens.send(Event::Seen(service, line)))
-                    .all(|told| told.is_ok())
+                    .map(|line| sender.send(Event::Received(service, line)))
+                    .all(|output| output.is_ok())
             });
             self.consumers.push(consumer);
         }
@@ -161,16 +161,16 @@ impl Demo {
     fn play(
         &mut self,
         events: &Receiver<Event>,
-        tell: impl Fn(&str) -> Result<(), Error>,
+        print: impl Fn(&str) -> Result<(), Error>,
     ) -> Result<(), Error> {
         for step in 0.. {
-            tell(&self.step(step)?)?;
+            print(&self.step(step)?)?;
             let until = Instant::now() + STEP;
             loop {
                 let left = until.saturating_duration_since(Instant::now());
                 match events.recv_timeout(left) {
-                    Ok(Event::Seen(service, what)) => {
-                        tell(&line(service, &format!("  subscribers receive  {what}")))?;
+                    Ok(Event::Received(service, what)) => {
+                        print(&line(service, &format!("  subscribers receive  {what}")))?;
                     }
                     Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                     Err(RecvTimeoutError::Timeout) => break,
@@ -185,7 +185,7 @@ impl Demo {
         let number = step * 4 % PROVIDERS;
         let (service, port) = (SERVICES[number % SERVICES.len()], 8080 + number);
         let provider = format!("127.0.0.1:{port}");
-        let did = match self.providers[number].take() {
+        let action = match self.providers[number].take() {
             None => {
                 let words = ["publish", service, &provider, "--http", &self.http];
                 let silent = |command: &mut Command| {
@@ -200,7 +200,7 @@ impl Demo {
             }
             Some(_running) => "deregisters",
         };
-        Ok(line(service, &format!("{provider} {did}")))
+        Ok(line(service, &format!("{provider} {action}")))
     }
 }
 
@@ -225,7 +225,7 @@ fn log_of(address: Ipv4Addr, folder: &Path) -> PathBuf {
     folder.join(format!("{address}.log"))
 }
 
-fn what_to_try(addresses: &[Ipv4Addr]) -> String {
+fn instructions(addresses: &[Ipv4Addr]) -> String {
     let (first, last, service) = (addresses[0], addresses[addresses.len() - 1], SERVICES[0]);
     format!(
         "

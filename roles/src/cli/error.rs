@@ -42,7 +42,7 @@ pub enum Error {
     Status(#[from] StatusError),
     /// The cluster is degraded for these reasons.
     #[error("{}", .0.join("\n"))]
-    Unwell(Vec<String>),
+    Degraded(Vec<String>),
     /// A certificate command failed.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
@@ -64,9 +64,9 @@ impl Error {
             | Self::Certificate(_)
             | Self::File(..) => Exit::Usage,
             Self::Host(_) | Self::Log(_) => Exit::Unavailable,
-            Self::Journal(JournalError::Nothing(_)) => Exit::Usage,
+            Self::Journal(JournalError::NotFound(_)) => Exit::Usage,
             Self::Journal(_) => Exit::Unavailable,
-            Self::Damaged(_) | Self::Status(_) | Self::Unwell(_) => Exit::Damaged,
+            Self::Damaged(_) | Self::Status(_) | Self::Degraded(_) => Exit::Damaged,
             Self::Start(error) => error.exit(),
             Self::Output(_) => Exit::Internal,
         }
@@ -83,9 +83,9 @@ impl From<clap::Error> for Error {
 fn usage_line(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let told = lines
+    let relevant = lines
         .filter(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"));
-    let line = told.collect::<Vec<_>>().join("; ").replace(":; ", ": ");
+    let line = relevant.collect::<Vec<_>>().join("; ").replace(":; ", ": ");
     let line = line.strip_prefix("error: ").unwrap_or(&line).to_owned();
     let usage = text.lines().find_map(|line| line.strip_prefix("Usage: "));
     let words = usage.unwrap_or_default().split(' ').skip(1);

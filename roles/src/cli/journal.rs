@@ -10,18 +10,18 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rollcall_core::data::journal::File;
-use rollcall_core::data::journal::manifest::{Current, Manifest, ManifestError};
-use rollcall_core::data::journal::record::{Entry, Record};
+use rollcall_core::data::journal::JournalFile;
+use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest, ManifestError};
+use rollcall_core::data::journal::record::{JournalEntry, Record};
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
-    Expected, Header, Scanned, Scanner, SegmentWriter, Tail,
+    ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter, Tail,
 };
 use rollcall_core::limits::JOURNAL_SLICE_BYTES;
 use rollcall_core::model::names::Interner;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
-use rollcall_io::file::{DiskError, Folder, read_if_there};
+use rollcall_io::file::{DiskError, JournalFolder, read_if_exists};
 use rollcall_io::host;
 
 use crate::data::recovery::{self, CURRENT, JOURNAL};
@@ -32,40 +32,40 @@ const READS_MAX: usize = 10;
 
 /// The contents and damage of a journal.
 #[derive(Debug)]
-pub struct Survey {
+pub struct JournalReport {
     path: PathBuf,
-    current: Current,
+    current: CurrentGeneration,
     cluster: Option<u64>,
-    shards: Vec<Shard>,
-    faults: Vec<Fault>,
+    shards: Vec<ShardReport>,
+    faults: Vec<JournalFault>,
 }
 
 /// The contents of one core's directory.
 #[derive(Debug, Default)]
-struct Shard {
+struct ShardReport {
     core: u16,
-    segments: Vec<Segment>,
+    segments: Vec<SegmentReport>,
     /// The size that a snapshot of the live data would have.
     live_bytes: u64,
     publishers: usize,
     services: usize,
-    ceiling: Option<DatumVersion>,
+    version_limit: Option<DatumVersion>,
 }
 
 #[derive(Debug)]
-struct Segment {
+struct SegmentReport {
     number: u64,
     bytes: u64,
     records: u64,
     damaged: usize,
-    end: End,
+    end: SegmentEnd,
 }
 
 #[derive(Debug)]
-enum End {
+enum SegmentEnd {
     At(Tail),
     /// The manifest lists the segment, but it has not been created yet.
-    NotBegun,
+    NotCreated,
     /// The manifest lists the segment and it was created, but it is empty or missing.
     Lost,
     /// The manifest does not list the segment. It is left over from a compaction, and the next
@@ -77,9 +77,9 @@ enum End {
 
 /// A damaged file or byte range.
 #[derive(Debug)]
-struct Fault {
+struct JournalFault {
     path: PathBuf,
-    place: Option<(u64, u64)>,
+    range: Option<(u64, u64)>,
     why: String,
 }
 
@@ -88,7 +88,7 @@ struct Fault {
 pub enum JournalError {
     /// The directory has no journal.
     #[error("{}: no journal found; give the data directory of a node", .0.display())]
-    Nothing(PathBuf),
+    NotFound(PathBuf),
     /// A file or directory cannot be read.
     #[error("cannot read {path}: {1}", path = .0.display())]
     Unreadable(PathBuf, io::Error),
@@ -104,11 +104,11 @@ pub enum JournalError {
 }
 
 /// Reads the journal in this data directory.
-pub fn survey(data_directory: &Path) -> Result<Survey, JournalError> {
+pub fn inspect(data_directory: &Path) -> Result<JournalReport, JournalError> {
     let path = data_directory.join(JOURNAL);
     let mut faults = Vec::new();
     let current = current(&path, &mut faults)?;
-    let mut survey = Survey {
+    let mut report = JournalReport {
         current,
         cluster: None,
         shards: Vec::new(),
@@ -116,16 +116,17 @@ pub fn survey(data_directory: &Path) -> Result<Survey, JournalError> {
         path,
     };
     for core in 0..current.cores {
-        survey.read_shard(core)?;
+        report.read_shard(core)?;
     }
-    Ok(survey)
+    Ok(report)
 }
 
 /// The current generation. If its marker file is damaged or missing, assumes the highest one
 /// present.
-fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError> {
+fn current(path: &Path, faults: &mut Vec<JournalFault>) -> Result<CurrentGeneration, JournalError> {
     let file = path.join(CURRENT);
-    let read = read_if_there(&file).map(|bytes| bytes.map(|bytes| Current::decode(&bytes)));
+    let read =
+        read_if_exists(&file).map(|bytes| bytes.map(|bytes| CurrentGeneration::decode(&bytes)));
     let damaged = match read {
         Ok(Some(Ok(current))) => return Ok(current),
         Ok(Some(Err(newer @ ManifestError::Newer { .. }))) => {
@@ -135,29 +136,30 @@ fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError
         Ok(None) => "missing".to_owned(),
         Err(error) => return Err(JournalError::Unreadable(file, error)),
     };
-    let era = numbered(path)?.pop();
-    let era = era.ok_or_else(|| JournalError::Nothing(path.to_owned()))?;
+    let generation = numbered(path)?.pop();
+    let generation = generation.ok_or_else(|| JournalError::NotFound(path.to_owned()))?;
     // A directory whose number is too large for a core is not a shard.
-    let shards = numbered(&path.join(era.to_string()))?.into_iter();
+    let shards = numbered(&path.join(generation.to_string()))?.into_iter();
     let cores = shards
         .filter_map(|core| u16::try_from(core).ok()?.checked_add(1))
         .max();
-    faults.push(Fault {
+    faults.push(JournalFault {
         path: file,
-        place: None,
-        why: format!("{damaged}; assuming that generation {era} is current"),
+        range: None,
+        why: format!("{damaged}; assuming that generation {generation} is current"),
     });
-    Ok(Current {
-        era,
+    Ok(CurrentGeneration {
+        generation,
         cores: cores.unwrap_or(0),
     })
 }
 
 fn numbered(path: &Path) -> Result<Vec<u64>, JournalError> {
-    recovery::numbered(path).map_err(|error| JournalError::Unreadable(path.to_owned(), error))
+    recovery::numbered_entries(path)
+        .map_err(|error| JournalError::Unreadable(path.to_owned(), error))
 }
 
-impl Survey {
+impl JournalReport {
     /// The number of damaged regions. A torn tail does not count, because a killed node leaves one.
     pub fn damages(&self) -> usize {
         self.faults.len()
@@ -166,17 +168,18 @@ impl Survey {
     fn read_shard(&mut self, core: u16) -> Result<(), JournalError> {
         let path = self
             .path
-            .join(self.current.era.to_string())
+            .join(self.current.generation.to_string())
             .join(core.to_string());
-        let folder = Folder::new(&path);
-        let mut manifest = whole(&folder, File::Manifest)?;
+        let folder = JournalFolder::new(&path);
+        let mut manifest = read_file(&folder, JournalFile::Manifest)?;
         for _ in 0..READS_MAX {
-            let mut reading = Reading::of(&path, core, self.cluster);
-            reading.read(&folder, &manifest)?;
-            let before = std::mem::replace(&mut manifest, whole(&folder, File::Manifest)?);
+            let mut reader = ShardReader::new(&path, core, self.cluster);
+            reader.read(&folder, &manifest)?;
+            let before =
+                std::mem::replace(&mut manifest, read_file(&folder, JournalFile::Manifest)?);
             if before == manifest {
-                self.cluster = reading.cluster;
-                let (shard, faults) = reading.finish();
+                self.cluster = reader.cluster;
+                let (shard, faults) = reader.finish();
                 self.shards.push(shard);
                 self.faults.extend(faults);
                 return Ok(());
@@ -187,25 +190,25 @@ impl Survey {
 }
 
 /// One attempt to read a shard.
-struct Reading<'a> {
+struct ShardReader<'a> {
     path: &'a Path,
     /// The cluster id in the first valid segment header.
     cluster: Option<u64>,
-    shard: Shard,
-    faults: Vec<Fault>,
+    shard: ShardReport,
+    faults: Vec<JournalFault>,
     replay: Replay,
     names: Interner,
 }
 
-impl<'a> Reading<'a> {
-    fn of(path: &'a Path, core: u16, cluster: Option<u64>) -> Self {
+impl<'a> ShardReader<'a> {
+    fn new(path: &'a Path, core: u16, cluster: Option<u64>) -> Self {
         let seed = Seed(host::random());
         Self {
             path,
             cluster,
-            shard: Shard {
+            shard: ShardReport {
                 core,
-                ..Shard::default()
+                ..ShardReport::default()
             },
             faults: Vec::new(),
             replay: Replay::new(seed),
@@ -213,65 +216,71 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn read(&mut self, folder: &Folder, manifest: &[u8]) -> Result<(), JournalError> {
+    fn read(&mut self, folder: &JournalFolder, manifest: &[u8]) -> Result<(), JournalError> {
         let files = folder.list()?;
-        if files.contains(&File::Gap) {
+        if files.contains(&JournalFile::Gap) {
             let why = "the disk failed: changes may have been pushed that are in no segment";
-            self.fault(File::Gap, None, why.to_owned());
+            self.fault(JournalFile::Gap, None, why.to_owned());
         }
         let segments = files.into_iter().filter_map(|file| match file {
-            File::Segment(number) => Some(number),
-            File::Manifest | File::Gap => None,
+            JournalFile::Segment(number) => Some(number),
+            JournalFile::Manifest | JournalFile::Gap => None,
         });
-        let there: Vec<_> = segments.collect();
+        let present: Vec<_> = segments.collect();
         let manifest = match Manifest::decode(manifest) {
             Ok(manifest) => manifest,
-            Err(ManifestError::NotOurs) if manifest.is_empty() && there.is_empty() => return Ok(()),
+            Err(ManifestError::BadMagic) if manifest.is_empty() && present.is_empty() => {
+                return Ok(());
+            }
             Err(newer @ ManifestError::Newer { .. }) => {
                 return Err(JournalError::Newer(
-                    self.path.join(File::Manifest.to_string()),
+                    self.path.join(JournalFile::Manifest.to_string()),
                     newer,
                 ));
             }
             Err(error) => {
                 self.fault(
-                    File::Manifest,
+                    JournalFile::Manifest,
                     None,
                     format!("{error}; reading all segments"),
                 );
-                return there
+                return present
                     .into_iter()
                     .try_for_each(|number| self.read_segment(folder, number, None));
             }
         };
         for &number in &manifest.segments {
             let is_last = manifest.segments.last() == Some(&number);
-            if folder.len(File::Segment(number))? > 0 {
+            if folder.len(JournalFile::Segment(number))? > 0 {
                 self.read_segment(folder, number, Some(manifest.salt(number)))?;
-            } else if is_last && manifest.is_last_to_begin {
-                self.add(number, 0, 0, End::NotBegun);
+            } else if is_last && manifest.is_last_pending {
+                self.add(number, 0, 0, SegmentEnd::NotCreated);
             } else {
-                self.add(number, 0, 0, End::Lost);
-                self.fault(File::Segment(number), None, "empty or missing".to_owned());
+                self.add(number, 0, 0, SegmentEnd::Lost);
+                self.fault(
+                    JournalFile::Segment(number),
+                    None,
+                    "empty or missing".to_owned(),
+                );
             }
         }
-        for number in there
+        for number in present
             .into_iter()
             .filter(|number| !manifest.segments.contains(number))
         {
-            let bytes = folder.len(File::Segment(number))?;
-            self.add(number, bytes, 0, End::Stray);
+            let bytes = folder.len(JournalFile::Segment(number))?;
+            self.add(number, bytes, 0, SegmentEnd::Stray);
         }
         Ok(())
     }
 
     fn read_segment(
         &mut self,
-        folder: &Folder,
+        folder: &JournalFolder,
         number: u64,
         salt: Option<u64>,
     ) -> Result<(), JournalError> {
-        let mut scanner = Scanner::new(Expected {
+        let mut scanner = Scanner::new(ExpectedSegment {
             cluster: self.cluster,
             shard: self.shard.core,
             segment: number,
@@ -279,7 +288,7 @@ impl<'a> Reading<'a> {
         });
         let (mut bytes, mut records, mut refused) = (0, 0, None);
         let mut damages = Vec::new();
-        folder.read(File::Segment(number), |piece| {
+        folder.read(JournalFile::Segment(number), |piece| {
             bytes += piece.len() as u64;
             if refused.is_some() {
                 return;
@@ -289,7 +298,7 @@ impl<'a> Reading<'a> {
                     records += 1;
                     self.take(&record);
                 }
-                Scanned::Damage { from, to, why } => damages.push(((from, to), why)),
+                Scanned::Damage { from, to, kind } => damages.push(((from, to), kind)),
             });
             refused = read.err();
         })?;
@@ -297,31 +306,31 @@ impl<'a> Reading<'a> {
             .cluster
             .or(scanner.header().map(|header| header.cluster));
         let end = match &refused {
-            Some(_) => End::Refused,
-            None => End::At(scanner.finish()),
+            Some(_) => SegmentEnd::Refused,
+            None => SegmentEnd::At(scanner.finish()),
         };
         self.add(number, bytes, records, end);
         if let Some(segment) = self.shard.segments.last_mut() {
             segment.damaged = damages.len();
         }
-        for (place, why) in damages {
-            self.fault(File::Segment(number), Some(place), why.to_string());
+        for (range, kind) in damages {
+            self.fault(JournalFile::Segment(number), Some(range), kind.to_string());
         }
         if let Some(error) = refused {
-            self.fault(File::Segment(number), None, error.to_string());
+            self.fault(JournalFile::Segment(number), None, error.to_string());
         }
         Ok(())
     }
 
     fn take(&mut self, record: &Record<'_>) {
-        if let Record::Ceiling { version } = record {
-            self.shard.ceiling = self.shard.ceiling.max(Some(*version));
+        if let Record::VersionLimit { version } = record {
+            self.shard.version_limit = self.shard.version_limit.max(Some(*version));
         }
-        self.replay.take(record, &mut self.names, |_| true);
+        self.replay.add(record, &mut self.names, |_| true);
     }
 
-    fn add(&mut self, number: u64, bytes: u64, records: u64, end: End) {
-        self.shard.segments.push(Segment {
+    fn add(&mut self, number: u64, bytes: u64, records: u64, end: SegmentEnd) {
+        self.shard.segments.push(SegmentReport {
             number,
             bytes,
             records,
@@ -330,21 +339,21 @@ impl<'a> Reading<'a> {
         });
     }
 
-    fn fault(&mut self, file: File, place: Option<(u64, u64)>, why: String) {
-        self.faults.push(Fault {
+    fn fault(&mut self, file: JournalFile, range: Option<(u64, u64)>, why: String) {
+        self.faults.push(JournalFault {
             path: self.path.join(file.to_string()),
-            place,
+            range,
             why,
         });
     }
 
-    fn finish(self) -> (Shard, Vec<Fault>) {
+    fn finish(self) -> (ShardReport, Vec<JournalFault>) {
         let replayed = self.replay.finish();
         let publishers = replayed
             .services
             .iter()
             .map(|service| service.publishers.len());
-        let shard = Shard {
+        let shard = ShardReport {
             publishers: publishers.clone().sum(),
             services: publishers.filter(|&count| count > 0).count(),
             live_bytes: live_bytes(&replayed),
@@ -357,16 +366,16 @@ impl<'a> Reading<'a> {
 /// The size of a snapshot of the replayed state.
 fn live_bytes(replayed: &Replayed) -> u64 {
     let mut out = Vec::new();
-    let mut writer = SegmentWriter::new(&Header::default(), &mut out);
+    let mut writer = SegmentWriter::new(&SegmentHeader::default(), &mut out);
     for service in &replayed.services {
         if service.publishers.is_empty() {
             writer.append(
-                &Entry::empty(&service.data_info_id, service.version),
+                &JournalEntry::empty(&service.data_info_id, service.version),
                 &mut out,
             );
         }
         for publisher in &service.publishers {
-            let entry = Entry::put(&service.data_info_id, publisher, service.version);
+            let entry = JournalEntry::put(&service.data_info_id, publisher, service.version);
             writer.append(&entry, &mut out);
             if out.len() >= JOURNAL_SLICE_BYTES {
                 writer.close(&mut out);
@@ -379,7 +388,7 @@ fn live_bytes(replayed: &Replayed) -> u64 {
 }
 
 /// Reads a small file. A missing file reads as empty.
-fn whole(folder: &Folder, file: File) -> Result<Vec<u8>, DiskError> {
+fn read_file(folder: &JournalFolder, file: JournalFile) -> Result<Vec<u8>, DiskError> {
     let mut bytes = Vec::new();
     folder.read(file, |piece| bytes.extend_from_slice(piece))?;
     Ok(bytes)

@@ -15,30 +15,30 @@ use serde::Deserialize;
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceArgs;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::Door;
+use crate::runtime::admin_client::AdminClient;
 
 /// The lease of a provider, in seconds.
-const TTL: u64 = 10;
+const TTL_S: u64 = 10;
 /// The interval between lease renewals.
-const SAID_EVERY: Duration = Duration::from_secs(3);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// The delay before an unreachable node is retried.
-const ASKED_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The long-poll wait in seconds, which is shorter than the request timeout.
-const WAIT: u64 = 4;
+const WAIT_S: u64 = 4;
 
 /// A version of a service's provider list.
 #[derive(Debug, Deserialize)]
-pub struct List {
+pub struct ParsedProviderList {
     version: String,
-    providers: Vec<Provider>,
+    providers: Vec<ParsedProvider>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Provider {
+struct ParsedProvider {
     value: String,
 }
 
-impl List {
+impl ParsedProviderList {
     /// The distinct published values.
     pub fn values(&self) -> BTreeSet<String> {
         let values = self.providers.iter().map(|provider| provider.value.clone());
@@ -47,14 +47,14 @@ impl List {
 }
 
 /// The reason for ending a registration.
-enum End {
+enum StopReason {
     /// A stop signal arrived.
-    Asked,
+    Signal,
     /// The `--while` command exited.
     Command(std::io::Result<ExitStatus>),
 }
 
-impl Door {
+impl AdminClient {
     /// Keeps a provider registered while `command` runs in a shell, or until this process is stopped. Returns the command's exit status.
     ///
     /// A failed renewal never stops the command, which is usually a server at work. It is reported at once and retried. If the node refused a
@@ -66,30 +66,30 @@ impl Door {
         command: Option<&str>,
     ) -> Result<Option<ExitStatus>, StatusError> {
         let provider = format!("/{}", escaped(provider));
-        let lives = path(service, &provider, &format!("&ttl={TTL}"));
-        let (tell, told) = mpsc::sync_channel(1);
-        let by_signal = tell.clone();
-        signal::on_stop(move || drop(by_signal.send(End::Asked))).map_err(failed)?;
-        self.order_plainly("PUT", &lives)?;
-        let pid = command.map(|command| run(command, tell)).transpose()?;
+        let renew_path = path(service, &provider, &format!("&ttl={TTL_S}"));
+        let (sender, receiver) = mpsc::sync_channel(1);
+        let by_signal = sender.clone();
+        signal::on_stop(move || drop(by_signal.send(StopReason::Signal))).map_err(failed)?;
+        self.send_confirmed("PUT", &renew_path)?;
+        let pid = command.map(|command| run(command, sender)).transpose()?;
         let mut renewals = Renewals::default();
         let status = loop {
-            match told.recv_timeout(SAID_EVERY) {
+            match receiver.recv_timeout(RENEW_INTERVAL) {
                 Err(RecvTimeoutError::Timeout) => {
-                    renewals.record(self.order_plainly("PUT", &lives))
+                    renewals.record(self.send_confirmed("PUT", &renew_path))
                 }
-                Ok(End::Command(status)) => break Some(status.map_err(failed)?),
-                Ok(End::Asked) if let Some(pid) = pid => {
+                Ok(StopReason::Command(status)) => break Some(status.map_err(failed)?),
+                Ok(StopReason::Signal) if let Some(pid) = pid => {
                     // The command may have exited already.
                     let _ = kill_process(pid, Signal::TERM);
                 }
-                Ok(End::Asked) | Err(RecvTimeoutError::Disconnected) => break None,
+                Ok(StopReason::Signal) | Err(RecvTimeoutError::Disconnected) => break None,
             }
         };
         let refusal = self.withdraw(&path(service, &provider, "")).err();
         match refusal.or(renewals.refusal) {
             Some(refusal) if status.is_none_or(|it| it.success()) => return Err(refusal),
-            Some(refusal) => say(&refusal.to_string()),
+            Some(refusal) => warn(&refusal.to_string()),
             None => {}
         }
         Ok(status)
@@ -97,59 +97,63 @@ impl Door {
 
     /// Deregisters a provider. A node that is down refuses nothing: the lease expires by itself.
     fn withdraw(&self, path: &str) -> Result<(), StatusError> {
-        let stays = format!("the provider was not deregistered; it expires within {TTL} s");
-        let withdrawn = match self.reply("DELETE", path, "") {
+        let consequence = format!("the provider was not deregistered; it expires within {TTL_S} s");
+        let withdrawn = match self.send("DELETE", path, "") {
             // The node restarted, or the lease has expired: there is nothing left to remove.
             Ok(response) if response.status == 404 => return Ok(()),
             Err(error @ StatusError::Unreached(..)) => {
-                say(&format!("{error}; {stays}"));
+                warn(&format!("{error}; {consequence}"));
                 return Ok(());
             }
             response => response.and_then(|it| self.confirmed(&it.accept(self, path)?)),
         };
         withdrawn
             .map(drop)
-            .map_err(|error| error.with_consequence(&stays))
+            .map_err(|error| error.with_consequence(&consequence))
     }
 
     /// The current providers of a service.
-    pub fn providers(&self, service: &ServiceArgs) -> Result<List, StatusError> {
-        self.told("GET", &path(service, "", ""), "")
+    pub fn providers(&self, service: &ServiceArgs) -> Result<ParsedProviderList, StatusError> {
+        self.request_json("GET", &path(service, "", ""), "")
     }
 
     /// The next list that differs from a known one. The request is retried while the node is down or unavailable; a refusal is an error.
-    pub fn next_providers(&self, service: &ServiceArgs, known: &List) -> Result<List, StatusError> {
-        let after = format!("&wait={WAIT}&after={}", escaped(&known.version));
+    pub fn next_providers(
+        &self,
+        service: &ServiceArgs,
+        previous: &ParsedProviderList,
+    ) -> Result<ParsedProviderList, StatusError> {
+        let after = format!("&wait={WAIT_S}&after={}", escaped(&previous.version));
         let path = path(service, "", &after);
-        let mut is_away = false;
+        let mut is_retrying = false;
         loop {
-            let list = match self.reply("GET", &path, "") {
+            let list = match self.send("GET", &path, "") {
                 Ok(response) if response.status == 304 => {
-                    is_away = false;
+                    is_retrying = false;
                     continue;
                 }
                 response => response.and_then(|it| self.parse(&it.accept(self, &path)?)),
             };
             match list {
-                Err(error) if error.is_transient() && !is_away => {
-                    say(&format!("{error} (retrying)"))
+                Err(error) if error.is_transient() && !is_retrying => {
+                    warn(&format!("{error} (retrying)"))
                 }
                 Err(error) if error.is_transient() => {}
                 list => return list,
             }
-            is_away = true;
-            thread::sleep(ASKED_AGAIN);
+            is_retrying = true;
+            thread::sleep(RETRY_DELAY);
         }
     }
 
     /// The names of all services of a group.
     pub fn services(&self, group: &str) -> Result<Vec<String>, StatusError> {
         let group = escaped(group);
-        self.told("GET", &format!("/v1/services?group={group}"), "")
+        self.request_json("GET", &format!("/v1/services?group={group}"), "")
     }
 
-    fn order_plainly(&self, method: &str, path: &str) -> Result<(), StatusError> {
-        self.confirmed(&self.ask(method, path, "")?).map(drop)
+    fn send_confirmed(&self, method: &str, path: &str) -> Result<(), StatusError> {
+        self.confirmed(&self.request(method, path, "")?).map(drop)
     }
 }
 
@@ -168,8 +172,8 @@ impl Renewals {
         let failure = outcome.as_ref().err().map(StatusError::to_string);
         match &failure {
             _ if failure == self.reported => {}
-            Some(why) => say(&format!("cannot renew the registration: {why} (retrying)")),
-            None => say("renewed the registration"),
+            Some(why) => warn(&format!("cannot renew the registration: {why} (retrying)")),
+            None => warn("renewed the registration"),
         }
         self.reported = failure;
         if let Some(refusal) = outcome.err().filter(|error| !error.is_transient()) {
@@ -180,26 +184,26 @@ impl Renewals {
     }
 }
 
-fn path(service: &ServiceArgs, behind: &str, more: &str) -> String {
+fn path(service: &ServiceArgs, suffix: &str, more: &str) -> String {
     let name = &service.name;
     let [name, group, instance_id] =
         [&name.service, &name.group, &name.instance_id].map(|part| escaped(part));
-    format!("/v1/services/{name}{behind}?group={group}&instanceId={instance_id}{more}")
+    format!("/v1/services/{name}{suffix}?group={group}&instanceId={instance_id}{more}")
 }
 
 /// Starts a shell command and reports its exit on the channel.
-fn run(command: &str, tell: SyncSender<End>) -> Result<Pid, StatusError> {
+fn run(command: &str, sender: SyncSender<StopReason>) -> Result<Pid, StatusError> {
     let child = Command::new("sh").args(["-c", command]).spawn();
     let mut child: Child = child.map_err(|error| {
         StatusError::Refused(format!("cannot run the --while command with sh: {error}"))
     })?;
     let pid = Pid::from_child(&child);
-    thread::spawn(move || drop(tell.send(End::Command(child.wait()))));
+    thread::spawn(move || drop(sender.send(StopReason::Command(child.wait()))));
     Ok(pid)
 }
 
 /// Prints a warning on standard error.
-fn say(what: &str) {
+fn warn(what: &str) {
     // Standard error may be closed.
     let _ = writeln!(std::io::stderr(), "rollcall: {what}");
 }

@@ -5,15 +5,15 @@ use std::fmt;
 
 use serde::Deserialize;
 
-use crate::cli::table::Table;
-use crate::runtime::admin_client::{Door, printable};
+use crate::cli::table::TextTable;
+use crate::runtime::admin_client::{AdminClient, printable};
 
 pub use crate::runtime::admin_client::Error as StatusError;
 
 /// The response of `/api/cluster`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Status {
+pub struct ClusterStatus {
     pub(crate) cluster: Option<String>,
     #[serde(default)]
     id: Option<String>,
@@ -27,7 +27,7 @@ pub struct Status {
     #[serde(default)]
     in_step: bool,
     #[serde(default)]
-    raft: Option<Raft>,
+    raft: Option<ParsedRaftState>,
     troubles: Vec<String>,
     /// The I/O runtime of the queried node. Older nodes do not send it.
     #[serde(default)]
@@ -36,8 +36,8 @@ pub struct Status {
     #[serde(default)]
     warnings: Vec<String>,
     #[serde(default)]
-    slots: Option<Slots>,
-    pub(crate) nodes: Vec<Node>,
+    slots: Option<SlotStatus>,
+    pub(crate) nodes: Vec<NodeStatus>,
     /// The response as it was received.
     #[serde(skip)]
     json: String,
@@ -45,7 +45,7 @@ pub struct Status {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Slots {
+struct SlotStatus {
     count: u64,
     moving: u64,
     incomplete: u64,
@@ -59,7 +59,7 @@ struct Slots {
 
 /// The slot counts of a node.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct NodeSlots {
     pub(crate) owned: u64,
     pub(crate) copied: u64,
     /// Whether the node is being drained.
@@ -67,14 +67,14 @@ pub(crate) struct Held {
     pub(crate) leaving: bool,
 }
 
-impl Held {
+impl NodeSlots {
     pub(crate) fn total(&self) -> u64 {
         self.owned.saturating_add(self.copied)
     }
 }
 
 #[derive(Debug, Deserialize)]
-struct Raft {
+struct ParsedRaftState {
     term: u64,
     voters: Vec<String>,
     /// The peer address of each member, by id. Older nodes do not send it.
@@ -89,7 +89,7 @@ struct Raft {
 /// A node of the cluster.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Node {
+pub(crate) struct NodeStatus {
     #[serde(default)]
     pub(crate) id: String,
     #[serde(default)]
@@ -103,12 +103,12 @@ pub(crate) struct Node {
     clients_at: Option<String>,
     version: String,
     #[serde(default)]
-    pub(crate) slots: Option<Held>,
+    pub(crate) slots: Option<NodeSlots>,
     /// `None` if the node does not respond.
-    pub(crate) counts: Option<Counts>,
+    pub(crate) counts: Option<ParsedCounts>,
 }
 
-impl Node {
+impl NodeStatus {
     /// Its name and address, as messages show it.
     pub(crate) fn label(&self) -> String {
         printable(&format!("{} ({})", self.name, self.address))
@@ -117,20 +117,20 @@ impl Node {
 
 /// The clients and registrations of a node.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Counts {
+pub(crate) struct ParsedCounts {
     pub(crate) clients: u64,
     pub(crate) publishers: u64,
     pub(crate) subscribers: u64,
 }
 
 /// Fetches the status from a node.
-pub fn ask(node: &Door) -> Result<Status, StatusError> {
-    let json = node.ask("GET", "/api/cluster", "")?;
-    let status: Status = node.parse(&json)?;
-    Ok(Status { json, ..status })
+pub fn fetch(node: &AdminClient) -> Result<ClusterStatus, StatusError> {
+    let json = node.request("GET", "/api/cluster", "")?;
+    let status: ClusterStatus = node.parse(&json)?;
+    Ok(ClusterStatus { json, ..status })
 }
 
-impl Status {
+impl ClusterStatus {
     /// The node's response, as one line of JSON.
     pub fn json(&self) -> &str {
         &self.json
@@ -156,29 +156,29 @@ impl Status {
         }));
         // Nodes without the meta role are not all linked to each other, so a missing response is no
         // fault there.
-        let silent = self
+        let unresponsive = self
             .nodes
             .iter()
             .filter(|node| node.counts.is_none() && self.raft.is_some());
-        faults.extend(silent.map(|node| format!("node {} is not responding", node.label())));
+        faults.extend(unresponsive.map(|node| format!("node {} is not responding", node.label())));
         faults
     }
 
     /// The reasons not to stop a node yet: the faults, and unfinished replication or rebalancing.
-    pub fn unrest(&self) -> Vec<String> {
-        let mut unrest = self.faults();
+    pub fn blockers(&self) -> Vec<String> {
+        let mut blockers = self.faults();
         // A new node appears in the slot table shortly after it appears in the node list.
-        let is_bare = |node: &&Node| {
+        let has_no_slots = |node: &&NodeStatus| {
             let held = node.slots.as_ref();
             node.roles.contains("data")
                 && held.is_none_or(|held| !held.leaving && held.total() == 0)
         };
         if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
-            let bare = self.nodes.iter().filter(is_bare);
-            unrest.extend(bare.map(|node| format!("node {} has no slots yet", node.label())));
+            let bare = self.nodes.iter().filter(has_no_slots);
+            blockers.extend(bare.map(|node| format!("node {} has no slots yet", node.label())));
         }
         let Some(slots) = &self.slots else {
-            return unrest;
+            return blockers;
         };
         let counts = [
             (if slots.are_kept { 0 } else { slots.moving }, "are moving"),
@@ -187,12 +187,12 @@ impl Status {
             (slots.short, "are under-replicated"),
         ];
         let some = counts.into_iter().filter(|(count, _)| *count > 0);
-        unrest.extend(some.map(|(count, what)| format!("{count} slots {what}")));
-        unrest
+        blockers.extend(some.map(|(count, what)| format!("{count} slots {what}")));
+        blockers
     }
 
     /// Describes the consequences of recovering the cluster from this node.
-    pub fn of_recovery(&self) -> Result<String, StatusError> {
+    pub fn recovery_preview(&self) -> Result<String, StatusError> {
         let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
         let Some(raft) = &self.raft else {
             return refused(
@@ -204,7 +204,7 @@ impl Status {
                 "the meta nodes have a majority, so no recovery is needed; `rollcall status` shows which nodes are down",
             );
         }
-        let Raft {
+        let ParsedRaftState {
             voters,
             written,
             applied,
@@ -220,7 +220,7 @@ impl Status {
     }
 
     /// The node's Raft role: `leader`, `voter` or `-`.
-    pub(crate) fn part_in_raft(&self, node: &Node) -> &'static str {
+    pub(crate) fn raft_role(&self, node: &NodeStatus) -> &'static str {
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
         if node.leads {
             "leader"
@@ -233,14 +233,14 @@ impl Status {
 
     /// The number of slots that a node owns or replicates. `None` if the node is unknown or the
     /// cluster has no slots.
-    pub(crate) fn kept_by(&self, name: &str) -> Option<u64> {
-        let is_meant = |node: &&Node| [&*node.name, &node.id, &node.address].contains(&name);
-        let held = self.nodes.iter().find(is_meant)?.slots.as_ref()?;
+    pub(crate) fn slots_on(&self, name: &str) -> Option<u64> {
+        let is_match = |node: &&NodeStatus| [&*node.name, &node.id, &node.address].contains(&name);
+        let held = self.nodes.iter().find(is_match)?.slots.as_ref()?;
         Some(held.total())
     }
 }
 
-impl fmt::Display for Status {
+impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cluster {
             None => writeln!(f, "Standalone node")?,
@@ -263,7 +263,7 @@ impl fmt::Display for Status {
             }
         }
         if let Some(slots) = &self.slots {
-            let Slots {
+            let SlotStatus {
                 count,
                 moving,
                 incomplete,
@@ -304,11 +304,11 @@ impl fmt::Display for Status {
             "SUBSCRIBERS",
             "VERSION",
         ];
-        Table::new(head, self.nodes.iter().map(|node| self.row(node))).fmt(f)
+        TextTable::new(head, self.nodes.iter().map(|node| self.row(node))).fmt(f)
     }
 }
 
-impl Status {
+impl ClusterStatus {
     /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
     fn name_of(&self, id: &str) -> String {
         let listed = self.nodes.iter().find(|node| node.id == id);
@@ -320,12 +320,12 @@ impl Status {
         })
     }
 
-    fn row(&self, node: &Node) -> [String; 12] {
-        let count = |of: fn(&Counts) -> u64| {
+    fn row(&self, node: &NodeStatus) -> [String; 12] {
+        let count = |of: fn(&ParsedCounts) -> u64| {
             let counts = node.counts.as_ref();
             counts.map_or("-".to_owned(), |counts| of(counts).to_string())
         };
-        let held = |of: fn(&Held) -> u64| {
+        let held = |of: fn(&NodeSlots) -> u64| {
             let held = node.slots.as_ref();
             held.map_or("-".to_owned(), |held| of(held).to_string())
         };
@@ -333,7 +333,7 @@ impl Status {
             node.id.clone(),
             node.name.clone(),
             node.roles.clone(),
-            self.part_in_raft(node).to_owned(),
+            self.raft_role(node).to_owned(),
             node.address.clone(),
             node.clients_at.clone().unwrap_or_default(),
             if node.slots.as_ref().is_some_and(|held| held.leaving) {
@@ -367,8 +367,8 @@ mod tests {
         {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","counts":null}]}"#;
 
     #[test]
-    fn a_table_shows_the_nodes_and_faults_name_who_is_missing_and_who_is_silent() {
-        let status: Status = serde_json::from_str(TWO_OF_THREE).expect("as a node tells it");
+    fn the_table_lists_nodes_and_faults_name_missing_and_unresponsive_ones() {
+        let status: ClusterStatus = serde_json::from_str(TWO_OF_THREE).expect("as a node tells it");
 
         let table = status.to_string();
 
@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn the_runtime_and_warnings_are_shown_and_are_no_faults() {
         let json = r#"{"cluster":null,"troubles":[],"nodes":[],"runtime":"epoll","warnings":["a key is deprecated"]}"#;
-        let status: Status = serde_json::from_str(json).expect("a status");
+        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
 
         let text = status.to_string();
 
@@ -401,17 +401,17 @@ mod tests {
             text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"),
             "{text}"
         );
-        assert!(status.unrest().is_empty());
+        assert!(status.blockers().is_empty());
     }
 
     #[test]
-    fn slots_that_lack_copies_are_no_fault_but_are_waited_for_unlike_moves_that_are_paused() {
-        let told = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
+    fn under_replicated_slots_block_waiting_but_paused_moves_do_not() {
+        let json = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
             "slots":{"count":16384,"moving":5,"incomplete":0,"notLevel":0,"short":7,"areKept":true}}"#;
 
-        let status: Status = serde_json::from_str(told).expect("as a node tells it");
+        let status: ClusterStatus = serde_json::from_str(json).expect("as a node tells it");
 
         assert!(status.faults().is_empty());
-        assert_eq!(status.unrest(), ["7 slots are under-replicated"]);
+        assert_eq!(status.blockers(), ["7 slots are under-replicated"]);
     }
 }

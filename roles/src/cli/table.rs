@@ -8,9 +8,9 @@ use crate::runtime::admin_client::printable;
 const ALIGNED_CHARS_MAX: usize = 1_000;
 
 /// A header and rows, printed with each column as wide as its content.
-pub(crate) struct Table<const COLUMNS: usize>(Vec<[String; COLUMNS]>);
+pub(crate) struct TextTable<const COLUMNS: usize>(Vec<[String; COLUMNS]>);
 
-impl<const COLUMNS: usize> Table<COLUMNS> {
+impl<const COLUMNS: usize> TextTable<COLUMNS> {
     /// Creates a table, escaping control characters in the rows.
     pub(crate) fn new(
         head: [&str; COLUMNS],
@@ -22,7 +22,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
     }
 }
 
-impl<const COLUMNS: usize> fmt::Display for Table<COLUMNS> {
+impl<const COLUMNS: usize> fmt::Display for TextTable<COLUMNS> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(rows) = self;
         let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
@@ -50,7 +50,7 @@ mod tests {
         let huge = "x".repeat(70_000);
         let rows = [[huge.as_str(), "1"], ["a\n\x1b", "2"]].map(|row| row.map(str::to_owned));
 
-        let text = Table::new(["A", "B"], rows).to_string();
+        let text = TextTable::new(["A", "B"], rows).to_string();
 
         assert_eq!(text, format!("A          B\n{huge}  1\na\\n\\u{{1b}}  2\n"));
     }

@@ -18,15 +18,15 @@ use rollcall_io::signal;
 
 use crate::cli::error::Error;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::Door;
+use crate::runtime::admin_client::AdminClient;
 
-use facts::Facts;
-use view::{View, Wish};
+use facts::TopSample;
+use view::{TopOptions, TopView};
 
 /// The interval between samples.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between the first two samples, which is all that `--once` takes.
-const LOOK_ONCE: Duration = Duration::from_secs(1);
+const FIRST_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The capacity of the event queue. Senders block while it is full.
 const EVENTS_MAX: usize = 16;
 
@@ -36,7 +36,7 @@ enum Event {
     /// The terminal was resized.
     Resized,
     /// A sample arrived, or its request failed.
-    Told(Box<Result<Facts, StatusError>>),
+    Sampled(Box<Result<TopSample, StatusError>>),
     /// A stop signal arrived, or the terminal is gone.
     Stop,
 }
@@ -44,110 +44,117 @@ enum Event {
 /// Runs the interactive view until the user quits. Prints one view as text if `once` is set or
 /// standard output is not a terminal.
 pub fn show(
-    door: Door,
+    client: AdminClient,
     once: bool,
     print: impl Fn(&str) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let wish = Wish::default();
-    let first = Facts::ask(&door, &wish)?;
+    let options = TopOptions::default();
+    let first = TopSample::fetch(&client, &options)?;
     if !once && std::io::stdout().is_terminal() {
-        return Watch::new(first).go(door);
+        return TopSession::new(first).run(client);
     }
-    thread::sleep(LOOK_ONCE);
-    let then = Facts::ask(&door, &wish)?;
-    print(&draw::text(&View::of(Some(&first), &then, &wish, None)))
+    thread::sleep(FIRST_SAMPLE_INTERVAL);
+    let then = TopSample::fetch(&client, &options)?;
+    print(&draw::text(&TopView::new(
+        Some(&first),
+        &then,
+        &options,
+        None,
+    )))
 }
 
 /// The state of the interactive view.
-struct Watch {
-    wish: Wish,
-    before: Option<Facts>,
-    now: Facts,
+struct TopSession {
+    options: TopOptions,
+    before: Option<TopSample>,
+    now: TopSample,
     /// The error of the last request, if it failed.
-    trouble: Option<StatusError>,
+    error: Option<StatusError>,
     /// When to take the next sample; `None` while a request is in flight.
     due: Option<Instant>,
     /// Whether the options changed after the last request was sent.
     is_outdated: bool,
 }
 
-impl Watch {
-    fn new(now: Facts) -> Self {
+impl TopSession {
+    fn new(now: TopSample) -> Self {
         Self {
-            wish: Wish::default(),
+            options: TopOptions::default(),
             before: None,
             now,
-            trouble: None,
-            due: Some(Instant::now() + LOOK_ONCE),
+            error: None,
+            due: Some(Instant::now() + FIRST_SAMPLE_INTERVAL),
             is_outdated: false,
         }
     }
 
-    fn go(mut self, door: Door) -> Result<(), Error> {
-        let (tell, events) = mpsc::sync_channel(EVENTS_MAX);
-        let by_signal = tell.clone();
+    fn run(mut self, client: AdminClient) -> Result<(), Error> {
+        let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
+        let by_signal = sender.clone();
         signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(Error::Output)?;
         // This also installs a panic hook that restores the terminal before the existing hook runs.
         let terminal = ratatui::try_init().map_err(Error::Output);
-        let seen = terminal.and_then(|mut terminal| {
-            let asks = ask(door, tell.clone());
-            read_keys(tell);
-            self.follow(&mut terminal, &events, &asks)
+        let outcome = terminal.and_then(|mut terminal| {
+            let requests = spawn_sampler(client, sender.clone());
+            read_keys(sender);
+            self.event_loop(&mut terminal, &events, &requests)
         });
         ratatui::restore();
-        seen
+        outcome
     }
 
-    fn follow(
+    fn event_loop(
         &mut self,
         terminal: &mut DefaultTerminal,
         events: &Receiver<Event>,
-        asks: &SyncSender<Wish>,
+        requests: &SyncSender<TopOptions>,
     ) -> Result<(), Error> {
         loop {
-            let view = View::of(
+            let view = TopView::new(
                 self.before.as_ref(),
                 &self.now,
-                &self.wish,
-                self.trouble.as_ref(),
+                &self.options,
+                self.error.as_ref(),
             );
             terminal
                 .draw(|frame| draw::draw(frame, &view))
                 .map_err(Error::Output)?;
-            let left = self.due.map_or(LOOK_EVERY, |due| {
+            let left = self.due.map_or(SAMPLE_INTERVAL, |due| {
                 due.saturating_duration_since(Instant::now())
             });
             match events.recv_timeout(left) {
                 Ok(Event::Key(key)) if !self.on_key(key) => return Ok(()),
                 Ok(Event::Key(_) | Event::Resized) => {}
-                Ok(Event::Told(told)) => self.on_told(*told)?,
+                Ok(Event::Sampled(result)) => self.on_sample(*result)?,
                 Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => {}
             }
             if self.due.is_some_and(|due| due <= Instant::now()) {
                 (self.due, self.is_outdated) = (None, false);
                 // The previous request has been answered, so the channel has room.
-                let _ = asks.send(self.wish.clone());
+                let _ = requests.send(self.options.clone());
             }
         }
     }
 
     /// Keeps the last view while the node is down. A refusal ends the command.
-    fn on_told(&mut self, told: Result<Facts, StatusError>) -> Result<(), StatusError> {
-        match told {
+    fn on_sample(&mut self, result: Result<TopSample, StatusError>) -> Result<(), StatusError> {
+        match result {
             Ok(facts) => {
                 self.before = Some(std::mem::replace(&mut self.now, facts));
-                self.trouble = None;
+                self.error = None;
             }
-            Err(error) if error.is_transient() => self.trouble = Some(error),
+            Err(error) if error.is_transient() => self.error = Some(error),
             // The selected node may have left the cluster: retry with the queried node.
-            Err(_) if self.wish.node.is_some() => (self.wish.node, self.is_outdated) = (None, true),
+            Err(_) if self.options.node.is_some() => {
+                (self.options.node, self.is_outdated) = (None, true)
+            }
             Err(error) => return Err(error),
         }
         let rest = if self.is_outdated {
             Duration::ZERO
         } else {
-            LOOK_EVERY
+            SAMPLE_INTERVAL
         };
         self.due = Some(Instant::now() + rest);
         Ok(())
@@ -158,13 +165,13 @@ impl Watch {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             KeyCode::Char('c') if is_control => return false,
-            code if self.wish.is_typing => self.on_typed(code),
+            code if self.options.is_typing => self.on_typed(code),
             KeyCode::Char('q') | KeyCode::Esc => return false,
-            KeyCode::Char('s') => self.wish.order = self.wish.order.next(),
-            KeyCode::Char('/') => self.wish.is_typing = true,
+            KeyCode::Char('s') => self.options.order = self.options.order.next(),
+            KeyCode::Char('/') => self.options.is_typing = true,
             KeyCode::Char('n') => {
-                self.wish.node = self.now.node_after(self.wish.node.as_deref());
-                self.want();
+                self.options.node = self.now.node_after(self.options.node.as_deref());
+                self.refresh_soon();
             }
             _ => {}
         }
@@ -174,37 +181,39 @@ impl Watch {
     /// Handles a key while the user types a search.
     fn on_typed(&mut self, code: KeyCode) {
         match code {
-            KeyCode::Enter => self.wish.is_typing = false,
+            KeyCode::Enter => self.options.is_typing = false,
             KeyCode::Esc => {
-                self.wish.is_typing = false;
-                self.wish.named.clear();
+                self.options.is_typing = false;
+                self.options.search.clear();
             }
-            KeyCode::Backspace => drop(self.wish.named.pop()),
-            KeyCode::Char(letter) => self.wish.named.push(letter),
+            KeyCode::Backspace => drop(self.options.search.pop()),
+            KeyCode::Char(letter) => self.options.search.push(letter),
             _ => return,
         }
-        self.want();
+        self.refresh_soon();
     }
 
     /// Requests a sample now, or as soon as the request in flight completes.
-    fn want(&mut self) {
+    fn refresh_soon(&mut self) {
         self.is_outdated = true;
         self.due = self.due.map(|_| Instant::now());
     }
 }
 
 /// Starts a thread that fetches a sample for each message on the returned channel.
-fn ask(door: Door, tell: SyncSender<Event>) -> SyncSender<Wish> {
-    let (asks, wanted) = mpsc::sync_channel::<Wish>(1);
+fn spawn_sampler(client: AdminClient, sender: SyncSender<Event>) -> SyncSender<TopOptions> {
+    let (requests, receiver) = mpsc::sync_channel::<TopOptions>(1);
     thread::spawn(move || {
-        let told = wanted.iter().map(|wish| Facts::ask(&door, &wish));
-        let mut told = told.map(|told| tell.send(Event::Told(Box::new(told))));
-        told.all(|sent| sent.is_ok())
+        let result = receiver
+            .iter()
+            .map(|options| TopSample::fetch(&client, &options));
+        let mut result = result.map(|result| sender.send(Event::Sampled(Box::new(result))));
+        result.all(|sent| sent.is_ok())
     });
-    asks
+    requests
 }
 
-fn read_keys(tell: SyncSender<Event>) {
+fn read_keys(sender: SyncSender<Event>) {
     thread::spawn(move || {
         loop {
             let event = match event::read() {
@@ -214,7 +223,7 @@ fn read_keys(tell: SyncSender<Event>) {
                 Err(_) => Event::Stop,
             };
             let is_last = matches!(event, Event::Stop);
-            if tell.send(event).is_err() || is_last {
+            if sender.send(event).is_err() || is_last {
                 return;
             }
         }
@@ -227,14 +236,14 @@ mod tests {
 
     #[test]
     fn an_outage_keeps_the_view_and_a_refusal_ends_the_command() {
-        let mut watch = Watch::new(view::tests::facts(10, 1));
+        let mut session = TopSession::new(view::tests::facts(10, 1));
         let refusal = || Err(StatusError::Refused("authentication failed".to_owned()));
 
-        let outage = watch.on_told(Err(StatusError::Unavailable("starting".to_owned())));
-        assert!(outage.is_ok() && watch.trouble.is_some());
+        let outage = session.on_sample(Err(StatusError::Unavailable("starting".to_owned())));
+        assert!(outage.is_ok() && session.error.is_some());
 
-        watch.wish.node = Some("02".to_owned());
-        assert!(watch.on_told(refusal()).is_ok() && watch.wish.node.is_none());
-        assert!(watch.on_told(refusal()).is_err());
+        session.options.node = Some("02".to_owned());
+        assert!(session.on_sample(refusal()).is_ok() && session.options.node.is_none());
+        assert!(session.on_sample(refusal()).is_err());
     }
 }

@@ -6,14 +6,14 @@ use std::str::FromStr;
 use serde::{Serialize, Serializer};
 
 use super::items;
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[access]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AccessConfig {
     /// The listeners that allow unauthenticated remote access. A list without Bolt and Nacos requires a key from every client.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub open: Option<Ports>,
+    pub open: Option<OpenPorts>,
     /// Whether `open` was not set and is implied by a non-loopback `[session] listen`.
     #[serde(skip)]
     pub is_implied: bool,
@@ -36,13 +36,13 @@ pub enum Port {
 
 /// The value of `[access] open`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ports(Vec<Port>);
+pub struct OpenPorts(Vec<Port>);
 
 impl AccessConfig {
-    pub(super) fn read(settings: &mut Settings) -> Self {
+    pub(super) fn read(settings: &mut RawSettings) -> Self {
         let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty list";
         Self {
-            open: settings.parsed_if_said("access", "open", must),
+            open: settings.parsed_if_set("access", "open", must),
             is_implied: false,
         }
     }
@@ -50,7 +50,7 @@ impl AccessConfig {
     /// Opens `port` unless `open` is set.
     pub(super) fn imply(&mut self, port: Port) {
         if self.open.is_none() {
-            self.open = Some(Ports(vec![port]));
+            self.open = Some(OpenPorts(vec![port]));
             self.is_implied = true;
         }
     }
@@ -63,7 +63,7 @@ impl AccessConfig {
     }
 
     /// Whether clients need an access key even while none exists.
-    pub fn demands_keys(&self) -> bool {
+    pub fn requires_keys(&self) -> bool {
         let is_open = [Port::Bolt, Port::Nacos].map(|port| self.is_open(port));
         self.open.is_some() && is_open == [false; 2]
     }
@@ -89,7 +89,7 @@ impl fmt::Display for Port {
     }
 }
 
-impl FromStr for Ports {
+impl FromStr for OpenPorts {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -99,7 +99,7 @@ impl FromStr for Ports {
     }
 }
 
-impl Serialize for Ports {
+impl Serialize for OpenPorts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.iter().map(|port| port.as_str()))
     }

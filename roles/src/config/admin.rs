@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::advertise::is_host_name;
 use super::items;
 use super::masked::MaskedString;
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[admin]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -28,7 +28,7 @@ pub struct AdminConfig {
 }
 
 impl AdminConfig {
-    pub(super) fn read(settings: &mut Settings) -> Self {
+    pub(super) fn read(settings: &mut RawSettings) -> Self {
         let section = "admin";
         let addresses = "must be addresses without ports, such as [\"10.0.0.7\", \"2001:db8::7\"]";
         let token = read_token(settings);
@@ -41,7 +41,7 @@ impl AdminConfig {
                 "must be true or false",
             ),
             token,
-            allow_unauthenticated_admin: settings.parsed_if_said(
+            allow_unauthenticated_admin: settings.parsed_if_set(
                 section,
                 "allow_unauthenticated_admin",
                 "must be true or false",
@@ -53,7 +53,7 @@ impl AdminConfig {
                 .parsed(
                     section,
                     "cancel_address_from",
-                    Addresses(Vec::new()),
+                    CancelAddresses(Vec::new()),
                     addresses,
                 )
                 .0,
@@ -64,18 +64,18 @@ impl AdminConfig {
 /// The minimum token length: 16 random characters cannot be guessed over a network.
 const TOKEN_BYTES_MIN: usize = 16;
 
-fn read_token(settings: &mut Settings) -> Option<MaskedString> {
-    let (place, token) = settings.secret("admin", "token")?;
+fn read_token(settings: &mut RawSettings) -> Option<MaskedString> {
+    let (origin, token) = settings.secret("admin", "token")?;
     if token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Some(MaskedString::new(token));
     }
-    settings.refuse_secret(place, "must be 16 or more visible ASCII characters");
+    settings.reject_secret(origin, "must be 16 or more visible ASCII characters");
     None
 }
 
-struct Addresses(Vec<IpAddr>);
+struct CancelAddresses(Vec<IpAddr>);
 
-impl FromStr for Addresses {
+impl FromStr for CancelAddresses {
     type Err = std::net::AddrParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {

@@ -118,19 +118,25 @@ mod tests {
 
     #[test]
     fn hosts_and_addresses_come_with_or_without_a_port() {
-        let told = |text: &str| {
+        let formatted = |text: &str| {
             text.parse::<Advertise>()
                 .map(|advertise| advertise.with_port(9600))
         };
 
-        assert_eq!(told("10.0.0.5").as_deref(), Ok("10.0.0.5:9600"));
-        assert_eq!(told("10.0.0.5:19600").as_deref(), Ok("10.0.0.5:19600"));
+        assert_eq!(formatted("10.0.0.5").as_deref(), Ok("10.0.0.5:9600"));
+        assert_eq!(formatted("10.0.0.5:19600").as_deref(), Ok("10.0.0.5:19600"));
         assert_eq!(
-            told("registry-0.example").as_deref(),
+            formatted("registry-0.example").as_deref(),
             Ok("registry-0.example:9600")
         );
-        assert_eq!(told("2001:db8::5").as_deref(), Ok("[2001:db8::5]:9600"));
-        assert_eq!(told("[2001:db8::5]:1").as_deref(), Ok("[2001:db8::5]:1"));
+        assert_eq!(
+            formatted("2001:db8::5").as_deref(),
+            Ok("[2001:db8::5]:9600")
+        );
+        assert_eq!(
+            formatted("[2001:db8::5]:1").as_deref(),
+            Ok("[2001:db8::5]:1")
+        );
     }
 
     #[test]

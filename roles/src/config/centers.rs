@@ -15,13 +15,13 @@ use super::session::{CLIENT_PORT, DISCOVERY_PORT};
 /// Normalizes a session server or discovery URL to its stored form. Returns `None` if `text` is
 /// neither.
 pub(crate) fn center_server(text: &str) -> Option<Box<str>> {
-    let told = DISCOVERY.map(|before| Some((before, text.strip_prefix(before)?)));
-    let (before, host, port) = match told.into_iter().flatten().next() {
-        Some((before, node)) => (before, node.trim_end_matches('/'), DISCOVERY_PORT),
+    let stripped = DISCOVERY.map(|scheme| Some((scheme, text.strip_prefix(scheme)?)));
+    let (scheme, host, port) = match stripped.into_iter().flatten().next() {
+        Some((scheme, node)) => (scheme, node.trim_end_matches('/'), DISCOVERY_PORT),
         None => ("", text, CLIENT_PORT),
     };
     let host = host.parse::<Advertise>().ok()?.with_port(port);
-    Some(format!("{before}{host}").into())
+    Some(format!("{scheme}{host}").into())
 }
 
 /// Data centers, each with its servers.

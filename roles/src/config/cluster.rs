@@ -16,7 +16,7 @@ use super::advertise::Advertise;
 use super::centers::DataCenters;
 use super::listen::Listen;
 use super::node::{NodeConfig, WireName};
-use super::settings::Settings;
+use super::settings::RawSettings;
 use super::{ADDRESS, items};
 
 /// The default port for peer links.
@@ -56,10 +56,10 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    pub(super) fn read(settings: &mut Settings, node: &NodeConfig) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, node: &NodeConfig) -> Self {
         let section = "cluster";
         let must = "must be a name of 1 to 1024 bytes without whitespace";
-        let name: Option<WireName> = settings.parsed_if_said(section, "name", must);
+        let name: Option<WireName> = settings.parsed_if_set(section, "name", must);
         let (secret_file, secret) = read_secret(settings).unzip();
         let reachable = "must be a host or address that other nodes can reach, with or without a port, such as 10.0.0.5";
         let list = "must be addresses or host names, with or without ports, such as [\"10.0.0.1\", \"10.0.0.2\", \"10.0.0.3\"]";
@@ -72,14 +72,14 @@ impl ClusterConfig {
                 .parsed(section, "meta", MetaNodes(Vec::new()), list)
                 .0,
             listen: settings.parsed(section, "listen", listen, ADDRESS),
-            advertise: settings.parsed_if_said(section, "advertise", reachable),
+            advertise: settings.parsed_if_set(section, "advertise", reachable),
             copies: settings.number(section, "copies", 3, COPIES),
             data_centers: settings.parsed(section, "data_centers", DataCenters::default(), CENTERS),
         }
     }
 
     /// Whether this node is part of a cluster.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         !self.meta.is_empty()
     }
 
@@ -139,7 +139,12 @@ impl ClusterConfig {
 
     /// Reports conflicting settings. `links_authorized` is whether peers may join without a secret,
     /// because TLS is required or the link port is open.
-    pub(super) fn check(&self, node: &NodeConfig, links_authorized: bool, settings: &mut Settings) {
+    pub(super) fn check(
+        &self,
+        node: &NodeConfig,
+        links_authorized: bool,
+        settings: &mut RawSettings,
+    ) {
         let own = &*node.data_center;
         if self
             .data_centers
@@ -147,13 +152,13 @@ impl ClusterConfig {
             .iter()
             .any(|center| &*center.name == own)
         {
-            settings.clash(format!(
+            settings.conflict(format!(
                 "[cluster] data_centers contains {own}, which is this node's own [node] data_center: list only other data centers"
             ));
         }
-        if !self.is_on() {
+        if !self.is_enabled() {
             if node.roles != rollcall_core::cluster::link::Roles::ALL {
-                settings.clash(format!(
+                settings.conflict(format!(
                     "[node] roles = {}: a standalone node runs all roles; to join a cluster, list its meta nodes in [cluster] meta (--meta)",
                     node.roles
                 ));
@@ -164,8 +169,8 @@ impl ClusterConfig {
             self.too_many(),
             self.named_twice(),
             self.no_port(),
-            self.nowhere_to_dial(),
-            self.hidden(),
+            self.wildcard_without_advertise(),
+            self.loopback_with_remote_meta(),
             self.no_name(),
             self.no_secret(links_authorized),
             self.not_in_the_list(node),
@@ -173,7 +178,7 @@ impl ClusterConfig {
         faults
             .into_iter()
             .flatten()
-            .for_each(|fault| settings.clash(fault));
+            .for_each(|fault| settings.conflict(fault));
     }
 
     fn too_many(&self) -> Option<String> {
@@ -195,7 +200,7 @@ impl ClusterConfig {
         })
     }
 
-    fn nowhere_to_dial(&self) -> Option<String> {
+    fn wildcard_without_advertise(&self) -> Option<String> {
         let listen = self.listen;
         let is_everywhere = listen.first().ip().is_unspecified();
         (is_everywhere && self.advertise.is_none()).then(|| {
@@ -203,7 +208,7 @@ impl ClusterConfig {
         })
     }
 
-    fn hidden(&self) -> Option<String> {
+    fn loopback_with_remote_meta(&self) -> Option<String> {
         let listen = self.listen;
         let elsewhere = self.meta.iter().find(|entry| !entry.is_loopback())?;
         listen.is_loopback().then(|| {
@@ -218,8 +223,8 @@ impl ClusterConfig {
     }
 
     fn no_secret(&self, links_authorized: bool) -> Option<String> {
-        let knows = self.secret_file.is_some() || links_authorized;
-        (self.leaves_this_host() && !knows).then(|| {
+        let is_authenticated = self.secret_file.is_some() || links_authorized;
+        (self.leaves_this_host() && !is_authenticated).then(|| {
             "a cluster with non-loopback addresses needs authentication: set [cluster] secret_file (--cluster-secret-file) with the same secret \
              on all nodes, or [tls] links = \"require\"; to let any peer join instead, add \"links\" to [access] open"
                 .to_owned()
@@ -245,7 +250,7 @@ impl ClusterConfig {
 
     /// Describes this node's cluster settings, as TOML comments.
     pub(super) fn summary(&self, node: &NodeConfig) -> String {
-        if !self.is_on() {
+        if !self.is_enabled() {
             return "# standalone node: [cluster] meta is not set\n".to_owned();
         }
         let others: Vec<_> = self.others().collect();
@@ -275,10 +280,10 @@ fn list(meta: &[MetaNode]) -> String {
 }
 
 /// The path of the secret file, and the secret if the file is valid.
-fn read_secret(settings: &mut Settings) -> Option<(PathBuf, Option<Secret>)> {
-    let (place, path) = settings.text("cluster", "secret_file")?;
+fn read_secret(settings: &mut RawSettings) -> Option<(PathBuf, Option<Secret>)> {
+    let (origin, path) = settings.text("cluster", "secret_file")?;
     let secret = secret_in(Path::new(&path));
-    let secret = secret.map_err(|problem| settings.refuse_text(place, path.clone(), &problem));
+    let secret = secret.map_err(|problem| settings.reject_text(origin, path.clone(), &problem));
     Some((PathBuf::from(path), secret.ok()))
 }
 

@@ -5,23 +5,24 @@
 use super::Config;
 use super::access::Port;
 use super::listen::{Listen, ListenOrOff};
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 impl Config {
     /// Treats an explicit non-loopback `[session] listen` without `[access] open` as `open = ["bolt"]`.
     ///
     /// An address that comes from `[node] bind` is not explicit. A port that requires client certificates needs no `open`.
-    pub(super) fn imply_open_bolt(&mut self, settings: &Settings) {
+    pub(super) fn imply_open_bolt(&mut self, settings: &RawSettings) {
         let is_exposed =
             settings.was_set("session", "listen") && !self.session.listen.is_loopback();
-        let is_anonymous = self.serves_clients() && !self.tls.knows_who_comes(self.tls.bolt);
+        let is_anonymous =
+            self.serves_clients() && !self.tls.requires_client_certificate(self.tls.bolt);
         if is_exposed && is_anonymous {
             self.access.imply(Port::Bolt);
         }
     }
 
     /// Moves listeners at their default address out of the way of the configured Bolt and HTTP listeners.
-    pub(super) fn yield_default_ports(&mut self, settings: &Settings) {
+    pub(super) fn yield_default_ports(&mut self, settings: &RawSettings) {
         let required = [
             ("session", "listen", &mut self.session.listen),
             ("session", "http", &mut self.session.http),

@@ -8,7 +8,7 @@ use rollcall_core::limits;
 use serde::Serialize;
 
 use super::listen::Listen;
-use super::settings::Settings;
+use super::settings::RawSettings;
 use super::{ADDRESS, as_millis};
 
 /// The keys of `[data]`.
@@ -17,7 +17,7 @@ pub struct DataConfig {
     /// The HTTP address for this role's health checks, digests and metrics.
     pub http: Listen,
     /// The durability of the publisher journal.
-    pub journal: Journal,
+    pub journal: JournalMode,
     /// The time between fsyncs with [`Journal::Interval`].
     #[serde(rename = "journal_sync_ms", serialize_with = "as_millis")]
     pub journal_sync: Duration,
@@ -30,22 +30,27 @@ pub struct DataConfig {
 }
 
 impl DataConfig {
-    pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         let section = "data";
         let default = Listen::default_at(bind, 9622);
         let must = "must be interval, always or off";
         let second = Duration::from_secs(1);
         Self {
             http: settings.parsed(section, "http", default, ADDRESS),
-            journal: settings.parsed(section, "journal", Journal::Interval, must),
+            journal: settings.parsed(section, "journal", JournalMode::Interval, must),
             journal_sync: settings.millis(section, "journal_sync_ms", second, 10..=60_000),
             return_grace: settings.millis(
                 section,
                 "return_grace_ms",
-                limits::RETURN_GRACE,
+                limits::RESTART_GRACE,
                 0..=600_000,
             ),
-            protect: settings.millis(section, "protect_ms", limits::PROTECT, 0..=60_000),
+            protect: settings.millis(
+                section,
+                "protect_ms",
+                limits::LIST_PROTECTION_PERIOD,
+                0..=60_000,
+            ),
         }
     }
 }
@@ -53,7 +58,7 @@ impl DataConfig {
 /// The durability of the publisher journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Journal {
+pub enum JournalMode {
     /// A change is written before it is pushed, and fsynced at the next interval.
     Interval,
     /// A change is fsynced before it is pushed.
@@ -62,7 +67,7 @@ pub enum Journal {
     Off,
 }
 
-impl FromStr for Journal {
+impl FromStr for JournalMode {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {

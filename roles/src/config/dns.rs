@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use super::items;
 use super::listen::{Listen, ListenOrOff};
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[dns]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -20,7 +20,7 @@ pub struct DnsConfig {
     /// The TTL of answers, in seconds.
     pub ttl_s: u32,
     /// The zones of DNS clients by network.
-    pub zones: Zones,
+    pub zones: ZoneSetting,
     /// Whether a client gets only the providers in its own zone, as long as that zone has one.
     pub own_zone_only: bool,
     /// The maximum number of full UDP answers per second to one address from each core; 0 means no limit.
@@ -33,7 +33,7 @@ pub struct Domain(pub Name);
 
 /// Networks and their zones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Zones(pub rollcall_core::protocol::dns::Zones);
+pub struct ZoneSetting(pub rollcall_core::protocol::dns::NetworkZones);
 
 impl FromStr for Domain {
     type Err = ();
@@ -41,7 +41,9 @@ impl FromStr for Domain {
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut name = Name::from_ascii(text).map_err(drop)?;
         name.set_fqdn(true);
-        names::is_domain(&name).then_some(Self(name)).ok_or(())
+        names::is_valid_domain(&name)
+            .then_some(Self(name))
+            .ok_or(())
     }
 }
 
@@ -52,23 +54,23 @@ impl Serialize for Domain {
     }
 }
 
-impl FromStr for Zones {
+impl FromStr for ZoneSetting {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let zones = rollcall_core::protocol::dns::Zones::read(items(text));
+        let zones = rollcall_core::protocol::dns::NetworkZones::parse(items(text));
         zones.map(Self).ok_or(())
     }
 }
 
-impl Serialize for Zones {
+impl Serialize for ZoneSetting {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.texts().map(|text| text.to_string()))
     }
 }
 
 impl DnsConfig {
-    pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         // Nodes on one host each bind their own loopback address.
         let bind = bind.filter(|ip| ip.is_loopback());
         let at = ListenOrOff::At(Listen::default_at(bind, 9653));
@@ -79,10 +81,10 @@ impl DnsConfig {
         Self {
             listen: settings.parsed("dns", "listen", at, must),
             domain: settings
-                .parsed_if_said("dns", "domain", domain)
+                .parsed_if_set("dns", "domain", domain)
                 .unwrap_or_default(),
             ttl_s: settings.number("dns", "ttl_s", 0, 0..=60),
-            zones: settings.parsed("dns", "zones", Zones::default(), zones),
+            zones: settings.parsed("dns", "zones", ZoneSetting::default(), zones),
             own_zone_only: settings.parsed("dns", "own_zone_only", false, yes_or_no),
             answers_per_address_max: settings.number(
                 "dns",

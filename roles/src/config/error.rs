@@ -42,26 +42,26 @@ pub enum ConfigError {
         reason: String,
     },
     /// No such section.
-    #[error("config {place}: unknown section; did you mean [{nearest}]?")]
+    #[error("config {origin}: unknown section; did you mean [{nearest}]?")]
     UnknownSection {
         /// Where the section was set.
-        place: Place,
+        origin: SettingOrigin,
         /// The most similar valid section.
         nearest: &'static str,
     },
     /// No such key.
-    #[error("config {place}: unknown key; did you mean {nearest}?")]
+    #[error("config {origin}: unknown key; did you mean {nearest}?")]
     UnknownKey {
         /// Where the key was set.
-        place: Place,
+        origin: SettingOrigin,
         /// The most similar valid key, in the syntax of the same source.
         nearest: String,
     },
     /// An invalid value.
-    #[error("config {place} = {}: {problem}", .value.escape_debug())]
+    #[error("config {origin} = {}: {problem}", .value.escape_debug())]
     Value {
         /// Where the value was set.
-        place: Place,
+        origin: SettingOrigin,
         /// The value as given.
         value: String,
         /// What is expected.
@@ -69,12 +69,12 @@ pub enum ConfigError {
     },
     /// Values that conflict with each other.
     #[error("config: {0}")]
-    Clash(String),
+    Conflict(String),
 }
 
 /// The origin of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SettingOrigin {
     /// A configuration file.
     File {
         /// The file's path as given.
@@ -90,7 +90,7 @@ pub enum Place {
     Flag(&'static str),
 }
 
-impl Place {
+impl SettingOrigin {
     /// A location in a file.
     pub fn file(file: &str, section: &str, key: &str) -> Self {
         Self::File {
@@ -109,7 +109,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SettingOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { file, section, key } if section.is_empty() => write!(f, "{file}: {key}"),

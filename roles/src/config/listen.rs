@@ -51,7 +51,7 @@ impl Listen {
     }
 
     /// Whether this is a specific IPv6 address, which Java clients cannot parse.
-    pub fn is_one_of_ipv6(self) -> bool {
+    pub fn is_specific_ipv6(self) -> bool {
         matches!(self.first().ip().to_canonical(), IpAddr::V6(ip) if !ip.is_unspecified())
     }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_what_was_read() {
+    fn display_round_trips() {
         for text in [
             "localhost:9600",
             "localhost:0",
@@ -166,7 +166,7 @@ mod tests {
             both.second(9).map(|address| address.to_string()).as_deref(),
             Some("[::1]:9")
         );
-        assert!(both.is_loopback() && !both.is_one_of_ipv6());
+        assert!(both.is_loopback() && !both.is_specific_ipv6());
         assert_eq!(listen("127.0.0.1:9600").second(9600), None);
         for other in [
             "localhost:9600",

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Serialize, Serializer};
 use tracing_subscriber::EnvFilter;
 
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[log]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -20,7 +20,7 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
-    pub(super) fn read(settings: &mut Settings) -> Self {
+    pub(super) fn read(settings: &mut RawSettings) -> Self {
         let filter =
             "must be error, warn, info, debug, trace, off, or a list such as info,rollcall=debug";
         Self {
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn openraft_speaks_only_when_it_is_asked_by_name() {
+    fn openraft_logs_only_if_the_filter_names_it() {
         let directives = |text: &str| {
             let filter: LogFilter = text.parse().expect("a filter");
             filter.to_env_filter().to_string()

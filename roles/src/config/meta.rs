@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::ADDRESS;
 use super::listen::Listen;
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[meta]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -16,7 +16,7 @@ pub struct MetaConfig {
 }
 
 impl MetaConfig {
-    pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         let default = Listen::default_at(bind, 9615);
         Self {
             http: settings.parsed("meta", "http", default, ADDRESS),

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::items;
 use super::listen::{Listen, ListenOrOff};
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 const YES_OR_NO: &str = "must be true or false";
 
@@ -23,14 +23,14 @@ pub struct NacosConfig {
     /// Whether Nacos cluster names and SOFARegistry zones map to each other.
     pub clusters_are_zones: bool,
     /// The clients whose requests are all logged.
-    pub traced: Addresses,
+    pub traced: TracedAddresses,
 }
 
 /// A list of IP addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Addresses(pub Vec<IpAddr>);
+pub struct TracedAddresses(pub Vec<IpAddr>);
 
-impl FromStr for Addresses {
+impl FromStr for TracedAddresses {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -40,7 +40,7 @@ impl FromStr for Addresses {
 }
 
 impl NacosConfig {
-    pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         let at = |port| ListenOrOff::At(Listen::default_at(bind, port));
         let must = "must be \"off\", or an address with a port, such as 127.0.0.1:9848";
         Self {
@@ -51,7 +51,7 @@ impl NacosConfig {
             traced: settings.parsed(
                 "nacos",
                 "traced",
-                Addresses::default(),
+                TracedAddresses::default(),
                 "must be a list of addresses, such as [\"10.0.0.7\"]",
             ),
         }

@@ -12,7 +12,7 @@ use rollcall_core::model::names::{DEFAULT_DATA_CENTER, DEFAULT_ZONE};
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 /// The keys of `[node]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -20,9 +20,9 @@ pub struct NodeConfig {
     /// The number of data-plane cores. More cores than CPUs are allowed, which is useful only in tests.
     pub cores: Cores,
     /// The I/O runtime of all threads.
-    pub runtime: Runtime,
+    pub runtime: RuntimeSetting,
     /// The socket transport for client connections.
-    pub transport: Transport,
+    pub transport: TransportSetting,
     /// The name of this node's data center, which every push carries.
     pub data_center: String,
     /// The zone of this node, and of registrations that name no zone.
@@ -44,28 +44,28 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    pub(super) fn read(settings: &mut Settings) -> Self {
+    pub(super) fn read(settings: &mut RawSettings) -> Self {
         let node = Self {
             cores: settings.parsed("node", "cores", Cores::All, "must be \"all\" or a number from 1 to 256"),
-            runtime: settings.parsed("node", "runtime", Runtime::Auto, "must be auto, io_uring or epoll"),
-            transport: settings.parsed("node", "transport", Transport::Auto, "must be auto, ring or plain"),
+            runtime: settings.parsed("node", "runtime", RuntimeSetting::Auto, "must be auto, io_uring or epoll"),
+            transport: settings.parsed("node", "transport", TransportSetting::Auto, "must be auto, ring or plain"),
             data_center: name(settings, "data_center", DEFAULT_DATA_CENTER),
             zone: name(settings, "zone", DEFAULT_ZONE),
-            advertise: settings.parsed_if_said(
+            advertise: settings.parsed_if_set(
                 "node",
                 "advertise",
                 "must be a host or address that clients can reach, with or without a port, such as 10.0.0.5 or [2001:db8::5]:9600",
             ),
-            bind: settings.parsed_if_said("node", "bind", "must be an IP address without a port, such as 10.0.0.5"),
+            bind: settings.parsed_if_set("node", "bind", "must be an IP address without a port, such as 10.0.0.5"),
             name: settings
-                .parsed_if_said::<WireName>("node", "name", "must be a name of 1 to 1024 bytes without whitespace")
+                .parsed_if_set::<WireName>("node", "name", "must be a name of 1 to 1024 bytes without whitespace")
                 .map(|name| name.0),
             roles: settings.parsed("node", "roles", Roles::ALL, "must be a list of session, data and meta"),
-            data_dir: settings.parsed::<Folder>("node", "data_dir", Folder("rollcall.data".into()), "must be a path").0,
+            data_dir: settings.parsed::<NonEmptyPath>("node", "data_dir", NonEmptyPath("rollcall.data".into()), "must be a path").0,
         };
-        if node.runtime == Runtime::Epoll && node.transport == Transport::Ring {
+        if node.runtime == RuntimeSetting::Epoll && node.transport == TransportSetting::Ring {
             let conflict = "[node] transport = ring needs io_uring, but [node] runtime = epoll: set one of them to auto";
-            settings.clash(conflict.to_owned());
+            settings.conflict(conflict.to_owned());
         }
         node
     }
@@ -132,7 +132,7 @@ impl Serialize for Cores {
 /// The I/O runtime that a node uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Runtime {
+pub enum RuntimeSetting {
     /// `io_uring` if the kernel allows it and the locked-memory limit is high enough, otherwise epoll.
     Auto,
     /// `io_uring`; the node refuses to start without it.
@@ -141,7 +141,7 @@ pub enum Runtime {
     Epoll,
 }
 
-impl FromStr for Runtime {
+impl FromStr for RuntimeSetting {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -157,7 +157,7 @@ impl FromStr for Runtime {
 /// The socket transport for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Transport {
+pub enum TransportSetting {
     /// `Ring` if the kernel supports it, otherwise `Plain`.
     Auto,
     /// A private ring per core.
@@ -166,7 +166,7 @@ pub enum Transport {
     Plain,
 }
 
-impl FromStr for Transport {
+impl FromStr for TransportSetting {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -196,9 +196,9 @@ impl FromStr for WireName {
     }
 }
 
-struct Folder(PathBuf);
+struct NonEmptyPath(PathBuf);
 
-impl FromStr for Folder {
+impl FromStr for NonEmptyPath {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -210,7 +210,7 @@ impl FromStr for Folder {
     }
 }
 
-fn name(settings: &mut Settings, key: &'static str, default: &str) -> String {
+fn name(settings: &mut RawSettings, key: &'static str, default: &str) -> String {
     let must = "must be a name of 1 to 1024 bytes without whitespace";
     settings
         .parsed("node", key, WireName(default.to_owned()), must)

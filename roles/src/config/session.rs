@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use serde::{Serialize, Serializer};
 
 use super::listen::Listen;
-use super::settings::Settings;
+use super::settings::RawSettings;
 use super::{ADDRESS, as_millis, items};
 
 /// The default Bolt port.
@@ -34,7 +34,7 @@ pub struct SessionConfig {
     /// The maximum number of Nacos connections of one application; 0 means no limit.
     pub connections_per_app_max: u32,
     /// Limits for individual addresses and applications, which override the two limits above.
-    pub connections_max_of: Exceptions,
+    pub connections_max_of: ConnectionLimitOverrides,
     /// The time over which a stopping node disconnects its clients.
     #[serde(rename = "drain_ms", serialize_with = "as_millis")]
     pub drain: Duration,
@@ -54,7 +54,7 @@ pub struct SessionConfig {
 }
 
 impl SessionConfig {
-    pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
+    pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         let section = "session";
         Self {
             listen: settings.parsed(
@@ -91,7 +91,7 @@ impl SessionConfig {
             connections_max_of: settings.parsed(
                 section,
                 "connections_max_of",
-                Exceptions::default(),
+                ConnectionLimitOverrides::default(),
                 "must be a list of name=limit entries, such as [\"10.0.0.7=100\", \"shop=20\"]",
             ),
             drain: settings.millis(section, "drain_ms", Duration::from_secs(5), 0..=600_000),
@@ -107,8 +107,8 @@ impl SessionConfig {
             list_bytes_max: settings.number(
                 section,
                 "list_bytes_max",
-                limits::LIST_BYTES as u32,
-                1 << 16..=limits::LIST_BYTES_MOST as u32,
+                limits::LIST_BYTES_DEFAULT as u32,
+                1 << 16..=limits::LIST_BYTES_CONFIGURABLE_MAX as u32,
             ),
         }
     }
@@ -116,23 +116,23 @@ impl SessionConfig {
 
 /// Connection limits for individual addresses and applications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exceptions(pub BTreeMap<Box<str>, usize>);
+pub struct ConnectionLimitOverrides(pub BTreeMap<Box<str>, usize>);
 
-impl FromStr for Exceptions {
+impl FromStr for ConnectionLimitOverrides {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let entries = items(text).map(|entry| {
-            let (name, most) = entry.rsplit_once('=')?;
-            Some((name.trim().into(), most.trim().parse().ok()?))
+            let (name, limit) = entry.rsplit_once('=')?;
+            Some((name.trim().into(), limit.trim().parse().ok()?))
         });
         entries.collect::<Option<_>>().map(Self).ok_or(())
     }
 }
 
-impl Serialize for Exceptions {
+impl Serialize for ConnectionLimitOverrides {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let entries = self.0.iter();
-        serializer.collect_seq(entries.map(|(name, most)| format!("{name}={most}")))
+        serializer.collect_seq(entries.map(|(name, limit)| format!("{name}={limit}")))
     }
 }

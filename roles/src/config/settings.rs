@@ -13,7 +13,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::error::{ConfigError, ConfigErrors, Place};
+use super::error::{ConfigError, ConfigErrors, SettingOrigin};
 
 /// The prefix of environment variables that are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
@@ -36,9 +36,9 @@ pub struct FlagValue {
 
 /// The merged sources, and the errors found so far.
 #[derive(Debug, Default)]
-pub struct Settings {
-    said: BTreeMap<(String, String), Said>,
-    sections_said: BTreeMap<String, Place>,
+pub struct RawSettings {
+    values: BTreeMap<(String, String), RawSetting>,
+    sections: BTreeMap<String, SettingOrigin>,
     keys: BTreeSet<(&'static str, &'static str)>,
     /// The keys that were read and had a value.
     set: BTreeSet<(&'static str, &'static str)>,
@@ -46,12 +46,12 @@ pub struct Settings {
 }
 
 #[derive(Debug)]
-struct Said {
-    place: Place,
+struct RawSetting {
+    origin: SettingOrigin,
     value: String,
 }
 
-impl Settings {
+impl RawSettings {
     /// Adds the keys of a TOML file.
     pub fn add_file(&mut self, path: &Path) {
         match read_text(path) {
@@ -74,8 +74,8 @@ impl Settings {
         for (section, value) in table {
             match value {
                 toml::Value::Table(keys) => self.add_section(file, section, keys),
-                other => self.say(
-                    Place::file(file, "", &section),
+                other => self.insert(
+                    SettingOrigin::file(file, "", &section),
                     "",
                     &section,
                     value_text(&other),
@@ -92,7 +92,12 @@ impl Settings {
             };
             let name = name.to_ascii_lowercase();
             let (section, key) = name.split_once("__").unwrap_or(("", &name));
-            self.say(Place::Environment(variable.clone()), section, key, value);
+            self.insert(
+                SettingOrigin::Environment(variable.clone()),
+                section,
+                key,
+                value,
+            );
         }
     }
 
@@ -105,26 +110,28 @@ impl Settings {
             value,
         } in flags
         {
-            self.say(Place::Flag(flag), section, key, value);
+            self.insert(SettingOrigin::Flag(flag), section, key, value);
         }
     }
 
     fn add_section(&mut self, file: &str, section: String, keys: toml::Table) {
         for (key, value) in keys {
-            self.say(
-                Place::file(file, &section, &key),
+            self.insert(
+                SettingOrigin::file(file, &section, &key),
                 &section,
                 &key,
                 value_text(&value),
             );
         }
-        let place = Place::file(file, &section, "");
-        self.sections_said.insert(section, place);
+        let origin = SettingOrigin::file(file, &section, "");
+        self.sections.insert(section, origin);
     }
 
-    fn say(&mut self, place: Place, section: &str, key: &str, value: String) {
-        self.said
-            .insert((section.to_owned(), key.to_owned()), Said { place, value });
+    fn insert(&mut self, origin: SettingOrigin, section: &str, key: &str, value: String) {
+        self.values.insert(
+            (section.to_owned(), key.to_owned()),
+            RawSetting { origin, value },
+        );
     }
 
     /// The parsed value of a key, or `default`. `must` is the error text that describes valid
@@ -136,21 +143,21 @@ impl Settings {
         default: T,
         must: &str,
     ) -> T {
-        self.parsed_if_said(section, key, must).unwrap_or(default)
+        self.parsed_if_set(section, key, must).unwrap_or(default)
     }
 
     /// The value of a key that has no default.
-    pub fn parsed_if_said<T: FromStr>(
+    pub fn parsed_if_set<T: FromStr>(
         &mut self,
         section: &'static str,
         key: &'static str,
         must: &str,
     ) -> Option<T> {
-        let said = self.take(section, key)?;
-        match said.value.parse() {
+        let setting = self.take(section, key)?;
+        match setting.value.parse() {
             Ok(value) => Some(value),
             Err(_) => {
-                self.refuse(said, must);
+                self.reject(setting, must);
                 None
             }
         }
@@ -167,16 +174,16 @@ impl Settings {
     where
         T: FromStr + PartialOrd + Copy + Display,
     {
-        let Some(said) = self.take(section, key) else {
+        let Some(setting) = self.take(section, key) else {
             return default;
         };
         let (low, high) = (*range.start(), *range.end());
-        match said.value.parse::<T>() {
-            Ok(value) if value < low => self.refuse(said, &format!("must be {low} or more")),
-            Ok(value) if value > high => self.refuse(said, &format!("must be {high} or less")),
+        match setting.value.parse::<T>() {
+            Ok(value) if value < low => self.reject(setting, &format!("must be {low} or more")),
+            Ok(value) if value > high => self.reject(setting, &format!("must be {high} or less")),
             Ok(value) => return value,
-            Err(_) => self.refuse(
-                said,
+            Err(_) => self.reject(
+                setting,
                 &format!("must be a whole number from {low} to {high}"),
             ),
         }
@@ -196,39 +203,48 @@ impl Settings {
     }
 
     /// The origin and raw text of a key, if it is set.
-    pub fn text(&mut self, section: &'static str, key: &'static str) -> Option<(Place, String)> {
-        self.take(section, key).map(|said| (said.place, said.value))
+    pub fn text(
+        &mut self,
+        section: &'static str,
+        key: &'static str,
+    ) -> Option<(SettingOrigin, String)> {
+        self.take(section, key)
+            .map(|setting| (setting.origin, setting.value))
     }
 
     /// Records that a value is invalid.
-    pub fn refuse_text(&mut self, place: Place, value: String, problem: &str) {
-        self.refuse(Said { place, value }, problem);
+    pub fn reject_text(&mut self, origin: SettingOrigin, value: String, problem: &str) {
+        self.reject(RawSetting { origin, value }, problem);
     }
 
     /// Like [`Self::text`], for a secret. Report its errors with [`Self::reject_secret`], which
     /// masks the value.
-    pub fn secret(&mut self, section: &'static str, key: &'static str) -> Option<(Place, String)> {
+    pub fn secret(
+        &mut self,
+        section: &'static str,
+        key: &'static str,
+    ) -> Option<(SettingOrigin, String)> {
         self.text(section, key)
     }
 
     /// Records that a secret is invalid, without including it.
-    pub fn refuse_secret(&mut self, place: Place, problem: &str) {
+    pub fn reject_secret(&mut self, origin: SettingOrigin, problem: &str) {
         self.errors.push(ConfigError::Value {
-            place,
+            origin,
             value: "***".to_owned(),
             problem: problem.to_owned(),
         });
     }
 
     /// Records a conflict between values that are each valid.
-    pub fn clash(&mut self, problem: String) {
-        self.errors.push(ConfigError::Clash(problem));
+    pub fn conflict(&mut self, problem: String) {
+        self.errors.push(ConfigError::Conflict(problem));
     }
 
     /// Returns all errors, including unknown keys and sections.
     pub fn finish(mut self) -> Result<(), ConfigErrors> {
-        self.refuse_unknown_sections();
-        self.refuse_unknown_keys();
+        self.reject_unknown_sections();
+        self.reject_unknown_keys();
         if self.errors.is_empty() {
             Ok(())
         } else {
@@ -246,51 +262,51 @@ impl Settings {
         self.set.contains(&(section, key))
     }
 
-    fn take(&mut self, section: &'static str, key: &'static str) -> Option<Said> {
+    fn take(&mut self, section: &'static str, key: &'static str) -> Option<RawSetting> {
         self.keys.insert((section, key));
-        let said = self.said.remove(&(section.to_owned(), key.to_owned()))?;
+        let setting = self.values.remove(&(section.to_owned(), key.to_owned()))?;
         self.set.insert((section, key));
-        Some(said)
+        Some(setting)
     }
 
-    fn refuse(&mut self, said: Said, problem: &str) {
+    fn reject(&mut self, setting: RawSetting, problem: &str) {
         self.errors.push(ConfigError::Value {
-            place: said.place,
-            value: said.value,
+            origin: setting.origin,
+            value: setting.value,
             problem: problem.to_owned(),
         });
     }
 
-    fn refuse_unknown_sections(&mut self) {
-        for (section, place) in std::mem::take(&mut self.sections_said) {
-            if self.keys.iter().any(|(known, _)| *known == section) {
+    fn reject_unknown_sections(&mut self) {
+        for (section, origin) in std::mem::take(&mut self.sections) {
+            if self.keys.iter().any(|(valid, _)| *valid == section) {
                 continue;
             }
-            self.said.retain(|(said, _), _| *said != section);
+            self.values.retain(|(setting, _), _| *setting != section);
             let nearest = nearest(
                 self.keys
                     .iter()
-                    .map(|(known, _)| (distance(known, &section), *known)),
+                    .map(|(valid, _)| (distance(valid, &section), *valid)),
             );
             self.errors.push(ConfigError::UnknownSection {
-                place,
+                origin,
                 nearest: nearest.unwrap_or_default(),
             });
         }
     }
 
-    fn refuse_unknown_keys(&mut self) {
-        for ((section, key), said) in std::mem::take(&mut self.said) {
+    fn reject_unknown_keys(&mut self) {
+        for ((section, key), setting) in std::mem::take(&mut self.values) {
             // The exact key in another section is a better suggestion than a similar key in this
             // one.
-            let candidates = self.keys.iter().map(|known| {
-                let distance = 4 * distance(known.1, &key) + distance(known.0, &section).min(3);
-                (distance, *known)
+            let candidates = self.keys.iter().map(|valid| {
+                let distance = 4 * distance(valid.1, &key) + distance(valid.0, &section).min(3);
+                (distance, *valid)
             });
             let (section, key) = nearest(candidates).unwrap_or_default();
-            let nearest = said.place.with_key(section, key);
+            let nearest = setting.origin.with_key(section, key);
             self.errors.push(ConfigError::UnknownKey {
-                place: said.place,
+                origin: setting.origin,
                 nearest,
             });
         }
@@ -310,9 +326,9 @@ fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// The edit distance between a valid name and the start of a given one, which can be of any length.
-fn distance(known: &str, given: &str) -> usize {
+fn distance(valid: &str, given: &str) -> usize {
     let start: String = given.chars().take(64).collect();
-    strsim::damerau_levenshtein(known, &start)
+    strsim::damerau_levenshtein(valid, &start)
 }
 
 fn nearest<T>(candidates: impl Iterator<Item = (usize, T)>) -> Option<T> {

@@ -4,13 +4,13 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use rollcall_io::tls::{ClientFiles, Files, Trust};
+use rollcall_io::tls::{ClientFiles, TlsClientFiles, TlsFiles};
 use serde::{Serialize, Serializer};
 
-use super::settings::Settings;
+use super::settings::RawSettings;
 
 const FILE: &str = "must be the path of a file";
-const DEMAND: &str = "must be \"off\", \"accept\" or \"require\"";
+const MODE: &str = "must be \"off\", \"accept\" or \"require\"";
 
 /// The keys of `[tls]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -30,18 +30,18 @@ pub struct TlsConfig {
     /// Whether TLS clients may connect without a certificate although `client_authority` is set.
     pub lets_strangers_in: bool,
     /// The TLS mode of the Bolt port.
-    pub bolt: Demand,
+    pub bolt: TlsMode,
     /// The TLS mode of the session, meta and data HTTP ports.
-    pub http: Demand,
+    pub http: TlsMode,
     /// The TLS mode of the Nacos ports.
-    pub nacos: Demand,
+    pub nacos: TlsMode,
     /// The TLS mode between nodes.
-    pub links: Demand,
+    pub links: TlsMode,
 }
 
 /// The TLS mode of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Demand {
+pub enum TlsMode {
     /// Plaintext only.
     Off,
     /// TLS or plaintext.
@@ -51,21 +51,27 @@ pub enum Demand {
 }
 
 impl TlsConfig {
-    pub(super) fn read(settings: &mut Settings) -> Self {
+    pub(super) fn read(settings: &mut RawSettings) -> Self {
         let section = "tls";
-        let certificate: Option<PathBuf> = settings.parsed_if_said(section, "certificate", FILE);
-        let authority: Option<PathBuf> = settings.parsed_if_said(section, "authority", FILE);
-        let usual = |has_all| if has_all { Demand::Accept } else { Demand::Off };
-        let is_shown = certificate.is_some();
-        let is_known = is_shown && authority.is_some();
-        let mut demand = |key, has_all| settings.parsed(section, key, usual(has_all), DEMAND);
-        let [bolt, http, nacos] = ["bolt", "http", "nacos"].map(|key| demand(key, is_shown));
-        let links = demand("links", is_known);
+        let certificate: Option<PathBuf> = settings.parsed_if_set(section, "certificate", FILE);
+        let authority: Option<PathBuf> = settings.parsed_if_set(section, "authority", FILE);
+        let usual = |has_all| {
+            if has_all {
+                TlsMode::Accept
+            } else {
+                TlsMode::Off
+            }
+        };
+        let has_certificate = certificate.is_some();
+        let has_authority = has_certificate && authority.is_some();
+        let mut mode = |key, has_all| settings.parsed(section, key, usual(has_all), MODE);
+        let [bolt, http, nacos] = ["bolt", "http", "nacos"].map(|key| mode(key, has_certificate));
+        let links = mode("links", has_authority);
         let tls = Self {
             certificate,
-            key: settings.parsed_if_said(section, "key", FILE),
+            key: settings.parsed_if_set(section, "key", FILE),
             authority,
-            client_authority: settings.parsed_if_said(section, "client_authority", FILE),
+            client_authority: settings.parsed_if_set(section, "client_authority", FILE),
             lets_strangers_in: settings.parsed(
                 section,
                 "lets_strangers_in",
@@ -81,7 +87,7 @@ impl TlsConfig {
         tls
     }
 
-    fn check(&self, settings: &mut Settings) {
+    fn check(&self, settings: &mut RawSettings) {
         let wants = [self.bolt, self.http, self.nacos, self.links];
         let lacks = match (&self.certificate, &self.key) {
             (Some(_), None) => {
@@ -90,60 +96,66 @@ impl TlsConfig {
             (None, Some(_)) => {
                 Some("[tls] key is set without [tls] certificate: set the certificate file")
             }
-            (None, None) if wants.iter().any(|demand| *demand != Demand::Off) => Some(
+            (None, None) if wants.iter().any(|mode| *mode != TlsMode::Off) => Some(
                 "TLS is enabled for a port without a certificate: set [tls] certificate and key (`rollcall tls init` creates both)",
             ),
-            _ if self.links != Demand::Off && self.authority.is_none() => Some(
+            _ if self.links != TlsMode::Off && self.authority.is_none() => Some(
                 "[tls] links is enabled without [tls] authority: set the CA file that verifies node certificates",
             ),
             _ => None,
         };
         if let Some(lacks) = lacks {
-            settings.clash(lacks.to_owned());
+            settings.conflict(lacks.to_owned());
         }
     }
 
     /// The files for TLS listeners, if a certificate and key are set.
-    pub fn files(&self) -> Option<Files> {
-        Some(Files {
+    pub fn files(&self) -> Option<TlsFiles> {
+        Some(TlsFiles {
             certificate: self.certificate.clone()?,
             key: self.key.clone()?,
             clients: self.client_authority.clone().map(|authority| ClientFiles {
                 authority,
-                lets_strangers_in: self.lets_strangers_in,
+                allows_anonymous: self.lets_strangers_in,
             }),
-            nodes: self.authority.clone().filter(|_| self.links != Demand::Off),
+            nodes: self
+                .authority
+                .clone()
+                .filter(|_| self.links != TlsMode::Off),
         })
     }
 
     /// The TLS client settings: the authority that verifies nodes, and the certificate to present
     /// to them.
-    pub fn trust(&self) -> Option<Trust> {
-        let shown = self.certificate.clone().zip(self.key.clone());
+    pub fn trust(&self) -> Option<TlsClientFiles> {
+        let identity = self.certificate.clone().zip(self.key.clone());
         let authority = self.authority.clone()?;
-        Some(Trust { authority, shown })
+        Some(TlsClientFiles {
+            authority,
+            identity,
+        })
     }
 
     /// Whether a port in this mode requires a verified client certificate.
-    pub(super) fn knows_who_comes(&self, demand: Demand) -> bool {
-        let is_known = self.client_authority.is_some() && !self.lets_strangers_in;
-        demand == Demand::Require && is_known
+    pub(super) fn requires_client_certificate(&self, mode: TlsMode) -> bool {
+        let verifies_clients = self.client_authority.is_some() && !self.lets_strangers_in;
+        mode == TlsMode::Require && verifies_clients
     }
 
     /// Describes who may connect to a port in this mode.
-    pub(super) fn who(&self, demand: Demand) -> &'static str {
-        match demand {
-            _ if self.knows_who_comes(demand) => {
+    pub(super) fn describe_access(&self, mode: TlsMode) -> &'static str {
+        match mode {
+            _ if self.requires_client_certificate(mode) => {
                 "TLS with a client certificate signed by [tls] client_authority"
             }
-            Demand::Off => "any client, plaintext",
-            Demand::Accept => "any client, TLS or plaintext",
-            Demand::Require => "any client, TLS only",
+            TlsMode::Off => "any client, plaintext",
+            TlsMode::Accept => "any client, TLS or plaintext",
+            TlsMode::Require => "any client, TLS only",
         }
     }
 }
 
-impl FromStr for Demand {
+impl FromStr for TlsMode {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -156,7 +168,7 @@ impl FromStr for Demand {
     }
 }
 
-impl fmt::Display for Demand {
+impl fmt::Display for TlsMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Off => "off",
@@ -166,7 +178,7 @@ impl fmt::Display for Demand {
     }
 }
 
-impl Serialize for Demand {
+impl Serialize for TlsMode {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }

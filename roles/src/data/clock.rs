@@ -10,7 +10,10 @@ use rollcall_io::host;
 const BUILT_AT: &str = env!("ROLLCALL_BUILT_AT");
 
 /// Returns the reason if the system clock is unreliable.
-pub(crate) fn doubt(now: Duration, is_synchronised: Option<bool>) -> Option<&'static str> {
+pub(crate) fn unreliable_reason(
+    now: Duration,
+    is_synchronised: Option<bool>,
+) -> Option<&'static str> {
     let built_at = BUILT_AT.parse().map_or(Duration::ZERO, Duration::from_secs);
     if now < built_at {
         return Some("the system time is earlier than the time when this binary was built");
@@ -19,9 +22,9 @@ pub(crate) fn doubt(now: Duration, is_synchronised: Option<bool>) -> Option<&'st
 }
 
 /// Logs a warning if the clock is unreliable. Called at a start that knows no earlier version.
-pub(crate) fn warn_of_doubts() {
+pub(crate) fn warn_if_unreliable() {
     let now = Duration::from_millis(Clock::now().wall_ms);
-    if let Some(why) = doubt(now, host::clock_is_synchronised()) {
+    if let Some(why) = unreliable_reason(now, host::clock_is_synchronised()) {
         tracing::warn!(
             target: "rollcall::clock",
             why,
@@ -36,13 +39,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_before_the_build_or_without_a_source_is_doubtful() {
+    fn a_clock_before_the_build_time_or_unsynchronised_is_unreliable() {
         let built_at = Duration::from_secs(BUILT_AT.parse().expect("seconds"));
         let earlier = built_at - Duration::from_secs(1);
 
-        assert!(doubt(earlier, Some(true)).is_some_and(|why| why.contains("built")));
-        assert!(doubt(built_at, Some(false)).is_some_and(|why| why.contains("synchronised")));
-        assert_eq!(doubt(built_at, Some(true)), None);
-        assert_eq!(doubt(built_at, None), None, "the kernel does not say");
+        assert!(unreliable_reason(earlier, Some(true)).is_some_and(|why| why.contains("built")));
+        assert!(
+            unreliable_reason(built_at, Some(false))
+                .is_some_and(|why| why.contains("synchronised"))
+        );
+        assert_eq!(unreliable_reason(built_at, Some(true)), None);
+        assert_eq!(
+            unreliable_reason(built_at, None),
+            None,
+            "the kernel does not say"
+        );
     }
 }

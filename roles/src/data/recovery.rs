@@ -16,16 +16,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rollcall_core::cluster::slots;
-use rollcall_core::data::journal::manifest::{Current, ManifestError};
+use rollcall_core::data::journal::manifest::{CurrentGeneration, ManifestError};
 use rollcall_core::data::journal::replay::Replayed;
 use rollcall_core::data::journal::segment::HeaderError;
-use rollcall_core::data::journal::{Durability, Former};
+use rollcall_core::data::journal::{Durability, ExistingLog};
 use rollcall_core::model::names::{CoreId, Interner};
 use rollcall_core::support::tables::Seed;
-use rollcall_io::file::{DiskError, Folder, read_if_there, replace, set_aside};
+use rollcall_io::file::{DiskError, JournalFolder, read_if_exists, replace, set_aside};
 use rollcall_io::host;
 
-use shard::{End, Reader, Reading};
+use shard::{ShardEnd, ShardReadOptions, ShardReplayer};
 
 /// The directory of all generations, inside the data directory.
 pub(crate) const JOURNAL: &str = "journal";
@@ -33,9 +33,9 @@ pub(crate) const JOURNAL: &str = "journal";
 pub(crate) const CURRENT: &str = "current";
 /// The extension of the marker file next to the journal directory. It reveals a journal that was
 /// lost entirely.
-const BEGUN: &str = "begun";
+const MARKER_EXTENSION: &str = "begun";
 /// The file that records how services map to cores.
-const RULE: &str = "ring";
+const MAPPING_FILE: &str = "ring";
 /// The cluster id in segment headers. Zero means that the journal is not tied to a cluster.
 pub(crate) const CLUSTER: u64 = 0;
 
@@ -44,22 +44,22 @@ pub(crate) const CLUSTER: u64 = 0;
 pub(crate) struct Journals {
     root: PathBuf,
     /// The generation that this process writes.
-    era: u64,
+    generation: u64,
     cores: u16,
     /// The `current` file already names this generation.
     is_current: bool,
     /// The `current` file is valid, so a previous run finished its startup.
-    was_begun: bool,
+    was_initialized: bool,
     /// The `current` file is missing or damaged, and the generation was inferred.
-    is_doubtful: bool,
+    is_generation_inferred: bool,
     /// A previous run had a journal, and all of it is missing.
-    is_gone: bool,
+    is_missing: bool,
     /// A core found damage during replay.
     is_damaged: Arc<AtomicBool>,
     /// The disk does not record this build's mapping of services to cores.
-    rule_is_new: bool,
+    is_mapping_new: bool,
     /// The generation to migrate from, if the journal must be rewritten.
-    before: Option<Current>,
+    migrate_from: Option<CurrentGeneration>,
     durability: Durability,
     boot_id: [u8; 16],
 }
@@ -91,8 +91,8 @@ pub(crate) enum RecoveryError {
 }
 
 /// The recovered state of one shard.
-pub(crate) struct Recovered {
-    pub(crate) former: Former,
+pub(crate) struct RecoveredShard {
+    pub(crate) previous_run: ExistingLog,
     pub(crate) replayed: Replayed,
     /// The number of journal regions that could not be read.
     pub(crate) damages: u64,
@@ -106,42 +106,42 @@ impl Journals {
         durability: Durability,
     ) -> Result<Self, RecoveryError> {
         let root = data_dir.join(JOURNAL);
-        let (is_said, current) = match durability {
+        let (is_recorded, current) = match durability {
             // An existing journal is ignored, and removed later.
             Durability::Off => (false, None),
-            _ => match said(&root)? {
-                Ok(said) => (true, Some(said)),
-                Err(why) => (false, unsaid(&root, &why)?),
+            _ => match read_current(&root)? {
+                Ok(recorded) => (true, Some(recorded)),
+                Err(why) => (false, infer_current(&root, &why)?),
             },
         };
-        let rule_is_new = match current {
-            Some(_) => !is_rule_said(&root)?,
+        let is_mapping_new = match current {
+            Some(_) => !is_mapping_recorded(&root)?,
             None => true,
         };
-        if current.is_some() && rule_is_new {
+        if current.is_some() && is_mapping_new {
             tracing::warn!(target: "rollcall::recovery", journal = %root.display(), "the journal may use a different mapping of services to cores; rewriting it");
         }
-        let is_gone = durability != Durability::Off
+        let is_missing = durability != Durability::Off
             && current.is_none()
-            && root.with_extension(BEGUN).exists();
-        if is_gone {
+            && root.with_extension(MARKER_EXTENSION).exists();
+        if is_missing {
             tracing::error!(target: "rollcall::recovery", journal = %root.display(), "the journal is missing; withholding pushes until publishers have had time to reconnect");
         }
-        let is_other = |current: &Current| current.cores != cores || rule_is_new;
-        let before = current.filter(is_other);
-        let era = current.map_or(0, |current| current.era);
+        let is_other = |current: &CurrentGeneration| current.cores != cores || is_mapping_new;
+        let migrate_from = current.filter(is_other);
+        let generation = current.map_or(0, |current| current.generation);
         Ok(Self {
             root,
             // The number may come from a directory name, and only has to differ from the previous one.
-            era: era.wrapping_add(u64::from(before.is_some())),
+            generation: generation.wrapping_add(u64::from(migrate_from.is_some())),
             cores,
-            is_current: is_said && before.is_none(),
-            was_begun: is_said,
-            rule_is_new,
-            is_doubtful: !is_said && current.is_some(),
-            is_gone,
+            is_current: is_recorded && migrate_from.is_none(),
+            was_initialized: is_recorded,
+            is_mapping_new,
+            is_generation_inferred: !is_recorded && current.is_some(),
+            is_missing,
             is_damaged: Arc::default(),
-            before,
+            migrate_from,
             durability,
             boot_id: host::boot_id(),
         })
@@ -164,49 +164,51 @@ impl Journals {
 
     /// Clears the target directory of a migration. An earlier migration may have been killed
     /// halfway.
-    pub(crate) fn make_room(&self) -> Result<(), RecoveryError> {
-        if !self.must_move() {
+    pub(crate) fn clear_migration_target(&self) -> Result<(), RecoveryError> {
+        if !self.needs_migration() {
             return Ok(());
         }
-        let path = self.root.join(self.era.to_string());
-        match remove_if_there(&path) {
+        let path = self.root.join(self.generation.to_string());
+        match remove_if_exists(&path) {
             Ok(_) => Ok(()),
             Err(error) => Err(RecoveryError::Unreadable(path, error)),
         }
     }
 
     /// Whether the journal must be rewritten for another number of cores or another mapping.
-    pub(crate) fn must_move(&self) -> bool {
-        self.before.is_some()
+    pub(crate) fn needs_migration(&self) -> bool {
+        self.migrate_from.is_some()
     }
 
     /// The directory that this core writes to.
     pub(crate) fn path_of(&self, core: CoreId) -> PathBuf {
-        self.path_in(self.era, core)
+        self.path_in(self.generation, core)
     }
 
     /// Makes this generation the current one and removes the others. Called when all cores have
     /// recovered their services.
-    pub(crate) fn begin_era(&self) -> Result<(), RecoveryError> {
+    pub(crate) fn commit_generation(&self) -> Result<(), RecoveryError> {
         if self.durability == Durability::Off {
             self.remove_outdated();
             return Ok(());
         }
         // Skipping a needless write lets the node start on a full disk.
         if !self.is_current {
-            let Self { era, cores, .. } = *self;
-            let current = Current { era, cores };
+            let Self {
+                generation, cores, ..
+            } = *self;
+            let current = CurrentGeneration { generation, cores };
             replace(&self.root.join(CURRENT), &current.encode()).map_err(RecoveryError::Disk)?;
         }
-        self.say_rule();
-        self.say_begun();
-        self.remove_other_eras()
+        self.write_mapping();
+        self.write_marker();
+        self.remove_other_generations()
     }
 
     /// Writes a marker outside the journal directory, so that a later start can detect a missing
     /// journal.
-    fn say_begun(&self) {
-        let file = self.root.with_extension(BEGUN);
+    fn write_marker(&self) {
+        let file = self.root.with_extension(MARKER_EXTENSION);
         if !file.exists()
             && let Err(error) = replace(&file, b"")
         {
@@ -216,19 +218,19 @@ impl Journals {
 
     /// Records the mapping. This must follow the write of `current`, or a start after a crash would
     /// read the old generation with the new mapping.
-    fn say_rule(&self) {
-        if !self.rule_is_new {
+    fn write_mapping(&self) {
+        if !self.is_mapping_new {
             return;
         }
-        let said = replace(&self.root.join(RULE), rule().as_bytes());
-        if let Err(error) = said {
+        let written = replace(&self.root.join(MAPPING_FILE), mapping_text().as_bytes());
+        if let Err(error) = written {
             tracing::warn!(target: "rollcall::recovery", %error, "cannot record the mapping of services to cores; the next start will rewrite the journal");
         }
     }
 
     /// Whether a journal of a previous run exists.
-    pub(crate) fn has_former(&self) -> bool {
-        self.is_current || self.before.is_some()
+    pub(crate) fn has_previous_run(&self) -> bool {
+        self.is_current || self.migrate_from.is_some()
     }
 
     /// Removes the journal when journaling is off, because it becomes older than what subscribers
@@ -237,10 +239,10 @@ impl Journals {
         let journal = self.root.display();
         let outdated = self.root.with_extension("outdated");
         // The rename removes everything atomically. Half a journal would be refused as damaged.
-        let removed = remove_if_there(&outdated)
-            .and_then(|_| if_there(fs::remove_file(self.root.with_extension(BEGUN))))
-            .and_then(|_| if_there(fs::rename(&self.root, &outdated)))
-            .and_then(|_| remove_if_there(&outdated));
+        let removed = remove_if_exists(&outdated)
+            .and_then(|_| existed(fs::remove_file(self.root.with_extension(MARKER_EXTENSION))))
+            .and_then(|_| existed(fs::rename(&self.root, &outdated)))
+            .and_then(|_| remove_if_exists(&outdated));
         match removed {
             Ok(true) => {
                 tracing::info!(target: "rollcall::recovery", %journal, "removed the old journal because journaling is off")
@@ -252,14 +254,14 @@ impl Journals {
         }
     }
 
-    fn remove_other_eras(&self) -> Result<(), RecoveryError> {
-        for era in eras(&self.root)? {
-            if era != self.era {
-                let path = self.root.join(era.to_string());
+    fn remove_other_generations(&self) -> Result<(), RecoveryError> {
+        for generation in generations(&self.root)? {
+            if generation != self.generation {
+                let path = self.root.join(generation.to_string());
                 let removed = if self.is_damaged.load(Relaxed) {
-                    set_aside(&path).map(|kept| {
-                        let (era, kept) = (path.display(), kept.display());
-                        tracing::warn!(target: "rollcall::recovery", %era, %kept, "moved a damaged journal generation aside");
+                    set_aside(&path).map(|moved_to| {
+                        let (generation, moved_to) = (path.display(), moved_to.display());
+                        tracing::warn!(target: "rollcall::recovery", era = %generation, kept = %moved_to, "moved a damaged journal generation aside");
                     })
                 } else {
                     fs::remove_dir_all(&path)
@@ -278,35 +280,35 @@ impl Journals {
         seed: Seed,
         names: &mut Interner,
         is_mine: &dyn Fn(u64) -> bool,
-    ) -> Result<Recovered, RecoveryError> {
-        let mut reading = Reading::new(core, seed, names, is_mine);
-        let mut former = Former {
+    ) -> Result<RecoveredShard, RecoveryError> {
+        let mut replayer = ShardReplayer::new(core, seed, names, is_mine);
+        let mut previous_run = ExistingLog {
             key: host::random(),
-            ..Former::default()
+            ..ExistingLog::default()
         };
         let mut ends = Vec::new();
-        let reader = Reader {
-            cleans: self.before.is_none(),
-            was_begun: self.was_begun,
+        let options = ShardReadOptions {
+            cleans: self.migrate_from.is_none(),
+            was_initialized: self.was_initialized,
         };
-        match self.before {
+        match self.migrate_from {
             Some(before) => {
                 for other in (0..before.cores).map(CoreId) {
-                    let folder = Folder::new(self.path_in(before.era, other));
-                    let (known, end) = reading.read_shard(other, &folder, reader)?;
-                    former.has_gap |= known.is_some_and(|known| known.has_gap);
+                    let folder = JournalFolder::new(self.path_in(before.generation, other));
+                    let (recovered, end) = replayer.read_shard(other, &folder, options)?;
+                    previous_run.has_gap |= recovered.is_some_and(|recovered| recovered.has_gap);
                     ends.extend(end);
                 }
-                former.needs_snapshot = true;
+                previous_run.needs_snapshot = true;
             }
             None => {
-                let folder = Folder::new(self.path_of(core));
-                let (known, end) = reading.read_shard(core, &folder, reader)?;
-                former = known.unwrap_or(former);
+                let folder = JournalFolder::new(self.path_of(core));
+                let (recovered, end) = replayer.read_shard(core, &folder, options)?;
+                previous_run = recovered.unwrap_or(previous_run);
                 ends.extend(end);
             }
         }
-        let written_in = |end: &End| {
+        let written_in = |end: &ShardEnd| {
             if end.is_sealed {
                 None
             } else {
@@ -315,15 +317,15 @@ impl Journals {
         };
         // If the shards differ, a boot id other than the current one wins.
         let boots = ends.iter().filter_map(written_in);
-        former.boot_id = boots.max_by_key(|boot_id| *boot_id != self.boot_id);
-        let mut damages = reading.damages;
+        previous_run.boot_id = boots.max_by_key(|boot_id| *boot_id != self.boot_id);
+        let mut damages = replayer.damages;
         if damages > 0 {
             self.is_damaged.store(true, Relaxed);
         }
-        let replayed = reading.finish();
-        if self.before.is_none() && replayed.unwanted > 0 {
+        let replayed = replayer.finish();
+        if self.migrate_from.is_none() && replayed.skipped_services > 0 {
             damages += 1;
-            let services = replayed.unwanted;
+            let services = replayed.skipped_services;
             tracing::warn!(
                 target: "rollcall::recovery",
                 core = core.0,
@@ -332,43 +334,46 @@ impl Journals {
             );
         }
         // A first start that was killed also lacks `current`, but it pushed nothing to clients.
-        let is_lost = self.is_gone || self.is_doubtful && !replayed.services.is_empty();
+        let is_lost =
+            self.is_missing || self.is_generation_inferred && !replayed.services.is_empty();
         damages += u64::from(is_lost);
-        former.has_gap |= is_lost;
-        former.records = replayed.records;
-        Ok(Recovered {
-            former,
+        previous_run.has_gap |= is_lost;
+        previous_run.records = replayed.records;
+        Ok(RecoveredShard {
+            previous_run,
             damages,
             replayed,
         })
     }
 
-    fn path_in(&self, era: u64, core: CoreId) -> PathBuf {
-        self.root.join(era.to_string()).join(core.0.to_string())
+    fn path_in(&self, generation: u64, core: CoreId) -> PathBuf {
+        self.root
+            .join(generation.to_string())
+            .join(core.0.to_string())
     }
 }
 
 /// The mapping of services to cores, as it is written to its file.
-fn rule() -> String {
-    format!("{:016x}\n", slots::rule())
+fn mapping_text() -> String {
+    format!("{:016x}\n", slots::mapping_fingerprint())
 }
 
 /// Whether the disk records this build's mapping. The file is missing after a build without slots,
 /// or after a first start that was killed.
-fn is_rule_said(root: &Path) -> Result<bool, RecoveryError> {
-    let path = root.join(RULE);
-    let said = read_if_there(&path).map_err(|error| RecoveryError::Unreadable(path, error))?;
-    Ok(said.is_some_and(|said| said == rule().as_bytes()))
+fn is_mapping_recorded(root: &Path) -> Result<bool, RecoveryError> {
+    let path = root.join(MAPPING_FILE);
+    let recorded = read_if_exists(&path).map_err(|error| RecoveryError::Unreadable(path, error))?;
+    Ok(recorded.is_some_and(|recorded| recorded == mapping_text().as_bytes()))
 }
 
 /// Reads the `current` file. The inner error is the reason why it is missing or damaged.
-fn said(root: &Path) -> Result<Result<Current, String>, RecoveryError> {
+fn read_current(root: &Path) -> Result<Result<CurrentGeneration, String>, RecoveryError> {
     let path = root.join(CURRENT);
-    let read = read_if_there(&path);
+    let read = read_if_exists(&path);
     let Some(bytes) = read.map_err(|error| RecoveryError::Unreadable(path.clone(), error))? else {
         return Ok(Err("missing".to_owned()));
     };
-    match Current::decode(&bytes) {
+    match CurrentGeneration::decode(&bytes) {
         Ok(current) => Ok(Ok(current)),
         Err(error @ ManifestError::Newer { .. }) => Err(RecoveryError::Manifest(path, error)),
         Err(error) => Ok(Err(error.to_string())),
@@ -377,7 +382,7 @@ fn said(root: &Path) -> Result<Result<Current, String>, RecoveryError> {
 
 /// Infers the current generation without the `current` file: none, or the only one on disk. Several
 /// generations are an error, because one was replacing the other.
-fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
+fn infer_current(root: &Path, why: &str) -> Result<Option<CurrentGeneration>, RecoveryError> {
     let file = root.join(CURRENT);
     let lost = |and: &str| {
         Err(RecoveryError::lost(
@@ -386,34 +391,34 @@ fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
             root,
         ))
     };
-    match eras(root)?[..] {
+    match generations(root)?[..] {
         [] if !file.exists() => Ok(None),
         [] => lost("and no journal generation exists"),
-        [era] => match eras(&root.join(era.to_string()))?.pop() {
+        [generation] => match generations(&root.join(generation.to_string()))?.pop() {
             Some(last) => {
                 let cores = u16::try_from(last.saturating_add(1)).unwrap_or(u16::MAX);
-                tracing::warn!(target: "rollcall::recovery", file = %file.display(), why, era, cores, "cannot read which journal generation is current; using the only one");
-                Ok(Some(Current { era, cores }))
+                tracing::warn!(target: "rollcall::recovery", file = %file.display(), why, era = generation, cores, "cannot read which journal generation is current; using the only one");
+                Ok(Some(CurrentGeneration { generation, cores }))
             }
             // The first start was killed.
-            None if era == 0 => Ok(None),
+            None if generation == 0 => Ok(None),
             None => lost("and the only journal generation is empty"),
         },
         _ => lost("and several journal generations exist"),
     }
 }
 
-fn eras(path: &Path) -> Result<Vec<u64>, RecoveryError> {
-    numbered(path).map_err(|error| RecoveryError::Unreadable(path.to_owned(), error))
+fn generations(path: &Path) -> Result<Vec<u64>, RecoveryError> {
+    numbered_entries(path).map_err(|error| RecoveryError::Unreadable(path.to_owned(), error))
 }
 
 /// Removes a directory tree. Returns whether it existed.
-fn remove_if_there(path: &Path) -> io::Result<bool> {
-    if_there(fs::remove_dir_all(path))
+fn remove_if_exists(path: &Path) -> io::Result<bool> {
+    existed(fs::remove_dir_all(path))
 }
 
 /// Maps success to `true` and "not found" to `false`.
-fn if_there(done: io::Result<()>) -> io::Result<bool> {
+fn existed(done: io::Result<()>) -> io::Result<bool> {
     match done {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -422,7 +427,7 @@ fn if_there(done: io::Result<()>) -> io::Result<bool> {
 }
 
 /// The numeric names in a directory, sorted: the generations, or the shards of one generation.
-pub(crate) fn numbered(path: &Path) -> io::Result<Vec<u64>> {
+pub(crate) fn numbered_entries(path: &Path) -> io::Result<Vec<u64>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

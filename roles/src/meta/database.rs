@@ -11,22 +11,22 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
-use rollcall_io::file::refuse_irregular;
+use rollcall_io::file::check_regular_file;
 use serde::de::DeserializeOwned;
 
 /// The table for the file's metadata and other single values.
-pub(crate) const ABOUT: TableDefinition<&str, &[u8]> = TableDefinition::new("about");
+pub(crate) const METADATA: TableDefinition<&str, &[u8]> = TableDefinition::new("about");
 /// The key of the format version.
 pub(crate) const FORMAT_KEY: &str = "format";
 /// How long a start waits for the file lock. The kernel releases a killed process's locks one by
 /// one.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the lock is retried.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Describes one kind of database file.
 #[derive(Debug)]
-pub(crate) struct Kind {
+pub(crate) struct DatabaseSpec {
     /// The file name in the data directory.
     pub(crate) file: &'static str,
     /// The format version that this build writes.
@@ -40,7 +40,7 @@ pub(crate) struct Kind {
 }
 
 /// An open database file.
-pub(crate) struct Opened {
+pub(crate) struct OpenedDatabase {
     pub(crate) path: PathBuf,
     pub(crate) database: Database,
     /// The file was just created.
@@ -77,24 +77,25 @@ pub(crate) enum OpenError {
     },
 }
 
-impl Kind {
+impl DatabaseSpec {
     /// Opens the file in `directory`. A missing file is created, and `prepare` adds its tables and
     /// initial content.
     pub(crate) fn open(
         &self,
         directory: &Path,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
-    ) -> Result<Opened, OpenError> {
+    ) -> Result<OpenedDatabase, OpenError> {
         let path = directory.join(self.file);
         let unusable = |error| OpenError::File(path.clone(), error);
-        refuse_irregular(&path).map_err(|error| unusable(error.into()))?;
+        check_regular_file(&path).map_err(|error| unusable(error.into()))?;
         let is_new = !path.exists();
         if is_new {
-            self.make(&path, prepare).map_err(unusable)?;
+            self.create(&path, prepare).map_err(unusable)?;
         }
-        let database = patiently(|| self.reopen(&path)).map_err(|error| self.told(&path, error))?;
+        let database = retry_while_locked(|| self.reopen(&path))
+            .map_err(|error| self.classify_error(&path, error))?;
         let format = self.format_of(&path, &database)?;
-        Ok(Opened {
+        Ok(OpenedDatabase {
             path,
             database,
             is_new,
@@ -125,10 +126,10 @@ impl Kind {
     }
 
     /// Classifies a redb error as a file system problem or as damage.
-    pub(crate) fn told(&self, path: &Path, error: redb::Error) -> OpenError {
+    pub(crate) fn classify_error(&self, path: &Path, error: redb::Error) -> OpenError {
         match error {
             redb::Error::DatabaseAlreadyOpen => OpenError::File(path.to_owned(), error),
-            redb::Error::Io(ref said) if said.raw_os_error().is_some() => {
+            redb::Error::Io(ref io_error) if io_error.raw_os_error().is_some() => {
                 OpenError::File(path.to_owned(), error)
             }
             damage => self.damaged(path, damage),
@@ -137,7 +138,7 @@ impl Kind {
 
     /// Creates the file under a temporary name first. An incomplete file then never has the final
     /// name, and an empty file is damage.
-    fn make(
+    fn create(
         &self,
         path: &Path,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
@@ -150,28 +151,29 @@ impl Kind {
         options.write(true).create_new(true);
         options.mode(0o600).open(&next)?;
         let database = Database::create(&next)?;
-        self.fill(&database, prepare)?;
+        self.initialize(&database, prepare)?;
         drop(database);
         fs::rename(&next, path)?;
         let directory = path.parent().unwrap_or(Path::new("."));
         Ok(File::open(directory)?.sync_all()?)
     }
 
-    fn fill(
+    fn initialize(
         &self,
         database: &Database,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<(), redb::Error> {
-        let write = begin(database)?;
+        let write = begin_write(database)?;
         write
-            .open_table(ABOUT)?
+            .open_table(METADATA)?
             .insert(FORMAT_KEY, &self.format.to_le_bytes()[..])?;
         prepare(&write)?;
         Ok(write.commit()?)
     }
 
     fn format_of(&self, path: &Path, database: &Database) -> Result<u32, OpenError> {
-        let format = about(database, FORMAT_KEY).map_err(|error| self.told(path, error))?;
+        let format = read_metadata(database, FORMAT_KEY)
+            .map_err(|error| self.classify_error(path, error))?;
         let format = format.and_then(|bytes| bytes.try_into().ok());
         match format.map(u32::from_le_bytes) {
             Some(format) if (self.oldest_format..=self.format).contains(&format) => Ok(format),
@@ -188,16 +190,19 @@ impl Kind {
 /// Begins a write transaction with two-phase commit, which syncs the data before it marks the
 /// commit as the latest. With one phase, redb would take a later damaged commit for an unfinished
 /// one and silently drop an acknowledged change.
-pub(crate) fn begin(database: &Database) -> Result<WriteTransaction, redb::Error> {
+pub(crate) fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
     let mut write = database.begin_write()?;
     write.set_two_phase_commit(true);
     Ok(write)
 }
 
 /// Reads a value of the [`METADATA`] table.
-pub(crate) fn about(database: &Database, key: &str) -> Result<Option<Vec<u8>>, redb::Error> {
-    let about = database.begin_read()?.open_table(ABOUT)?;
-    Ok(about.get(key)?.map(|bytes| bytes.value().to_vec()))
+pub(crate) fn read_metadata(
+    database: &Database,
+    key: &str,
+) -> Result<Option<Vec<u8>>, redb::Error> {
+    let metadata = database.begin_read()?.open_table(METADATA)?;
+    Ok(metadata.get(key)?.map(|bytes| bytes.value().to_vec()))
 }
 
 /// Serializes a value with bincode.
@@ -211,12 +216,14 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 /// Retries while another process holds the file.
-fn patiently(attempt: impl Fn() -> Result<Database, redb::Error>) -> Result<Database, redb::Error> {
+fn retry_while_locked(
+    attempt: impl Fn() -> Result<Database, redb::Error>,
+) -> Result<Database, redb::Error> {
     let started = Instant::now();
     loop {
         match attempt() {
-            Err(redb::Error::DatabaseAlreadyOpen) if started.elapsed() < RELEASE_PATIENCE => {
-                thread::sleep(LOOK_INTERVAL);
+            Err(redb::Error::DatabaseAlreadyOpen) if started.elapsed() < LOCK_TIMEOUT => {
+                thread::sleep(LOCK_RETRY_INTERVAL);
             }
             ended => return ended,
         }

@@ -22,12 +22,12 @@ mod types;
 mod validation;
 mod voters;
 
-pub(crate) use executor::{RaftPlan, RaftPort};
+pub(crate) use executor::{RaftHandle, RaftOptions};
 pub(crate) use file::RaftFile;
-pub use generation::Resumed;
-pub use health::{Health, Times};
-pub use node::{RaftNode, StartError};
-pub use peers::{Malformed, RaftPeers, Unreachable};
+pub use generation::RecoveryPoint;
+pub use health::{LatencyTotals, RaftStatus};
+pub use node::{RaftNode, RaftStartError};
+pub use peers::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use proposals::RaftConsensus;
 
 #[cfg(test)]

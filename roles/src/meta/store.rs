@@ -11,36 +11,37 @@ use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::{MetaCommand, MetaState};
 
 use crate::meta::database::{
-    ABOUT, FORMAT_KEY, Kind, OpenError, Opened, about, begin, decode, encode,
+    DatabaseSpec, FORMAT_KEY, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode,
+    read_metadata,
 };
 
 /// The name and format of the file.
-const KIND: Kind = Kind {
+const SPEC: DatabaseSpec = DatabaseSpec {
     file: "operators.redb",
     // Increase this whenever `MetaCommand` or `MetaState` changes.
     format: 2,
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
-    oldest_format: FORMAT_BEFORE,
+    oldest_format: FORMAT_1,
     // The file is read once, and writes are small.
     cache_bytes: 1 << 20,
     remedy: "the file holds the admin settings (persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
              away to start without them",
 };
-const FORMAT_BEFORE: u32 = 1;
+const FORMAT_1: u32 = 1;
 const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
 /// The key of the state in the metadata table.
 const STATE_KEY: &str = "state";
 /// The key of the id of the cluster that the state belongs to. A standalone node has none.
 const CLUSTER_KEY: &str = "cluster";
 /// The extension of the backup that is made before a cluster's state replaces the standalone state.
-const ASIDE: &str = "alone.redb";
+const BACKUP_EXTENSION: &str = "alone.redb";
 /// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
 
 /// The open settings file. Every call blocks.
 #[derive(Debug)]
-pub(crate) struct Operators {
+pub(crate) struct SettingsStore {
     path: PathBuf,
     /// `None` after a failure, until the next write reopens the file.
     database: Option<Database>,
@@ -56,22 +57,22 @@ pub(crate) struct Operators {
 /// A change that could not be saved. The previous settings stay in effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct NotStored(String);
+pub(crate) struct SettingsWriteError(String);
 
-impl Operators {
+impl SettingsStore {
     /// Opens or creates the file in `directory` and returns its state.
     pub(crate) fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
-        let opened = KIND.open(directory, |write| {
+        let opened = SPEC.open(directory, |write| {
             write.open_table(COMMANDS)?;
             Ok(())
         })?;
-        let Opened {
+        let OpenedDatabase {
             path,
             database,
             is_new,
             format,
         } = opened;
-        let mut operators = Self {
+        let mut store = Self {
             path,
             database: None,
             next: 0,
@@ -80,15 +81,15 @@ impl Operators {
             is_new,
             cluster: None,
         };
-        let state = operators.load(&database, format)?;
-        operators.database = if format == KIND.format {
+        let state = store.load(&database, format)?;
+        store.database = if format == SPEC.format {
             Some(database)
         } else {
             // Startup needs no free space: if the upgrade fails, the next command retries it and
             // reports the error.
-            operators.write_state(database, &state).ok()
+            store.write_state(database, &state).ok()
         };
-        Ok((operators, state))
+        Ok((store, state))
     }
 
     /// Whether this start created the file.
@@ -106,41 +107,41 @@ impl Operators {
         &mut self,
         state: &MetaState,
         cluster: Option<ClusterId>,
-    ) -> Result<(), NotStored> {
+    ) -> Result<(), SettingsWriteError> {
         self.cluster = cluster;
         let database = match self.database.take() {
             Some(database) => Ok(database),
-            None => KIND.reopen(&self.path),
+            None => SPEC.reopen(&self.path),
         };
         let written = database.and_then(|database| self.write_state(database, state));
-        self.is_written(written)
+        self.finish_write(written)
     }
 
     /// Copies the file before its content is replaced, and returns the path of the copy.
-    pub(crate) fn set_aside(&self) -> std::io::Result<PathBuf> {
-        let aside = self.path.with_extension(ASIDE);
-        std::fs::copy(&self.path, &aside)?;
-        Ok(aside)
+    pub(crate) fn back_up(&self) -> std::io::Result<PathBuf> {
+        let backup = self.path.with_extension(BACKUP_EXTENSION);
+        std::fs::copy(&self.path, &backup)?;
+        Ok(backup)
     }
 
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
-        let held = read(database).map_err(|error| KIND.told(&self.path, error))?;
-        let damaged = |what: &str| KIND.damaged(&self.path, what);
-        let mut state = match &held.state {
+        let stored = read(database).map_err(|error| SPEC.classify_error(&self.path, error))?;
+        let damaged = |what: &str| SPEC.damaged(&self.path, what);
+        let mut state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
                 .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
             None => MetaState::default(),
         };
-        for (place, bytes) in &held.commands {
+        for (index, bytes) in &stored.commands {
             decode::<MetaCommand>(bytes)
                 .and_then(|command| state.apply(command).ok())
-                .ok_or_else(|| damaged(&format!("command {place} cannot be decoded")))?;
+                .ok_or_else(|| damaged(&format!("command {index} cannot be decoded")))?;
         }
-        let cluster = held.cluster.and_then(|bytes| bytes.try_into().ok());
+        let cluster = stored.cluster.and_then(|bytes| bytes.try_into().ok());
         self.cluster = cluster.map(u64::from_le_bytes).map(ClusterId);
-        self.next = held.commands.last().map_or(0, |(place, _)| place + 1);
-        self.log_bytes = held.commands.iter().map(|(_, bytes)| bytes.len()).sum();
-        self.state_bytes = held.state.map_or(0, |bytes| bytes.len());
+        self.next = stored.commands.last().map_or(0, |(index, _)| index + 1);
+        self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
+        self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
         Ok(state)
     }
 
@@ -149,24 +150,27 @@ impl Operators {
         &mut self,
         command: &MetaCommand,
         after: &MetaState,
-    ) -> Result<(), NotStored> {
+    ) -> Result<(), SettingsWriteError> {
         let written = match self.database.take() {
             Some(database) => self.write(database, command, after),
             // The failed command may or may not be in the file, so write the whole state.
-            None => KIND
+            None => SPEC
                 .reopen(&self.path)
                 .and_then(|database| self.write_state(database, after)),
         };
-        self.is_written(written)
+        self.finish_write(written)
     }
 
-    fn is_written(&mut self, written: Result<Database, redb::Error>) -> Result<(), NotStored> {
+    fn finish_write(
+        &mut self,
+        written: Result<Database, redb::Error>,
+    ) -> Result<(), SettingsWriteError> {
         match written {
             Ok(database) => {
                 self.database = Some(database);
                 Ok(())
             }
-            Err(error) => Err(NotStored(format!(
+            Err(error) => Err(SettingsWriteError(format!(
                 "the change was not applied because it cannot be saved: {}: {error}",
                 self.path.display()
             ))),
@@ -183,7 +187,7 @@ impl Operators {
         if self.log_bytes + bytes.len() > self.state_bytes.max(LOG_BYTES_MIN) {
             return self.write_state(database, after);
         }
-        let write = begin(&database)?;
+        let write = begin_write(&database)?;
         write.open_table(COMMANDS)?.insert(self.next, &*bytes)?;
         write.commit()?;
         self.next += 1;
@@ -197,15 +201,15 @@ impl Operators {
         state: &MetaState,
     ) -> Result<Database, redb::Error> {
         let bytes = encode(state);
-        let write = begin(&database)?;
-        let mut about = write.open_table(ABOUT)?;
-        about.insert(FORMAT_KEY, &KIND.format.to_le_bytes()[..])?;
-        about.insert(STATE_KEY, &*bytes)?;
+        let write = begin_write(&database)?;
+        let mut metadata = write.open_table(METADATA)?;
+        metadata.insert(FORMAT_KEY, &SPEC.format.to_le_bytes()[..])?;
+        metadata.insert(STATE_KEY, &*bytes)?;
         match self.cluster {
-            Some(ClusterId(id)) => about.insert(CLUSTER_KEY, &id.to_le_bytes()[..])?,
-            None => about.remove(CLUSTER_KEY)?,
+            Some(ClusterId(id)) => metadata.insert(CLUSTER_KEY, &id.to_le_bytes()[..])?,
+            None => metadata.remove(CLUSTER_KEY)?,
         };
-        drop(about);
+        drop(metadata);
         write.delete_table(COMMANDS)?;
         write.open_table(COMMANDS)?;
         write.commit()?;
@@ -215,27 +219,27 @@ impl Operators {
 }
 
 /// The undecoded content of the file.
-struct Held {
+struct StoredSettings {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,
     commands: Vec<(u64, Vec<u8>)>,
 }
 
-fn read(database: &Database) -> Result<Held, redb::Error> {
+fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
     let mut commands = Vec::new();
     for command in database.begin_read()?.open_table(COMMANDS)?.iter()? {
-        let (place, bytes) = command?;
-        commands.push((place.value(), bytes.value().to_vec()));
+        let (index, bytes) = command?;
+        commands.push((index.value(), bytes.value().to_vec()));
     }
-    Ok(Held {
-        state: about(database, STATE_KEY)?,
-        cluster: about(database, CLUSTER_KEY)?,
+    Ok(StoredSettings {
+        state: read_metadata(database, STATE_KEY)?,
+        cluster: read_metadata(database, CLUSTER_KEY)?,
         commands,
     })
 }
 
 fn decode_state(format: u32, bytes: &[u8]) -> Option<MetaState> {
-    if format == FORMAT_BEFORE {
+    if format == FORMAT_1 {
         // Append the empty map that format 2 added.
         return decode(&[bytes, &0_u64.to_le_bytes()].concat());
     }

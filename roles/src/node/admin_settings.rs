@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_channel::oneshot;
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::{Applied, MetaCommand, MetaState};
+use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_io::executor::rt;
 
-use crate::admin::{NotProposed, Pending, Proposed, Unanswered};
-use crate::meta::store::Operators;
+use crate::admin::{Pending, ProposalError, ProposalOutcome, QueryError};
+use crate::meta::store::SettingsStore;
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
 use crate::runtime::messages::ToCore;
 
@@ -24,7 +24,7 @@ pub(crate) struct AdminSettings {
     /// The state that every core has or is about to receive.
     state: RefCell<MetaState>,
     /// Locked by the blocking writer task. Writes do not overlap.
-    store: Arc<Mutex<Operators>>,
+    store: Arc<Mutex<SettingsStore>>,
     /// Closes when the last proposed command has been sent to the cores or refused.
     last_command: RefCell<oneshot::Receiver<()>>,
     /// The state changed after the last write began.
@@ -34,7 +34,7 @@ pub(crate) struct AdminSettings {
 
 impl AdminSettings {
     /// `state` is the content of `store`.
-    pub(crate) fn new(cores: Rc<CoreClient>, store: Operators, state: MetaState) -> Self {
+    pub(crate) fn new(cores: Rc<CoreClient>, store: SettingsStore, state: MetaState) -> Self {
         Self {
             cores,
             state: RefCell::new(state),
@@ -90,7 +90,7 @@ impl AdminSettings {
     /// Backs up the standalone settings before the cluster's settings replace them.
     pub(crate) fn back_up_standalone(&self) {
         let store = self.store.lock();
-        let backup = store.unwrap_or_else(PoisonError::into_inner).set_aside();
+        let backup = store.unwrap_or_else(PoisonError::into_inner).back_up();
         match backup {
             Ok(file) => {
                 tracing::warn!(target: "rollcall::control", file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
@@ -105,7 +105,7 @@ impl AdminSettings {
     pub(crate) fn propose_standalone(
         self: Rc<Self>,
         command: MetaCommand,
-    ) -> Pending<Result<Proposed, NotProposed>> {
+    ) -> Pending<Result<ProposalOutcome, ProposalError>> {
         let (done, next) = oneshot::channel::<()>();
         let previous = self.last_command.replace(next);
         let (reply, response) = oneshot::channel();
@@ -118,30 +118,33 @@ impl AdminSettings {
             let result = match committed {
                 Ok((applied, replies)) => total_affected(replies)
                     .await
-                    .map(|met| Proposed { applied, met })
-                    .map_err(NotProposed::Unanswered),
+                    .map(|affected| ProposalOutcome { applied, affected })
+                    .map_err(ProposalError::NoResponse),
                 Err(error) => Err(error),
             };
             // The requester may have been cancelled.
             let _ = reply.send(result);
         });
         Box::pin(async {
-            let stopped = |_| Unanswered {
+            let stopped = |_| QueryError {
                 core: None,
                 why: "the node has stopped".to_owned(),
             };
             response
                 .await
                 .map_err(stopped)
-                .map_err(NotProposed::Unanswered)?
+                .map_err(ProposalError::NoResponse)?
         })
     }
 
     /// Validates a command, writes it to disk, applies it here, and sends it to the cores.
-    async fn commit(&self, command: MetaCommand) -> Result<(Applied, CoreReplies), NotProposed> {
+    async fn commit(
+        &self,
+        command: MetaCommand,
+    ) -> Result<(AppliedCommand, CoreReplies), ProposalError> {
         let mut after = self.state().clone();
         let applied = after.apply(command.clone());
-        let applied = applied.map_err(NotProposed::Refused)?;
+        let applied = applied.map_err(ProposalError::Refused)?;
         if after != *self.state() {
             after = self.write(command.clone(), after).await?;
             self.state.replace(after);
@@ -154,7 +157,7 @@ impl AdminSettings {
         &self,
         command: MetaCommand,
         after: MetaState,
-    ) -> Result<MetaState, NotProposed> {
+    ) -> Result<MetaState, ProposalError> {
         let store = Arc::clone(&self.store);
         let written = rt::spawn_blocking(move || {
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
@@ -166,7 +169,7 @@ impl AdminSettings {
             Err(_) => "the writer thread panicked".to_owned(),
         };
         tracing::error!(target: "rollcall::control", why, "admin change rejected: cannot write it to disk");
-        Err(NotProposed::NotStored(why))
+        Err(ProposalError::NotStored(why))
     }
 
     fn send_to_cores(&self, command: &MetaCommand) -> CoreReplies {

@@ -16,17 +16,17 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::query::Query;
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::{Bell, rt};
-use rollcall_io::signal::{Signals, Stop};
+use rollcall_io::executor::{Wakeup, rt};
+use rollcall_io::signal::{Signals, StopRequest};
 
-use crate::admin::{Facts, Phase, WholeAnswer};
+use crate::admin::{LargeResponsePermit, NodeFacts, NodePhase};
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;
-use crate::node::membership::{LocalNode, Member};
+use crate::node::membership::{ClusterMember, LocalNode};
 use crate::runtime::log;
 use crate::runtime::messages::{ToControl, ToCore};
 use crate::runtime::systemd;
-use crate::runtime::tls::Tls;
+use crate::runtime::tls::NodeTls;
 
 pub(crate) use admin_node::initial_facts;
 
@@ -37,27 +37,27 @@ const DRAIN_OVERRUN_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct Control {
     cores: Rc<CoreClient>,
     settings: Rc<AdminSettings>,
-    facts: Facts,
-    phase: Cell<Phase>,
+    facts: NodeFacts,
+    phase: Cell<NodePhase>,
     /// The time over which a stopping node closes its client connections.
     drain: Duration,
     /// The reason for each degraded core.
     degraded_cores: RefCell<BTreeMap<CoreId, String>>,
     /// When the cores were last probed for systemd's watchdog.
     probed_at: Cell<Instant>,
-    whole_answer: WholeAnswer,
-    tls: Rc<Tls>,
+    whole_answer: LargeResponsePermit,
+    tls: Rc<NodeTls>,
     /// Set in cluster mode, where Raft orders the admin commands.
-    member: OnceCell<Rc<Member>>,
+    member: OnceCell<Rc<ClusterMember>>,
 }
 
 impl Control {
     pub(crate) fn new(
         cores: Rc<CoreClient>,
         settings: AdminSettings,
-        facts: Facts,
+        facts: NodeFacts,
         drain: Duration,
-        tls: Rc<Tls>,
+        tls: Rc<NodeTls>,
     ) -> Rc<Self> {
         Rc::new(Self {
             cores,
@@ -67,7 +67,7 @@ impl Control {
             drain,
             degraded_cores: RefCell::default(),
             probed_at: Cell::default(),
-            whole_answer: WholeAnswer::default(),
+            whole_answer: LargeResponsePermit::default(),
             tls,
             member: OnceCell::new(),
         })
@@ -83,30 +83,30 @@ impl Control {
     }
 
     /// Switches to cluster mode.
-    pub(crate) fn set_member(&self, member: Rc<Member>) {
+    pub(crate) fn set_member(&self, member: Rc<ClusterMember>) {
         let first = self.member.set(member);
         assert!(first.is_ok(), "a node is in one cluster");
     }
 
     /// Runs until a signal stops the node, then stops the cores.
-    pub(crate) async fn run(self: &Rc<Self>, bell: &mut Bell, signals: &mut Signals) {
-        self.phase.set(Phase::Serving);
+    pub(crate) async fn run(self: &Rc<Self>, wakeup: &mut Wakeup, signals: &mut Signals) {
+        self.phase.set(NodePhase::Serving);
         let mut ends_at = None;
         let mut drained = 0;
         loop {
             drained += self.receive();
             self.cores.expire_requests();
             if signals.take_hangup() {
-                log::read_again();
-                self.tls.read_again();
+                log::reload_config();
+                self.tls.reload();
             }
             match signals.take() {
-                Some(Stop::Orderly) => ends_at = Some(self.begin_drain()),
-                Some(Stop::Immediate) => break,
+                Some(StopRequest::Graceful) => ends_at = Some(self.begin_drain()),
+                Some(StopRequest::Immediate) => break,
                 None => {}
             }
             let member = self.member.get();
-            if ends_at.is_none() && member.is_some_and(|member| member.is_outlived()) {
+            if ends_at.is_none() && member.is_some_and(|member| member.is_excluded_by_recovery()) {
                 ends_at = Some(self.begin_drain());
             }
             let now = Clock::monotonic();
@@ -116,14 +116,14 @@ impl Control {
             }
             self.cores.flush();
             // The wait ends at least once a second, which is enough for the deadlines here.
-            bell.wait(|| self.cores.is_idle()).await;
+            wakeup.wait(|| self.cores.is_idle()).await;
         }
         // No reply is delivered after the loop.
         self.cores.cancel_requests();
         tracing::info!(target: "rollcall::control", "stopping");
         self.cores.broadcast(|| ToCore::Stop);
         while self.cores.has_unsent() {
-            bell.wait(|| self.cores.is_idle()).await;
+            wakeup.wait(|| self.cores.is_idle()).await;
             self.cores.receive(drop);
             self.cores.flush();
         }
@@ -135,26 +135,26 @@ impl Control {
         self.cores.receive(|message| match message {
             ToControl::Drained => drained += 1,
             ToControl::Owner(report) => reports.push(report),
-            ToControl::Asked(core, number, request) => requests.push((core, number, request)),
-            ToControl::Trouble(core, reason) => {
+            ToControl::Request(core, number, request) => requests.push((core, number, request)),
+            ToControl::Health(core, reason) => {
                 let mut degraded = self.degraded_cores.borrow_mut();
                 match reason {
                     Some(reason) => degraded.insert(core, reason),
                     None => degraded.remove(&core),
                 };
             }
-            ToControl::Answered(ticket, _)
+            ToControl::QueryResponse(ticket, _)
             | ToControl::Done(ticket, _)
-            | ToControl::Visited(ticket, _) => self.cores.complete(ticket, message),
+            | ToControl::ForwardedResponse(ticket, _) => self.cores.complete(ticket, message),
         });
         if let Some(member) = self.member.get().filter(|_| !reports.is_empty()) {
-            member.report(reports);
+            member.on_owner_reports(reports);
         }
         for (core, number, request) in requests {
             let control = Rc::clone(self);
             rt::spawn(async move {
-                let response = Rc::clone(&control).answer(request).await;
-                control.cores.send(core, ToCore::Told(number, response));
+                let response = Rc::clone(&control).on_core_request(request).await;
+                control.cores.send(core, ToCore::Response(number, response));
             });
         }
         drained
@@ -171,7 +171,7 @@ impl Control {
         self.probed_at.set(now);
         let replies = self
             .cores
-            .request_all(|ticket| ToCore::Ask(ticket, Query::Counts));
+            .request_all(|ticket| ToCore::Query(ticket, Query::Counts));
         rt::spawn(async move {
             for (_, reply) in replies {
                 if reply.await.is_err() {
@@ -186,7 +186,7 @@ impl Control {
     fn begin_drain(&self) -> Instant {
         tracing::info!(target: "rollcall::control", over_ms = self.drain.as_millis(), "draining");
         systemd::stopping();
-        self.phase.set(Phase::Draining);
+        self.phase.set(NodePhase::Draining);
         if let Some(member) = self.member.get() {
             member.leave();
         }

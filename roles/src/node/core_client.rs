@@ -11,10 +11,10 @@ use futures_channel::oneshot;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::clock::Clock;
-use rollcall_io::mesh::{Mesh, Place};
+use rollcall_io::mesh::{Mesh, MeshAddress};
 
-use crate::admin::Unanswered;
-use crate::runtime::messages::{Message, Ticket, ToControl, ToCore};
+use crate::admin::QueryError;
+use crate::runtime::messages::{MeshMessage, Ticket, ToControl, ToCore};
 
 /// A core that does not reply within this time is reported as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub(crate) type CoreReplies = Vec<(CoreId, oneshot::Receiver<ToControl>)>;
 
 /// The control executor's end of the channels to the data cores.
 pub(crate) struct CoreClient {
-    mesh: RefCell<Mesh<Message>>,
+    mesh: RefCell<Mesh<MeshMessage>>,
     cores: u16,
     pending: RefCell<BTreeMap<Ticket, PendingCoreRequest>>,
     next_ticket: Cell<u64>,
@@ -37,7 +37,7 @@ struct PendingCoreRequest {
 }
 
 impl CoreClient {
-    pub(crate) fn new(mesh: Mesh<Message>, cores: u16) -> Self {
+    pub(crate) fn new(mesh: Mesh<MeshMessage>, cores: u16) -> Self {
         Self {
             mesh: RefCell::new(mesh),
             cores,
@@ -49,7 +49,7 @@ impl CoreClient {
     /// Sends a message that needs no reply.
     pub(crate) fn send(&self, core: CoreId, message: ToCore) {
         let mut mesh = self.mesh.borrow_mut();
-        mesh.send(Place::Core(core), Message::ToCore(message));
+        mesh.send(MeshAddress::Core(core), MeshMessage::ToCore(message));
         mesh.flush();
     }
 
@@ -57,7 +57,10 @@ impl CoreClient {
     pub(crate) fn broadcast(&self, mut message: impl FnMut() -> ToCore) {
         let mut mesh = self.mesh.borrow_mut();
         for core in 0..self.cores {
-            mesh.send(Place::Core(CoreId(core)), Message::ToCore(message()));
+            mesh.send(
+                MeshAddress::Core(CoreId(core)),
+                MeshMessage::ToCore(message()),
+            );
         }
         mesh.flush();
     }
@@ -69,15 +72,15 @@ impl CoreClient {
         request: impl FnOnce(Ticket) -> ToCore,
     ) -> oneshot::Receiver<ToControl> {
         let (ticket, reply) = self.register();
-        let (mut mesh, core) = (self.mesh.borrow_mut(), Place::Core(core));
+        let (mut mesh, core) = (self.mesh.borrow_mut(), MeshAddress::Core(core));
         match request(ticket) {
-            query @ ToCore::Ask(..) => {
+            query @ ToCore::Query(..) => {
                 // A core whose channel is full counts as unresponsive at once.
-                if mesh.try_send(core, Message::ToCore(query)).is_err() {
+                if mesh.try_send(core, MeshMessage::ToCore(query)).is_err() {
                     self.pending.borrow_mut().remove(&ticket);
                 }
             }
-            command => mesh.send(core, Message::ToCore(command)),
+            command => mesh.send(core, MeshMessage::ToCore(command)),
         }
         mesh.flush();
         reply
@@ -94,9 +97,9 @@ impl CoreClient {
     /// Sends the control executor a reply from itself, which arrives in its next loop iteration.
     pub(crate) fn ping_self(&self) -> oneshot::Receiver<ToControl> {
         let (ticket, reply) = self.register();
-        let message = Message::ToControl(ToControl::Done(ticket, 0));
+        let message = MeshMessage::ToControl(ToControl::Done(ticket, 0));
         let mut mesh = self.mesh.borrow_mut();
-        mesh.send(Place::Control, message);
+        mesh.send(MeshAddress::Control, message);
         mesh.flush();
         reply
     }
@@ -105,7 +108,7 @@ impl CoreClient {
     pub(crate) fn receive(&self, mut on_message: impl FnMut(ToControl)) {
         let mut mesh = self.mesh.borrow_mut();
         mesh.receive(|from, message| match message {
-            Message::ToControl(message) => on_message(message),
+            MeshMessage::ToControl(message) => on_message(message),
             other => unreachable!("{from:?} never says {other:?} to the control executor"),
         });
     }
@@ -142,7 +145,7 @@ impl CoreClient {
     /// Whether a message still waits for room in a core's channel.
     pub(crate) fn has_unsent(&self) -> bool {
         let mesh = self.mesh.borrow();
-        (0..self.cores).any(|core| mesh.owed(Place::Core(CoreId(core))) > 0)
+        (0..self.cores).any(|core| mesh.queued(MeshAddress::Core(CoreId(core))) > 0)
     }
 
     /// Whether the control executor may sleep.
@@ -166,7 +169,7 @@ impl CoreClient {
 }
 
 /// Adds up the connections that a command affected on all cores.
-pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, Unanswered> {
+pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, QueryError> {
     let mut total = 0;
     for (core, reply) in replies {
         match reply.await {
@@ -178,8 +181,8 @@ pub(crate) async fn total_affected(replies: CoreReplies) -> Result<u64, Unanswer
 }
 
 /// The error for a core that did not reply.
-pub(crate) fn timed_out(core: CoreId) -> Unanswered {
-    Unanswered {
+pub(crate) fn timed_out(core: CoreId) -> QueryError {
+    QueryError {
         core: Some(core),
         why: format!("timed out after {} s", REPLY_TIMEOUT.as_secs()),
     }

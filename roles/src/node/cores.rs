@@ -7,45 +7,45 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
-use rollcall_io::executor::{self, Bell, RunningCore, Seat};
-use rollcall_io::file::Directory;
+use rollcall_io::executor::{self, CoreAssignment, RunningCore, Wakeup};
+use rollcall_io::file::AsyncDirectory;
 use rollcall_io::mesh::Mesh;
-use rollcall_io::net::{Net, Settings};
+use rollcall_io::net::{Net, NetOptions};
 use rollcall_io::signal;
 
 use super::{CorePlan, StartError};
-use crate::node::ports::ForClients;
-use crate::node::worker::{CoreTransport, Driver, Frontends, Links};
-use crate::runtime::messages::Message;
+use crate::node::ports::ClientListeners;
+use crate::node::worker::{CoreLinks, CoreTransport, Frontends, Worker};
+use crate::runtime::messages::MeshMessage;
 use crate::runtime::systemd;
 use crate::session::apis::ClientApis;
 use crate::session::dns::Dns;
-use crate::session::federation::Centers;
-use crate::session::permissions::Rights;
+use crate::session::federation::Federation;
+use crate::session::permissions::BoltPermissions;
 
 /// How often startup checks for signals while the cores replay their journals.
-const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How far each notification extends systemd's startup timeout.
-const EXTENDED_BY: Duration = Duration::from_secs(60);
+const STARTUP_EXTENSION: Duration = Duration::from_secs(60);
 
 /// A core's startup result: whether it recovered everything that its previous incarnation made
 /// visible.
-type Ready = Result<bool, StartError>;
+type CoreStartResult = Result<bool, StartError>;
 
 /// The channels on which a core reports that it is ready, and waits for permission to serve.
-struct Starting {
-    ready: mpsc::SyncSender<Ready>,
+struct StartupChannels {
+    ready: mpsc::SyncSender<CoreStartResult>,
     go: mpsc::Receiver<()>,
 }
 
 /// Holds back the ready cores until the whole node is ready.
-pub(super) struct Gates {
+pub(super) struct StartGate {
     cores: Vec<mpsc::SyncSender<()>>,
     /// All cores recovered their full state.
-    pub(super) remember: bool,
+    pub(super) is_fully_recovered: bool,
 }
 
-impl Gates {
+impl StartGate {
     /// Lets all cores serve.
     pub(super) fn open(self) {
         for gate in self.cores {
@@ -59,39 +59,41 @@ impl Gates {
 /// signal interrupts; the next start then replays the journals again.
 pub(super) fn start_cores(
     plan: &CorePlan,
-    seats: Vec<Seat>,
-    listeners: Vec<ForClients>,
-    meshes: Vec<Mesh<Message>>,
+    assignments: Vec<CoreAssignment>,
+    listeners: Vec<ClientListeners>,
+    meshes: Vec<Mesh<MeshMessage>>,
     signals: &mut signal::Signals,
-) -> Result<Option<(Vec<RunningCore>, Gates)>, StartError> {
-    let (ready, readiness) = mpsc::sync_channel(seats.len());
-    let mut cores = Vec::with_capacity(seats.len());
-    let mut gates = Vec::with_capacity(seats.len());
-    for ((seat, listeners), mesh) in seats.into_iter().zip(listeners).zip(meshes) {
+) -> Result<Option<(Vec<RunningCore>, StartGate)>, StartError> {
+    let (ready, readiness) = mpsc::sync_channel(assignments.len());
+    let mut cores = Vec::with_capacity(assignments.len());
+    let mut gates = Vec::with_capacity(assignments.len());
+    for ((assignment, listeners), mesh) in assignments.into_iter().zip(listeners).zip(meshes) {
         let (gate, go) = mpsc::sync_channel(1);
         gates.push(gate);
-        let (plan, on) = (plan.clone(), seat.clone());
-        let starting = Starting {
+        let (plan, on) = (plan.clone(), assignment.clone());
+        let starting = StartupChannels {
             ready: ready.clone(),
             go,
         };
-        let main = move |bell| run_core(plan, on, listeners, mesh, starting, bell);
-        cores.push(executor::start_core(&seat, main).map_err(StartError::unavailable)?);
+        let main = move |wakeup| run_core(plan, on, listeners, mesh, starting, wakeup);
+        cores.push(executor::start_core(&assignment, main).map_err(StartError::unavailable)?);
     }
     drop(ready);
-    systemd::still_starting("replaying the journal", EXTENDED_BY);
-    let (mut remember, mut told) = (true, Instant::now());
+    systemd::still_starting("replaying the journal", STARTUP_EXTENSION);
+    let (mut is_fully_recovered, mut notified_at) = (true, Instant::now());
     for _ in &cores {
-        match wait_for_one(&readiness, signals, &mut told)? {
-            Some(remembers) => remember &= remembers,
+        match wait_for_one(&readiness, signals, &mut notified_at)? {
+            Some(is_recovered) => is_fully_recovered &= is_recovered,
             None => return Ok(None),
         }
     }
     let journals = &plan.setup.journals;
-    journals.begin_era().map_err(StartError::unavailable)?;
-    let cores_wait = Gates {
+    journals
+        .commit_generation()
+        .map_err(StartError::unavailable)?;
+    let cores_wait = StartGate {
         cores: gates,
-        remember,
+        is_fully_recovered,
     };
     Ok(Some((cores, cores_wait)))
 }
@@ -99,13 +101,13 @@ pub(super) fn start_cores(
 /// Waits for the result of one more core, and keeps extending systemd's startup timeout, last
 /// extended at `notified_at`. Returns `None` if a signal interrupts.
 fn wait_for_one(
-    readiness: &mpsc::Receiver<Ready>,
+    readiness: &mpsc::Receiver<CoreStartResult>,
     signals: &mut signal::Signals,
-    told: &mut Instant,
+    notified_at: &mut Instant,
 ) -> Result<Option<bool>, StartError> {
     loop {
-        match readiness.recv_timeout(LOOK_FOR_SIGNALS) {
-            Ok(said) => return said.map(Some),
+        match readiness.recv_timeout(SIGNAL_POLL_INTERVAL) {
+            Ok(ready) => return ready.map(Some),
             Err(mpsc::RecvTimeoutError::Disconnected) => {
                 let ended = "a core exited during startup".to_owned();
                 return Err(StartError::Internal(ended));
@@ -115,29 +117,29 @@ fn wait_for_one(
         if signals.take().is_some() {
             return Ok(None);
         }
-        if told.elapsed() >= EXTENDED_BY / 3 {
-            *told = Instant::now();
-            systemd::still_starting("replaying the journal", EXTENDED_BY);
+        if notified_at.elapsed() >= STARTUP_EXTENSION / 3 {
+            *notified_at = Instant::now();
+            systemd::still_starting("replaying the journal", STARTUP_EXTENSION);
         }
     }
 }
 
 async fn run_core(
     plan: CorePlan,
-    seat: Seat,
-    listeners: ForClients,
-    mesh: Mesh<Message>,
-    starting: Starting,
-    mut bell: Bell,
+    assignment: CoreAssignment,
+    listeners: ClientListeners,
+    mesh: Mesh<MeshMessage>,
+    starting: StartupChannels,
+    mut wakeup: Wakeup,
 ) {
-    let Starting { ready, go } = starting;
+    let StartupChannels { ready, go } = starting;
     // Sending fails only if another core has failed and startup is over.
-    match open_core(plan, &seat, listeners, mesh, &mut bell).await {
-        Ok(driver) => {
-            let _ = ready.send(Ok(driver.is_fully_recovered()));
+    match open_core(plan, &assignment, listeners, mesh, &mut wakeup).await {
+        Ok(worker) => {
+            let _ = ready.send(Ok(worker.is_fully_recovered()));
             // This blocks the executor, so no listener serves before the node is ready.
             if go.recv().is_ok() {
-                driver.run(bell).await;
+                worker.run(wakeup).await;
             }
         }
         Err(error) => drop(ready.send(Err(error))),
@@ -147,123 +149,134 @@ async fn run_core(
 /// Recovers a core's journal and opens all its listeners. Startup fails if a listener fails.
 async fn open_core(
     plan: CorePlan,
-    seat: &Seat,
-    listeners: ForClients,
-    mesh: Mesh<Message>,
-    bell: &mut Bell,
-) -> Result<Driver, StartError> {
+    assignment: &CoreAssignment,
+    listeners: ClientListeners,
+    mesh: Mesh<MeshMessage>,
+    wakeup: &mut Wakeup,
+) -> Result<Worker, StartError> {
     let apis = ClientApis::new(
-        seat.core,
-        seat.ringer.clone(),
+        assignment.core,
+        assignment.wake_handle.clone(),
         plan.seed,
         plan.nacos.clone(),
         Arc::clone(&plan.admission),
     );
-    let driver = prepare_core(&plan, seat, listeners.bolt, &apis, mesh, bell).await?;
-    let settings = Settings {
+    let worker = prepare_core(&plan, assignment, listeners.bolt, &apis, mesh, wakeup).await?;
+    let settings = NetOptions {
         tls: plan.nacos_tls,
         ..plan.settings
     };
     let served = apis.serve(listeners.nacos, plan.transport, settings);
-    served.map_err(|error| listener_failed("gRPC and HTTP", seat, &error))?;
+    served.map_err(|error| listener_failed("gRPC and HTTP", assignment, &error))?;
     let dns = Dns::start(
         &apis.gateway,
         listeners.dns,
         plan.seed,
         plan.dns,
-        &seat.ringer,
+        &assignment.wake_handle,
     );
-    Ok(driver.with_dns(dns.map_err(|error| listener_failed("DNS", seat, &error))?))
+    Ok(worker.with_dns(dns.map_err(|error| listener_failed("DNS", assignment, &error))?))
 }
 
-fn listener_failed(protocol: &str, seat: &Seat, error: &std::io::Error) -> StartError {
+fn listener_failed(
+    protocol: &str,
+    assignment: &CoreAssignment,
+    error: &std::io::Error,
+) -> StartError {
     StartError::Unavailable(format!(
         "cannot serve {protocol} clients on core {}: {error}; raise the limits of open files and locked memory",
-        seat.core.0
+        assignment.core.0
     ))
 }
 
 async fn prepare_core(
     plan: &CorePlan,
-    seat: &Seat,
+    assignment: &CoreAssignment,
     listeners: Vec<TcpListener>,
     apis: &Rc<ClientApis>,
-    mesh: Mesh<Message>,
-    bell: &mut Bell,
-) -> Result<Driver, StartError> {
+    mesh: Mesh<MeshMessage>,
+    wakeup: &mut Wakeup,
+) -> Result<Worker, StartError> {
     let journals = &plan.setup.journals;
-    let mut roles = plan.roles(seat).map_err(StartError::unavailable)?;
-    roles.rights = Rights::by(Rc::clone(apis.gateway.keys()));
-    let path = journals.path_of(seat.core);
+    let mut handler = plan
+        .recover_core(assignment)
+        .map_err(StartError::unavailable)?;
+    handler.permissions = BoltPermissions::new(Rc::clone(apis.gateway.keys()));
+    let path = journals.path_of(assignment.core);
     let files = match journals.durability() {
         Durability::Off => None,
         _ => {
-            let ahead = limits::JOURNAL_AHEAD_BYTES / u64::from(journals.cores());
-            let files = Directory::open(&path, &seat.ringer, ahead);
+            let ahead = limits::JOURNAL_PREALLOCATE_BYTES / u64::from(journals.cores());
+            let files = AsyncDirectory::open(&path, &assignment.wake_handle, ahead);
             Some(files.map_err(StartError::unavailable)?)
         }
     };
     let admission = Arc::clone(&plan.admission);
     let net = Net::new(
-        seat.core,
+        assignment.core,
         plan.transport,
         listeners,
-        &seat.ringer,
+        &assignment.wake_handle,
         admission,
         plan.settings.clone(),
     );
-    let net = net.map_err(|error| listener_failed("Bolt", seat, &error))?;
+    let net = net.map_err(|error| listener_failed("Bolt", assignment, &error))?;
     let links = plan.local.as_ref();
-    let links = links.map(|local| Links::new(Arc::clone(local), seat.ringer.clone()));
-    let data_center = &plan.setup.rules.data_center;
-    let centers = Centers::new(seat.ringer.clone(), data_center, plan.trust.clone());
+    let links =
+        links.map(|local| CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone()));
+    let data_center = &plan.setup.session_options.data_center;
+    let federation = Federation::new(
+        assignment.wake_handle.clone(),
+        data_center,
+        plan.trust.clone(),
+    );
     let frontends = Frontends {
         bolt: net,
         apis: Rc::clone(apis),
         dns: None,
-        centers,
+        federation,
     };
     let transport = CoreTransport::new(mesh, links);
-    let mut driver = Driver::new(seat.core, roles, frontends, transport, files);
-    match driver.prepare_journal(bell).await {
-        Some(failure) if journals.must_move() => Err(StartError::Unavailable(format!(
+    let mut worker = Worker::new(assignment.core, handler, frontends, transport, files);
+    match worker.prepare_journal(wakeup).await {
+        Some(failure) if journals.needs_migration() => Err(StartError::Unavailable(format!(
             "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"
         ))),
         Some(failure) => {
             tracing::error!(
                 target: "rollcall::node::cores",
-                core = seat.core.0,
+                core = assignment.core.0,
                 reason = failure,
                 "journal degraded; serving without persistence"
             );
-            Ok(driver)
+            Ok(worker)
         }
-        None => Ok(driver),
+        None => Ok(worker),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rollcall_io::executor::Ringer;
+    use rollcall_io::executor::WakeHandle;
     use rustix::process::{Signal, getpid, kill_process};
 
     use super::*;
 
     #[test]
-    fn a_signal_ends_a_start_whose_cores_still_read_their_journals() {
-        let control = Ringer::new().expect("a descriptor");
+    fn a_signal_interrupts_startup_during_journal_replay() {
+        let control = WakeHandle::new().expect("a descriptor");
         let mut signals = signal::Signals::catch(&control).expect("handlers");
-        let (said, readiness) = mpsc::sync_channel(2);
-        said.send(Ok(true)).expect("room");
-        let mut told = Instant::now();
-        let first = wait_for_one(&readiness, &mut signals, &mut told);
+        let (ready, readiness) = mpsc::sync_channel(2);
+        ready.send(Ok(true)).expect("room");
+        let mut notified_at = Instant::now();
+        let first = wait_for_one(&readiness, &mut signals, &mut notified_at);
         assert_eq!(first.expect("a core that is ready"), Some(true));
 
         kill_process(getpid(), Signal::TERM).expect("a signal to ourselves");
 
-        let second = wait_for_one(&readiness, &mut signals, &mut told);
+        let second = wait_for_one(&readiness, &mut signals, &mut notified_at);
         assert_eq!(second.expect("no fault"), None);
-        drop(said);
-        assert!(wait_for_one(&readiness, &mut signals, &mut told).is_err());
+        drop(ready);
+        assert!(wait_for_one(&readiness, &mut signals, &mut notified_at).is_err());
     }
 }

@@ -22,39 +22,39 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Advertised, Identity, Protocols, Purpose, Roles};
-use rollcall_core::meta::cluster::Node;
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_io::executor::{self, RunningCore};
-use rollcall_io::links::{Door, LinkFacts, Links, Listener, Local, Service};
+use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
 
 use crate::config::Config;
-use crate::meta::raft::{RaftFile, RaftPlan, RaftPort};
+use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions};
 
 pub(crate) use local_node::LocalNode;
-pub(crate) use member::Member;
+pub(crate) use member::ClusterMember;
 pub(crate) use node_id::NodeIdError;
 
-use following::Follower;
-use member::{MemberOptions, Source};
-use service::Desk;
+use following::MetaFollower;
+use member::{ConsensusSource, MemberOptions};
+use service::MembershipService;
 
 /// The cluster configuration of a node that has not contacted its peers yet.
-pub(crate) struct Cluster {
-    local: Arc<Local>,
+pub(crate) struct ClusterSetup {
+    local: Arc<LinkEndpoint>,
     /// Used if the node is, or becomes, a meta node.
-    raft_plan: RaftPlan,
+    raft_options: RaftOptions,
     runs_meta: bool,
-    door: Vec<TcpListener>,
+    listeners: Vec<TcpListener>,
     zone: String,
     weight: u16,
-    copies: usize,
+    replicas: usize,
     /// How long other nodes must have too few clients before this node sheds some.
     balance_after: Duration,
-    raft: Option<RaftPort>,
+    raft: Option<RaftHandle>,
     /// The cores recovered the full state of the previous incarnation.
-    pub(crate) remembers: bool,
+    pub(crate) is_fully_recovered: bool,
 }
 
 /// Where peers and clients reach this node.
@@ -67,7 +67,7 @@ pub(crate) struct ClusterEndpoints {
     pub(crate) bolt: SocketAddr,
 }
 
-impl Cluster {
+impl ClusterSetup {
     /// Builds this incarnation's identity from the configuration and the data directory.
     pub(crate) fn new(
         config: &Config,
@@ -82,62 +82,62 @@ impl Cluster {
             bolt,
         } = endpoints;
         let cluster = &config.cluster;
-        let told_to_clients = config
+        let advertised = config
             .serves_clients()
-            .then(|| told_to_clients(config, bolt));
-        if let Some(told) = &told_to_clients {
-            warn_of_loopback(config, told);
+            .then(|| client_address(config, bolt));
+        if let Some(advertised_address) = &advertised {
+            warn_of_loopback(config, advertised_address);
         }
         let own = cluster.own();
         // An operator may have made it a meta node at runtime.
-        let runs_meta = own.is_some() || RaftFile::is_in(directory);
+        let runs_meta = own.is_some() || RaftFile::exists_in(directory);
         if runs_meta && own.is_none() {
             tracing::info!(
                 target: "rollcall::cluster",
                 "this node was made a meta node at runtime; add it to [cluster] meta on all nodes"
             );
         }
-        let identity = Identity {
+        let identity = NodeIdentity {
             cluster: cluster.name().into(),
             cluster_id: None,
             generation: 0,
-            node: node_id::of(directory)?,
+            node: node_id::load_or_create(directory)?,
             name: config.node.name().into(),
             incarnation,
             roles: Roles {
                 meta: runs_meta,
                 ..config.node.roles
             },
-            protocols: Protocols::OURS,
+            protocols: ProtocolRange::SUPPORTED,
             advertised: Advertised {
                 links: cluster.advertised().into(),
-                clients: told_to_clients.map(Into::into),
+                clients: advertised.map(Into::into),
             },
         };
-        let local = Local::new(identity, cluster.secret.clone(), tls);
+        let local = LinkEndpoint::new(identity, cluster.secret.clone(), tls);
         Ok(Self {
-            raft_plan: RaftPlan {
+            raft_options: RaftOptions {
                 local: Arc::clone(&local),
                 directory: directory.to_owned(),
-                charter: Charter::new(cluster.name(), cluster.listed()),
+                charter: BootstrapConfig::new(cluster.name(), cluster.listed()),
                 address: own.unwrap_or_else(|| cluster.advertised()),
                 others: cluster.others().collect(),
                 cpu: executor::spare_cpu(usize::from(cores), &executor::available_cpus()),
             },
             local,
             runs_meta,
-            door: listeners,
+            listeners,
             zone: config.node.zone.clone(),
             weight: cores,
-            copies: usize::from(cluster.copies),
+            replicas: usize::from(cluster.copies),
             balance_after: config.session.balance_after,
             raft: None,
-            remembers: false,
+            is_fully_recovered: false,
         })
     }
 
     /// The node's identity on peer links.
-    pub(crate) fn local(&self) -> &Arc<Local> {
+    pub(crate) fn local(&self) -> &Arc<LinkEndpoint> {
         &self.local
     }
 
@@ -146,20 +146,28 @@ impl Cluster {
         if !self.runs_meta {
             return Ok(None);
         }
-        let plan = self.raft_plan.clone();
+        let plan = self.raft_options.clone();
         let (ready, readiness) = mpsc::sync_channel(1);
-        let (port, core) = RaftPort::start(plan, ready).map_err(|error| error.to_string())?;
+        let (handle, core) = RaftHandle::start(plan, ready).map_err(|error| error.to_string())?;
         let ended = || Err("the Raft thread exited during startup".to_owned());
         readiness.recv().unwrap_or_else(|_| ended())?;
-        self.raft = Some(port);
+        self.raft = Some(handle);
         Ok(Some(core))
     }
 
     /// Opens the peer listener, connects to the meta nodes and starts to join. Runs on the control
     /// executor. `was_standalone` is set if the saved admin settings belong to a standalone node.
-    pub(crate) fn start(self, node: LocalNode, was_alone: bool) -> io::Result<Rc<Member>> {
+    pub(crate) fn start(
+        self,
+        node: LocalNode,
+        was_standalone: bool,
+    ) -> io::Result<Rc<ClusterMember>> {
         let identity = self.local.identity();
-        for address in self.door.iter().filter_map(|door| door.local_addr().ok()) {
+        for address in self
+            .listeners
+            .iter()
+            .filter_map(|listener| listener.local_addr().ok())
+        {
             tracing::info!(target: "rollcall::cluster", protocol = "links", %address, "listening");
         }
         tracing::info!(
@@ -169,21 +177,26 @@ impl Cluster {
             name = &*identity.name,
             address = &*identity.advertised.links,
             roles = %identity.roles,
-            others = self.raft_plan.others.join(","),
+            others = self.raft_options.others.join(","),
             "starting in cluster mode"
         );
-        let log: Box<dyn Listener> = Box::new(LinkLog);
-        let desk = Rc::new(Desk {
+        let log: Box<dyn LinkObserver> = Box::new(LinkLog);
+        let peer_service = Rc::new(MembershipService {
             member: OnceCell::new(),
         });
-        let suspects: Box<dyn Listener> = Box::new(Suspects(Rc::clone(&desk)));
-        let service = Rc::clone(&desk) as Rc<dyn Service>;
-        let links = Links::start(&self.local, Purpose::PRESENCE, service, vec![log, suspects])?;
+        let suspects: Box<dyn LinkObserver> = Box::new(FailureListener(Rc::clone(&peer_service)));
+        let service = Rc::clone(&peer_service) as Rc<dyn LinkService>;
+        let links = Links::start(
+            &self.local,
+            LinkPurpose::PRESENCE,
+            service,
+            vec![log, suspects],
+        )?;
         let source = match self.raft {
-            Some(port) => Source::Raft(port),
-            None => Source::Links(Follower::start(links.clone())?),
+            Some(handle) => ConsensusSource::Raft(handle),
+            None => ConsensusSource::Links(MetaFollower::start(links.clone())?),
         };
-        let me = Node {
+        let me = NodeRecord {
             id: identity.node,
             incarnation: identity.incarnation,
             name: identity.name.into(),
@@ -192,28 +205,28 @@ impl Cluster {
             zone: self.zone.into(),
             weight: self.weight,
             version: env!("CARGO_PKG_VERSION").into(),
-            remembers: self.remembers,
+            has_previous_data: self.is_fully_recovered,
         };
-        Door::open(&self.local, self.door)?;
-        let others = &self.raft_plan.others;
-        others.iter().for_each(|other| links.keep(other));
+        PeerListener::open(&self.local, self.listeners)?;
+        let others = &self.raft_options.others;
+        others.iter().for_each(|other| links.maintain(other));
         let options = MemberOptions {
             me,
-            raft_plan: self.raft_plan,
-            replicas: self.copies,
+            raft_options: self.raft_options,
+            replicas: self.replicas,
             balance_after: self.balance_after,
-            was_standalone: was_alone,
+            was_standalone,
         };
-        let member = Rc::new(Member::new(options, links, source, node));
+        let member = Rc::new(ClusterMember::new(options, links, source, node));
         // No request can have been served yet.
-        let _ = desk.member.set(Rc::clone(&member));
+        let _ = peer_service.member.set(Rc::clone(&member));
         member.run();
         Ok(member)
     }
 }
 
 /// The address that is advertised to clients.
-fn told_to_clients(config: &Config, bolt: SocketAddr) -> String {
+fn client_address(config: &Config, bolt: SocketAddr) -> String {
     match (&config.node.advertise, &config.cluster.advertise) {
         (Some(advertise), _) => advertise.with_port(bolt.port()),
         (None, _) if !bolt.ip().is_unspecified() => bolt.to_string(),
@@ -227,14 +240,14 @@ fn told_to_clients(config: &Config, bolt: SocketAddr) -> String {
 }
 
 /// Other nodes pass this address to their clients, which would then connect to their own host.
-fn warn_of_loopback(config: &Config, told: &str) {
-    let leads_nowhere = told
+fn warn_of_loopback(config: &Config, advertised_address: &str) {
+    let is_loopback = advertised_address
         .parse::<SocketAddr>()
         .is_ok_and(|it| it.ip().is_loopback());
-    if leads_nowhere && !config.cluster.listen.is_loopback() {
+    if is_loopback && !config.cluster.listen.is_loopback() {
         tracing::warn!(
             target: "rollcall::cluster",
-            told,
+            told = advertised_address,
             "this node advertises a loopback address, which remote clients cannot reach; \
              set a reachable address with --bind, --listen or --advertise"
         );
@@ -244,8 +257,8 @@ fn warn_of_loopback(config: &Config, told: &str) {
 /// Logs links that go up or down.
 struct LinkLog;
 
-impl Listener for LinkLog {
-    fn up(&self, link: &LinkFacts) {
+impl LinkObserver for LinkLog {
+    fn on_up(&self, link: &LinkInfo) {
         let identity = &link.hello.identity;
         tracing::info!(
             target: "rollcall::cluster",
@@ -258,7 +271,7 @@ impl Listener for LinkLog {
         );
     }
 
-    fn down(&self, link: &LinkFacts, why: &str) {
+    fn on_down(&self, link: &LinkInfo, why: &str) {
         let identity = &link.hello.identity;
         let direction = link.direction.as_str();
         tracing::warn!(target: "rollcall::cluster", peer = &*identity.name, address = %link.address, direction, why, "link down");
@@ -266,18 +279,18 @@ impl Listener for LinkLog {
 }
 
 /// Reports to the failure detector which peers connect and which have closed their port.
-struct Suspects(Rc<Desk>);
+struct FailureListener(Rc<MembershipService>);
 
-impl Listener for Suspects {
-    fn up(&self, link: &LinkFacts) {
+impl LinkObserver for FailureListener {
+    fn on_up(&self, link: &LinkInfo) {
         if let Some(member) = self.0.member.get() {
             member.trust(link.hello.identity.node);
         }
     }
 
-    fn down(&self, _: &LinkFacts, _: &str) {}
+    fn on_down(&self, _: &LinkInfo, _: &str) {}
 
-    fn gone(&self, address: &str) {
+    fn on_peer_exited(&self, address: &str) {
         if let Some(member) = self.0.member.get() {
             member.suspect(address);
         }
@@ -289,17 +302,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_told_an_address_that_leads_here() {
+    fn the_advertised_client_address_is_reachable() {
         let mut config = Config::default();
         config.cluster.listen = "10.0.0.1:9614".parse().expect("an address");
-        let told = |config: &Config, bolt: &str| told_to_clients(config, bolt.parse().expect(bolt));
+        let advertised_address =
+            |config: &Config, bolt: &str| client_address(config, bolt.parse().expect(bolt));
 
-        assert_eq!(told(&config, "10.0.0.2:9600"), "10.0.0.2:9600");
-        assert_eq!(told(&config, "0.0.0.0:9600"), "10.0.0.1:9600");
-        assert_eq!(told(&config, "[::]:9600"), "10.0.0.1:9600");
+        assert_eq!(
+            advertised_address(&config, "10.0.0.2:9600"),
+            "10.0.0.2:9600"
+        );
+        assert_eq!(advertised_address(&config, "0.0.0.0:9600"), "10.0.0.1:9600");
+        assert_eq!(advertised_address(&config, "[::]:9600"), "10.0.0.1:9600");
         config.cluster.advertise = Some("node-a.example".parse().expect("a name"));
-        assert_eq!(told(&config, "0.0.0.0:9600"), "node-a.example:9600");
+        assert_eq!(
+            advertised_address(&config, "0.0.0.0:9600"),
+            "node-a.example:9600"
+        );
         config.node.advertise = Some("registry.example".parse().expect("a name"));
-        assert_eq!(told(&config, "10.0.0.2:9600"), "registry.example:9600");
+        assert_eq!(
+            advertised_address(&config, "10.0.0.2:9600"),
+            "registry.example:9600"
+        );
     }
 }

@@ -3,57 +3,57 @@
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use rollcall_io::desk::Sockets;
-use rollcall_io::http::{HttpListener, Passage};
-use rollcall_io::listener::{self, ListenError, Listening};
+use rollcall_io::desk::UdpServerSockets;
+use rollcall_io::http::{HandoffChannel, HttpListener};
+use rollcall_io::listener::{self, BoundPort, ListenError};
 
 use crate::admin::Role;
 use crate::config::{Config, Listen, ListenOrOff};
-use crate::runtime::tls::Tls;
+use crate::runtime::tls::NodeTls;
 use crate::session::apis::ApiListeners;
 
 /// How many system-assigned ports are tried if the port is taken on the second loopback address.
-const CHOICES: usize = 16;
+const PORT_ATTEMPTS_MAX: usize = 16;
 
 /// The bound ports of a node.
-pub(crate) struct Ports {
+pub(crate) struct BoundPorts {
     /// The Bolt addresses. The first is advertised to clients.
     pub(crate) bolt: Vec<SocketAddr>,
     /// The addresses of the other client protocols, with their names. Protocols that are off or
     /// whose port is taken are absent.
-    pub(crate) others: Vec<(&'static str, SocketAddr)>,
+    pub(crate) other_listeners: Vec<(&'static str, SocketAddr)>,
     /// The listeners of each core.
-    pub(crate) clients: Vec<ForClients>,
+    pub(crate) clients: Vec<ClientListeners>,
     /// The admin HTTP listeners of each role.
     pub(crate) http: Vec<(Role, Vec<HttpListener>)>,
     /// Hands connections from the admin port to the core that serves the `/v1` API, if the node
     /// serves clients.
-    pub(crate) to_clients: Option<Passage>,
+    pub(crate) client_handoff: Option<HandoffChannel>,
     /// The listeners for peer links; `None` on a standalone node.
     pub(crate) links: Option<Vec<TcpListener>>,
     /// The TLS configuration of the ports.
-    pub(crate) tls: Tls,
+    pub(crate) tls: NodeTls,
 }
 
 /// The client listeners of one core.
 #[derive(Debug, Default)]
-pub(crate) struct ForClients {
+pub(crate) struct ClientListeners {
     pub(crate) bolt: Vec<TcpListener>,
     pub(crate) nacos: ApiListeners,
-    pub(crate) dns: Sockets,
+    pub(crate) dns: UdpServerSockets,
 }
 
 /// A port cannot be bound. The text includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct NotBound(String);
+pub(crate) struct BindError(String);
 
-impl Ports {
+impl BoundPorts {
     /// Binds all ports, or none.
-    pub(crate) fn bind(config: &Config, cores: usize) -> Result<Self, NotBound> {
-        let tls = Tls::read(&config.tls).map_err(|error| NotBound(error.to_string()))?;
+    pub(crate) fn bind(config: &Config, cores: usize) -> Result<Self, BindError> {
+        let tls = NodeTls::read(&config.tls).map_err(|error| BindError(error.to_string()))?;
         let bolt = bind_shared(config.session.listen, cores)?;
-        let links = config.cluster.is_on().then_some(config.cluster.listen);
+        let links = config.cluster.is_enabled().then_some(config.cluster.listen);
         let links = links.map(|listen| bind_shared(listen, 1)).transpose()?;
         let roles = [
             (Role::Session, config.session.http),
@@ -67,74 +67,75 @@ impl Ports {
             http.push((role, bound.collect()));
         }
         let bind_grpc = |listen| bind_shared(listen, cores);
-        let bind_http_too = |listen| {
+        let bind_nacos_http = |listen| {
             let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port());
-            bound.map_err(NotBound::from)
+            bound.map_err(BindError::from)
         };
-        let grpc = unless_taken("[nacos] grpc", config.nacos.grpc, bind_grpc);
-        let of_nacos = unless_taken("[nacos] http", config.nacos.http, bind_http_too).into_iter();
-        let of_nacos = of_nacos.map(|port| port.with_tls(tls.nacos_http()));
-        let mut of_nacos: Vec<_> = of_nacos.collect();
-        let bind_questions = |listen| {
-            let bind = |address| Questions::bind(address, cores);
+        let grpc = bind_optional("[nacos] grpc", config.nacos.grpc, bind_grpc);
+        let nacos_http =
+            bind_optional("[nacos] http", config.nacos.http, bind_nacos_http).into_iter();
+        let nacos_http = nacos_http.map(|port| port.with_tls(tls.nacos_http()));
+        let mut nacos_http: Vec<_> = nacos_http.collect();
+        let bind_dns = |listen| {
+            let bind = |address| DnsListeners::bind(address, cores);
             let bound = bind_both(listen, bind, |bound| bound.streams.address.port());
-            bound.map_err(|error| NotBound(error.to_string()))
+            bound.map_err(|error| BindError(error.to_string()))
         };
-        let dns = unless_taken("[dns] listen", config.dns.listen, bind_questions);
-        let addresses = of_nacos.iter().map(HttpListener::local_addr);
+        let dns = bind_optional("[dns] listen", config.dns.listen, bind_dns);
+        let addresses = nacos_http.iter().map(HttpListener::local_addr);
         let addresses = addresses.chain(grpc.iter().map(|bound| bound.address));
         let addresses = addresses.map(|address| ("nacos", address));
-        let passage = Passage::new().map_err(|error| NotBound(error.to_string()))?;
-        let [to_clients, from_operators] = passage;
-        let mut from_operators = Some(from_operators);
-        let of_dns = dns.iter().map(|bound| ("dns", bound.streams.address));
+        let handoff = HandoffChannel::new().map_err(|error| BindError(error.to_string()))?;
+        let [client_handoff, from_admin_port] = handoff;
+        let mut from_admin_port = Some(from_admin_port);
+        let dns_addresses = dns.iter().map(|bound| ("dns", bound.streams.address));
         Ok(Self {
-            others: addresses.chain(of_dns).collect(),
+            other_listeners: addresses.chain(dns_addresses).collect(),
             bolt: bolt.iter().map(|bound| bound.address).collect(),
             clients: by_core(bolt, cores)
                 .into_iter()
                 .zip(by_core(grpc, cores))
-                .zip(Questions::by_core(dns, cores))
+                .zip(DnsListeners::by_core(dns, cores))
                 .map(|((bolt, grpc), dns)| {
                     // The first core serves all HTTP clients.
-                    let http = std::mem::take(&mut of_nacos);
-                    let from_operators = from_operators.take();
+                    let http = std::mem::take(&mut nacos_http);
+                    let from_admin_port = from_admin_port.take();
                     let nacos = ApiListeners {
                         grpc,
                         http,
-                        from_operators,
+                        from_admin_port,
                     };
-                    ForClients { bolt, nacos, dns }
+                    ClientListeners { bolt, nacos, dns }
                 })
                 .collect(),
             http,
             tls,
-            to_clients: Some(to_clients),
+            client_handoff: Some(client_handoff),
             links: links.map(|bound| by_core(bound, 1).into_iter().flatten().collect()),
         })
     }
 
     /// Closes the client listeners.
-    pub(crate) fn close_to_clients(&mut self) {
-        self.clients.fill_with(ForClients::default);
-        self.to_clients = None;
+    pub(crate) fn close_client_listeners(&mut self) {
+        self.clients.fill_with(ClientListeners::default);
+        self.client_handoff = None;
     }
 
     /// The admin HTTP port of the session role.
-    pub(crate) fn of_operators(&self) -> u16 {
-        let of_sessions = self.http.iter().find(|(role, _)| *role == Role::Session);
-        let listener = of_sessions.and_then(|(_, listeners)| listeners.first());
+    pub(crate) fn admin_port(&self) -> u16 {
+        let session_role = self.http.iter().find(|(role, _)| *role == Role::Session);
+        let listener = session_role.and_then(|(_, listeners)| listeners.first());
         listener.map_or(0, |listener| listener.local_addr().port())
     }
 }
 
 /// The UDP and TCP sockets of DNS, on the same port.
-struct Questions {
+struct DnsListeners {
     datagrams: Vec<UdpSocket>,
-    streams: Listening,
+    streams: BoundPort,
 }
 
-impl Questions {
+impl DnsListeners {
     fn bind(address: SocketAddr, cores: usize) -> Result<Self, ListenError> {
         let streams = listener::bind_all(address, cores)?;
         let datagrams = listener::bind_datagrams(streams.address, cores)?;
@@ -142,8 +143,8 @@ impl Questions {
     }
 
     /// Gives each core one socket of each kind and address.
-    fn by_core(bound: Vec<Self>, cores: usize) -> Vec<Sockets> {
-        let mut by_core: Vec<_> = (0..cores).map(|_| Sockets::default()).collect();
+    fn by_core(bound: Vec<Self>, cores: usize) -> Vec<UdpServerSockets> {
+        let mut by_core: Vec<_> = (0..cores).map(|_| UdpServerSockets::default()).collect();
         for Self { datagrams, streams } in bound {
             let pairs = datagrams.into_iter().zip(streams.listeners);
             for (core, (datagrams, streams)) in by_core.iter_mut().zip(pairs) {
@@ -157,10 +158,10 @@ impl Questions {
 
 /// Binds an optional listener. If another server has the port, the node starts without the
 /// listener.
-fn unless_taken<T>(
+fn bind_optional<T>(
     key: &str,
     listen: ListenOrOff,
-    bind: impl Fn(Listen) -> Result<Vec<T>, NotBound>,
+    bind: impl Fn(Listen) -> Result<Vec<T>, BindError>,
 ) -> Vec<T> {
     let ListenOrOff::At(listen) = listen else {
         return Vec::new();
@@ -172,24 +173,24 @@ fn unless_taken<T>(
 }
 
 /// Binds a port with one socket per executor.
-fn bind_shared(listen: Listen, executors: usize) -> Result<Vec<Listening>, NotBound> {
+fn bind_shared(listen: Listen, executors: usize) -> Result<Vec<BoundPort>, BindError> {
     let bind = |address| listener::bind_all(address, executors);
     let bound = bind_both(listen, bind, |bound| bound.address.port());
-    bound.map_err(|error| NotBound(error.to_string()))
+    bound.map_err(|error| BindError(error.to_string()))
 }
 
-fn bind_http(address: SocketAddr) -> Result<HttpListener, NotBoundHttp> {
-    HttpListener::bind(address).map_err(|error| NotBoundHttp { address, error })
+fn bind_http(address: SocketAddr) -> Result<HttpListener, HttpBindError> {
+    HttpListener::bind(address).map_err(|error| HttpBindError { address, error })
 }
 
 #[derive(Debug)]
-struct NotBoundHttp {
+struct HttpBindError {
     address: SocketAddr,
     error: io::Error,
 }
 
-impl From<NotBoundHttp> for NotBound {
-    fn from(NotBoundHttp { address, error }: NotBoundHttp) -> Self {
+impl From<HttpBindError> for BindError {
+    fn from(HttpBindError { address, error }: HttpBindError) -> Self {
         Self(format!(
             "cannot listen on {address}: {error}; stop the process that uses the port, or configure another port"
         ))
@@ -201,7 +202,7 @@ trait IsInUse {
     fn is_in_use(&self) -> bool;
 }
 
-impl IsInUse for NotBoundHttp {
+impl IsInUse for HttpBindError {
     fn is_in_use(&self) -> bool {
         self.error.kind() == ErrorKind::AddrInUse
     }
@@ -219,14 +220,15 @@ fn bind_both<T, E: IsInUse>(
     bind: impl Fn(SocketAddr) -> Result<T, E>,
     port: impl Fn(&T) -> u16,
 ) -> Result<Vec<T>, E> {
-    let mut choices = 0;
+    let mut attempts = 0;
     loop {
-        choices += 1;
+        attempts += 1;
         let first = bind(listen.first())?;
         let second = listen.second(port(&first)).filter(|_| has_ipv6_loopback());
         match second.map(&bind).transpose() {
             Ok(second) => return Ok([first].into_iter().chain(second).collect()),
-            Err(error) if error.is_in_use() && listen.port() == 0 && choices < CHOICES => {}
+            Err(error)
+                if error.is_in_use() && listen.port() == 0 && attempts < PORT_ATTEMPTS_MAX => {}
             Err(error) => return Err(error),
         }
     }
@@ -237,9 +239,9 @@ fn has_ipv6_loopback() -> bool {
 }
 
 /// Gives each core one listener per address.
-fn by_core(bound: Vec<Listening>, cores: usize) -> Vec<Vec<TcpListener>> {
+fn by_core(bound: Vec<BoundPort>, cores: usize) -> Vec<Vec<TcpListener>> {
     let mut by_core: Vec<Vec<TcpListener>> = (0..cores).map(|_| Vec::new()).collect();
-    for Listening { listeners, .. } in bound {
+    for BoundPort { listeners, .. } in bound {
         for (core, listener) in by_core.iter_mut().zip(listeners) {
             core.push(listener);
         }
@@ -252,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_for_this_host_answers_both_loopbacks_on_one_number() {
+    fn localhost_binds_both_loopbacks_on_one_port() {
         let config = Config::load(
             None,
             [
@@ -273,7 +275,7 @@ mod tests {
             [],
         );
 
-        let ports = Ports::bind(&config.expect("valid"), 2).expect("free ports");
+        let ports = BoundPorts::bind(&config.expect("valid"), 2).expect("free ports");
 
         let addresses = if has_ipv6_loopback() { 2 } else { 1 };
         assert_eq!(ports.bolt.len(), addresses);

@@ -15,41 +15,41 @@ pub(crate) mod setup;
 
 use std::rc::Rc;
 
-use rollcall_core::data::{self, journal::Failure};
+use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::CoreId;
-use rollcall_core::session::{self, answer::Answer, lane::Lane};
+use rollcall_core::session::{self, answer::ClientResponse, lane::CoreMessage};
 use rollcall_io::clock::{Clock, CoreClock, Tick};
-use rollcall_io::executor::Bell;
-use rollcall_io::file::{Directory, Trouble};
-use rollcall_io::mesh::{Mesh, Place};
+use rollcall_io::executor::Wakeup;
+use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
+use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
 
-use crate::node::worker::query_queue::Questions;
-use crate::runtime::messages::{Message, ToControl};
+use crate::node::worker::query_queue::QueryQueue;
+use crate::runtime::messages::{MeshMessage, ToControl};
 use crate::session::apis::ClientApis;
-use crate::session::bolt::cancel::MayCancel;
-use crate::session::bolt::{Bolt, Roles};
+use crate::session::bolt::cancel::CancelPolicy;
+use crate::session::bolt::{Bolt, ClientHandler};
 use crate::session::dns::Dns;
-use crate::session::federation::Centers;
+use crate::session::federation::Federation;
 
-use drain::Handover;
-pub(crate) use peers::Links;
+use drain::ClientHandover;
+pub(crate) use peers::CoreLinks;
 
 /// A data core: its engine and all I/O around it.
-pub(crate) struct Driver {
+pub(crate) struct Worker {
     core: CoreId,
     clock: CoreClock,
     /// Owns the engine and translates the events of client connections for it.
-    roles: Roles,
+    handler: ClientHandler,
     frontends: Frontends,
     transport: CoreTransport,
     /// The journal's directory, unless the journal is off.
-    journal_files: Option<Directory>,
-    questions: Questions,
+    journal_files: Option<AsyncDirectory>,
+    queries: QueryQueue,
     /// The client connections that are being moved to other nodes.
-    handover: Option<Handover>,
+    handover: Option<ClientHandover>,
     shutdown: ShutdownState,
     /// Output to clients waits for the next turn; see [`Self::flush`].
     is_deferring_flush: bool,
@@ -62,14 +62,14 @@ pub(crate) struct Frontends {
     pub(crate) apis: Rc<ClientApis>,
     /// `None` while DNS is not served.
     pub(crate) dns: Option<Rc<Dns>>,
-    pub(crate) centers: Centers,
+    pub(crate) federation: Federation,
 }
 
 /// The channels to the other cores of this node and to other nodes.
 pub(crate) struct CoreTransport {
-    mesh: Mesh<Message>,
+    mesh: Mesh<MeshMessage>,
     /// `None` on a standalone node.
-    links: Option<Links>,
+    links: Option<CoreLinks>,
     /// For each core, whether the session knows that the channel to it is full.
     congested: Vec<bool>,
     /// A request went to another core in this turn.
@@ -86,7 +86,7 @@ struct ShutdownState {
 }
 
 impl CoreTransport {
-    pub(crate) fn new(mesh: Mesh<Message>, links: Option<Links>) -> Self {
+    pub(crate) fn new(mesh: Mesh<MeshMessage>, links: Option<CoreLinks>) -> Self {
         Self {
             congested: vec![false; mesh.cores()],
             mesh,
@@ -96,22 +96,22 @@ impl CoreTransport {
     }
 }
 
-impl Driver {
+impl Worker {
     pub(crate) fn new(
         core: CoreId,
-        roles: Roles,
+        handler: ClientHandler,
         frontends: Frontends,
         transport: CoreTransport,
-        journal_files: Option<Directory>,
+        journal_files: Option<AsyncDirectory>,
     ) -> Self {
         Self {
             core,
             clock: CoreClock::default(),
-            roles,
+            handler,
             frontends,
             transport,
             journal_files,
-            questions: Questions::default(),
+            queries: QueryQueue::default(),
             handover: None,
             shutdown: ShutdownState::default(),
             is_deferring_flush: false,
@@ -125,40 +125,42 @@ impl Driver {
     }
 
     /// Runs the journal until the shard may issue versions. Returns the reason if the disk fails.
-    pub(crate) async fn prepare_journal(&mut self, bell: &mut Bell) -> Option<String> {
-        while !self.roles.engine.data().journal().is_ready() {
-            self.roles.engine.set_time(Clock::now());
+    pub(crate) async fn prepare_journal(&mut self, wakeup: &mut Wakeup) -> Option<String> {
+        while !self.handler.engine.data().journal().is_ready() {
+            self.handler.engine.set_time(Clock::now());
             self.poll_disk();
-            self.roles.engine.handle_timeouts();
+            self.handler.engine.handle_timeouts();
             self.submit_disk_operations();
             let files = &mut self.journal_files;
-            bell.wait(|| files.as_mut().is_none_or(Directory::prepare_sleep))
+            wakeup
+                .wait(|| files.as_mut().is_none_or(AsyncDirectory::prepare_sleep))
                 .await;
         }
-        let journal = self.roles.engine.data().journal();
+        let journal = self.handler.engine.data().journal();
         journal.failure().map(str::to_owned)
     }
 
     /// Whether the shard recovered everything that its previous incarnation made visible.
     pub(crate) fn is_fully_recovered(&self) -> bool {
-        self.roles.engine.data().journal().remembers()
+        self.handler.engine.data().journal().survives_restart()
     }
 
     /// Runs the event loop until the control executor stops it.
-    pub(crate) async fn run(mut self, mut bell: Bell) {
-        self.roles.engine.data_mut().serve(Clock::monotonic());
-        self.follow_centers();
-        self.follow_keys(None);
+    pub(crate) async fn run(mut self, mut wakeup: Wakeup) {
+        self.handler.engine.data_mut().serve(Clock::monotonic());
+        self.reload_centers();
+        self.reload_keys(None);
         if self.transport.links.is_none() {
-            self.keep_persistent(None);
+            self.reload_nacos_values(None);
         }
         while !self.is_stopped() {
-            if self.turn(bell.shares_cpu()) {
-                bell.pass(self.now().monotonic).await;
+            if self.turn(wakeup.shares_cpu()) {
+                wakeup.yield_turn(self.now().monotonic).await;
             } else {
                 let deadline = self.next_timeout();
                 let takes_input = self.transport.mesh.has_room();
-                bell.wait(|| self.prepare_sleep(takes_input, deadline))
+                wakeup
+                    .wait(|| self.prepare_sleep(takes_input, deadline))
                     .await;
             }
         }
@@ -192,13 +194,13 @@ impl Driver {
         // Disconnects and some requests cause messages to other cores that no credit bounds and
         // that must not be dropped.
         if self.transport.mesh.has_room() && !self.is_deferring_flush {
-            worked |= self.frontends.bolt.poll(self.now(), &mut self.roles);
-            worked |= self.frontends.apis.nacos.hear_calls(self.now());
+            worked |= self.frontends.bolt.poll(self.now(), &mut self.handler);
+            worked |= self.frontends.apis.nacos.poll_grpc(self.now());
         }
-        worked |= self.hear_questions();
-        worked |= self.hear_foreign();
-        worked |= self.hear_centers();
-        self.roles.engine.handle_queued();
+        worked |= self.poll_dns();
+        worked |= self.poll_gateway();
+        worked |= self.poll_federation();
+        self.handler.engine.handle_queued();
         worked
     }
 
@@ -210,9 +212,9 @@ impl Driver {
 
     /// Step 4: runs the session and the shard on this turn's input, then on what is due.
     fn run_engine(&mut self) -> bool {
-        let worked = self.hand_over();
-        self.roles.engine.settle();
-        worked | self.roles.engine.handle_due()
+        let worked = self.advance_handover();
+        self.handler.engine.settle();
+        worked | self.handler.engine.handle_due()
     }
 
     /// Step 5: hands each queue of the engine's output to its consumer.
@@ -221,14 +223,14 @@ impl Driver {
         self.send_to_cores();
         self.send_to_clients();
         self.update_federation();
-        let taken_offline = &mut self.roles.engine.output.taken_offline;
+        let taken_offline = &mut self.handler.engine.output.taken_offline;
         if !taken_offline.is_empty() {
             for clients in taken_offline.drain(..) {
-                MayCancel::tell_met(&clients);
+                CancelPolicy::log_taken_offline(&clients);
             }
         }
         self.send_to_peers();
-        self.report();
+        self.report_health();
     }
 
     /// Step 6: flushes sockets and channels, and only then answers an admin query.
@@ -246,7 +248,7 @@ impl Driver {
             self.frontends.apis.nacos.flush();
         }
         let mut worked = self.transport.mesh.flush() || self.is_deferring_flush;
-        worked |= self.answer_one();
+        worked |= self.answer_next_query();
         // A message that is still unsent after the flush has found its channel full.
         self.update_congestion();
         worked
@@ -254,10 +256,10 @@ impl Driver {
 
     /// Sets the time of this turn. A stall of the core does not count against its clients' timers.
     fn tick(&mut self) {
-        let Tick { now, stood_still } = self.clock.tick();
-        self.roles.engine.set_time(now);
-        self.roles.stats.turns += 1;
-        if let Some(pause) = stood_still {
+        let Tick { now, stall } = self.clock.tick();
+        self.handler.engine.set_time(now);
+        self.handler.stats.turns += 1;
+        if let Some(pause) = stall {
             let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(
                 target: "rollcall::driver",
@@ -265,42 +267,46 @@ impl Driver {
                 pause_ms,
                 "event loop stalled; draining pending input and resetting idle timers"
             );
-            self.roles.stats.standstills += 1;
-            self.roles.stats.standstill_ms += pause_ms;
-            self.frontends.bolt.stood_still(now);
-            self.frontends.apis.stood_still(now);
+            self.handler.stats.standstills += 1;
+            self.handler.stats.standstill_ms += pause_ms;
+            self.frontends.bolt.on_stall(now);
+            self.frontends.apis.on_stall(now);
         }
     }
 
     /// Passes the results of completed disk operations to the journal.
     fn poll_disk(&mut self) -> bool {
         let mut worked = false;
-        for finished in self.journal_files.iter_mut().flat_map(Directory::finished) {
+        for finished in self
+            .journal_files
+            .iter_mut()
+            .flat_map(AsyncDirectory::finished)
+        {
             worked = true;
-            self.roles.engine.handle_data_event(data::Event::Disk {
-                lane: finished.lane,
-                result: finished.result.map_err(|error| Failure {
-                    is_full: error.trouble == Trouble::Full,
-                    said: error.to_string(),
+            self.handler.engine.handle_data_event(data::Event::Disk {
+                queue: finished.queue,
+                result: finished.result.map_err(|error| DiskFailure {
+                    is_full: error.kind == DiskErrorKind::Full,
+                    message: error.to_string(),
                 }),
                 buffer: finished.buffer,
             });
         }
-        self.roles.engine.route_data_effects();
+        self.handler.engine.route_data_effects();
         worked
     }
 
     /// Handles the messages of other cores, then the commands of the control executor.
     fn poll_cores(&mut self) -> bool {
         let mut commands = Vec::new();
-        let (mesh, engine) = (&mut self.transport.mesh, &mut self.roles.engine);
+        let (mesh, engine) = (&mut self.transport.mesh, &mut self.handler.engine);
         let received = mesh.receive(|from, message| match (from, message) {
-            (Place::Core(core), Message::Lane(message)) => {
+            (MeshAddress::Core(core), MeshMessage::Session(message)) => {
                 engine.enqueue(session::Event::FromCore { core, message })
             }
-            (_, Message::FromNode(node, message)) => engine.on_peer_message(node, message),
-            (_, Message::Linked(node)) => engine.on_linked(node),
-            (_, Message::ToCore(command)) => commands.push(command),
+            (_, MeshMessage::FromNode(node, message)) => engine.on_peer_message(node, message),
+            (_, MeshMessage::Linked(node)) => engine.on_linked(node),
+            (_, MeshMessage::ToCore(command)) => commands.push(command),
             (from, message) => unreachable!("{from:?} never says {message:?} to a data core"),
         });
         engine.handle_queued();
@@ -311,7 +317,7 @@ impl Driver {
     }
 
     fn submit_disk_operations(&mut self) {
-        for (queue, operation) in self.roles.engine.output.disk.drain(..) {
+        for (queue, operation) in self.handler.engine.output.disk.drain(..) {
             let files = self.journal_files.as_mut();
             let files = files.expect("only a journal asks for anything, and it has files");
             files.begin(queue, operation);
@@ -319,44 +325,44 @@ impl Driver {
     }
 
     fn send_to_cores(&mut self) {
-        let (transport, messages) = (&mut self.transport, &mut self.roles.engine.output.cores);
+        let (transport, messages) = (&mut self.transport, &mut self.handler.engine.output.cores);
         if messages.is_empty() {
             return;
         }
         for (core, message) in messages.drain(..) {
-            transport.has_forwarded_request |= matches!(message, Lane::ToHome(_));
+            transport.has_forwarded_request |= matches!(message, CoreMessage::ToHome(_));
             transport
                 .mesh
-                .send(Place::Core(core), Message::Lane(message));
+                .send(MeshAddress::Core(core), MeshMessage::Session(message));
         }
     }
 
     /// Writes responses and pushes to the send buffers of their connections.
     fn send_to_clients(&mut self) {
         // Taken out because writing a push needs the session, which the engine also owns.
-        let mut effects = std::mem::take(&mut self.roles.engine.output.clients);
+        let mut effects = std::mem::take(&mut self.handler.engine.output.clients);
         for effect in effects.drain(..) {
             if let ClientEffect::Answer {
                 connect_id,
-                answer: Answer::Refused(refused),
+                answer: ClientResponse::Refused(refused),
                 ..
             } = &effect
             {
-                self.roles.tell_refused(*connect_id, refused);
+                self.handler.log_refusal(*connect_id, refused);
             }
-            if effect.connect_id().is_foreign() {
+            if effect.connect_id().is_gateway() {
                 self.frontends
                     .apis
-                    .perform(effect, self.roles.engine.session());
+                    .apply_effect(effect, self.handler.engine.session());
             } else {
-                self.roles.perform(effect, &mut self.frontends.bolt);
+                self.handler.perform(effect, &mut self.frontends.bolt);
             }
         }
-        self.roles.engine.output.clients = effects;
+        self.handler.engine.output.clients = effects;
     }
 
     fn update_federation(&mut self) {
-        let effects = &mut self.roles.engine.output.federation;
+        let effects = &mut self.handler.engine.output.federation;
         if effects.is_empty() {
             return;
         }
@@ -365,29 +371,32 @@ impl Driver {
                 FederationEffect::Follow {
                     center,
                     data_info_id,
-                } => self.frontends.centers.follow(&center, data_info_id),
+                } => self.frontends.federation.subscribe(&center, data_info_id),
                 FederationEffect::Unfollow {
                     center,
                     data_info_id,
-                } => self.frontends.centers.unfollow(&center, &data_info_id),
+                } => self
+                    .frontends
+                    .federation
+                    .unsubscribe(&center, &data_info_id),
             }
         }
     }
 
-    fn tell_control(&mut self, message: ToControl) {
-        let message = Message::ToControl(message);
-        self.transport.mesh.send(Place::Control, message);
+    fn send_to_control(&mut self, message: ToControl) {
+        let message = MeshMessage::ToControl(message);
+        self.transport.mesh.send(MeshAddress::Control, message);
     }
 
     /// Notifies the session when the channel to a core fills up or has room again. In between,
     /// the session holds back push bodies for that core and keeps only the newest.
     fn update_congestion(&mut self) {
         for (index, congested) in self.transport.congested.iter_mut().enumerate() {
-            let full = self.transport.mesh.owed(place(index)) > 0;
-            if full != std::mem::replace(congested, full) {
+            let is_full = self.transport.mesh.queued(core_address(index)) > 0;
+            if is_full != std::mem::replace(congested, is_full) {
                 let core = core_at(index);
-                let event = session::Event::Congested { core, full };
-                self.roles.engine.enqueue(event);
+                let event = session::Event::Congested { core, is_full };
+                self.handler.engine.enqueue(event);
             }
         }
     }
@@ -401,23 +410,23 @@ impl Driver {
         let CoreTransport { mesh, links, .. } = &self.transport;
         let (frontends, files) = (&mut self.frontends, self.journal_files.as_mut());
         mesh.is_quiet()
-            && (!takes_input || links.as_ref().is_none_or(Links::is_quiet))
-            && files.is_none_or(Directory::prepare_sleep)
+            && (!takes_input || links.as_ref().is_none_or(CoreLinks::is_idle))
+            && files.is_none_or(AsyncDirectory::prepare_sleep)
             && frontends.dns.as_ref().is_none_or(|dns| dns.prepare_sleep())
-            && (!takes_input || frontends.centers.is_quiet())
+            && (!takes_input || frontends.federation.is_idle())
             && (!takes_input || frontends.apis.prepare_sleep(now, deadline))
             && (!takes_input || frontends.bolt.prepare_sleep(now, deadline))
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        let handover = self.handover.as_ref().and_then(Handover::next);
+        let handover = self.handover.as_ref().and_then(ClientHandover::next_due_at);
         let gateway = self.frontends.apis.next_timeout();
         let dns = self
             .frontends
             .dns
             .as_ref()
             .and_then(|dns| dns.next_timeout());
-        let engine = self.roles.engine.next_timeout();
+        let engine = self.handler.engine.next_timeout();
         [engine, handover, gateway, dns, self.shutdown.deadline]
             .into_iter()
             .flatten()
@@ -426,14 +435,14 @@ impl Driver {
 
     /// Whether the core was told to stop, and the journal is sealed or the deadline has passed.
     fn is_stopped(&self) -> bool {
-        let is_sealed = self.roles.engine.data().journal().is_sealed();
+        let is_sealed = self.handler.engine.data().journal().is_sealed();
         let deadline = self.shutdown.deadline;
         deadline.is_some_and(|at| is_sealed || at <= self.now().monotonic)
     }
 
     /// The time of the current turn.
     fn now(&self) -> Now {
-        self.roles.engine.now()
+        self.handler.engine.now()
     }
 }
 
@@ -441,6 +450,6 @@ fn core_at(index: usize) -> CoreId {
     CoreId(u16::try_from(index).expect("cores are numbered in 16 bits"))
 }
 
-fn place(index: usize) -> Place {
-    Place::Core(core_at(index))
+fn core_address(index: usize) -> MeshAddress {
+    MeshAddress::Core(core_at(index))
 }

@@ -13,41 +13,41 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rollcall_core::cluster::exchange::{ToData, ToSession};
-use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::Observer;
 use rollcall_core::limits;
 use rollcall_core::machine::Now;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::session::request::Request;
+use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, Session};
-use rollcall_io::seldom::Seldom;
+use rollcall_io::seldom::LogLimiter;
 
 use crate::runtime::messages::NodeLabels;
 
 /// How long one sample of services is traced.
-const TERM_MS: u64 = 10_000;
+const SAMPLE_PERIOD_MS: u64 = 10_000;
 
 /// One in this many services is traced; none if zero.
 static ONE_IN: AtomicU32 = AtomicU32::new(0);
 
 /// Traces one in this many services; none if zero.
-pub(crate) fn follow_one_in(services: u32) {
+pub(crate) fn set_sample_rate(services: u32) {
     ONE_IN.store(services, Ordering::Relaxed);
 }
 
 /// The engine observer that logs the traced changes of one core.
-pub(crate) struct Trail {
+pub(crate) struct ChangeTracer {
     core: CoreId,
-    lines: Seldom,
+    limiter: LogLimiter,
     /// Empty on a standalone node.
     pub(crate) labels: NodeLabels,
 }
 
 /// The optional log fields of one step.
 #[derive(Default)]
-struct Step<'a> {
+struct TraceFields<'a> {
     registration: Option<&'a RegisterId>,
     version: Option<DatumVersion>,
     connection: Option<ConnectId>,
@@ -55,18 +55,18 @@ struct Step<'a> {
     node: Option<NodeId>,
 }
 
-impl Observer for Trail {
+impl Observer for ChangeTracer {
     #[inline]
     fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
         if Self::is_on() {
-            self.session_hears(now, session, event);
+            self.trace_session_event(now, session, event);
         }
     }
 
     #[inline]
     fn on_data_event(&mut self, now: Now, _: &Data, event: &mut data::Event) -> bool {
         if Self::is_on() {
-            self.data_hears(now, event);
+            self.trace_data_event(now, event);
         }
         true
     }
@@ -74,18 +74,18 @@ impl Observer for Trail {
     #[inline]
     fn on_data_effect(&mut self, now: Now, effect: &mut data::Effect) -> bool {
         if Self::is_on() {
-            self.data_says(now, effect);
+            self.trace_data_effect(now, effect);
         }
         true
     }
 }
 
-impl Trail {
+impl ChangeTracer {
     pub(crate) fn new(core: CoreId) -> Self {
-        let lines = Seldom::new(limits::TRAIL_LINES_MAX, Duration::from_secs(1));
+        let limiter = LogLimiter::new(limits::CHANGE_TRACE_LINES_MAX, Duration::from_secs(1));
         Self {
             core,
-            lines,
+            limiter,
             labels: NodeLabels::default(),
         }
     }
@@ -97,94 +97,103 @@ impl Trail {
 
     /// Traces an event that the session is about to handle.
     #[cold]
-    fn session_hears(&self, now: Now, session: &mut Session, event: &session::Event) {
+    fn trace_session_event(&self, now: Now, session: &mut Session, event: &session::Event) {
         match event {
-            session::Event::Asked {
+            session::Event::Request {
                 connect_id,
-                request: Request::Publisher { declared, .. },
+                request: ClientRequest::Publisher { info, .. },
                 ..
             } => {
-                let step = Step {
-                    registration: Some(&declared.register_id),
+                let step = TraceFields {
+                    registration: Some(&info.register_id),
                     connection: Some(*connect_id),
-                    ..Step::default()
+                    ..TraceFields::default()
                 };
-                self.say(now, "published", &declared.data_info_id, step);
+                self.log(now, "published", &info.data_info_id, step);
             }
-            session::Event::FromNode { node, parcel } => {
-                if let Content::ToSession(message) = &parcel.content {
-                    self.says_version(now, "noticed", Some(*node), message);
+            session::Event::FromNode {
+                node,
+                message: peer_message,
+            } => {
+                if let PeerPayload::ToSession(message) = &peer_message.content {
+                    self.trace_notice(now, "noticed", Some(*node), message);
                 }
             }
             session::Event::Sent {
                 connect_id,
                 request_id,
-            } => self.says_push(now, "pushed", session, *connect_id, *request_id),
+            } => self.trace_push(now, "pushed", session, *connect_id, *request_id),
             session::Event::Acknowledged {
                 connect_id,
                 request_id,
                 ..
-            } => self.says_push(now, "acknowledged", session, *connect_id, *request_id),
+            } => self.trace_push(now, "acknowledged", session, *connect_id, *request_id),
             _ => {}
         }
     }
 
     /// Traces an event that the shard is about to handle.
     #[cold]
-    fn data_hears(&self, now: Now, event: &data::Event) {
+    fn trace_data_event(&self, now: Now, event: &data::Event) {
         let (node, message) = match event {
             data::Event::FromSession { session, message } => (session.node, message),
-            data::Event::FromNode { node, parcel } => match &parcel.content {
-                Content::ToData(message) => (*node, message),
+            data::Event::FromNode {
+                node,
+                message: peer_message,
+            } => match &peer_message.content {
+                PeerPayload::ToData(message) => (*node, message),
                 _ => return,
             },
             _ => return,
         };
         if let ToData::Put { publisher, .. } = message {
-            let step = Step {
+            let step = TraceFields {
                 registration: Some(&publisher.register_id),
                 node: Some(node),
-                ..Step::default()
+                ..TraceFields::default()
             };
-            self.say(now, "claimed", message.data_info_id(), step);
+            self.log(now, "claimed", message.data_info_id(), step);
         }
     }
 
     /// Traces a change notice from the shard to a session.
     #[cold]
-    fn data_says(&self, now: Now, effect: &data::Effect) {
+    fn trace_data_effect(&self, now: Now, effect: &data::Effect) {
         match effect {
             data::Effect::ToSession { session, message } => {
-                self.says_version(now, "changed", Some(session.node), message);
+                self.trace_notice(now, "changed", Some(session.node), message);
             }
-            data::Effect::ToNode { node, parcel } => {
-                if let Parcel {
-                    content: Content::ToSession(message),
+            data::Effect::ToNode {
+                node,
+                message: peer_message,
+            } => {
+                if let PeerMessage {
+                    content: PeerPayload::ToSession(message),
                     ..
-                } = &**parcel
+                } = &**peer_message
                 {
-                    self.says_version(now, "changed", Some(*node), message);
+                    self.trace_notice(now, "changed", Some(*node), message);
                 }
             }
             _ => {}
         }
     }
 
-    fn says_version(&self, now: Now, what: &str, node: Option<NodeId>, message: &ToSession) {
+    fn trace_notice(&self, now: Now, what: &str, node: Option<NodeId>, message: &ToSession) {
         if let ToSession::Notice {
             data_info_id, to, ..
         } = message
         {
-            let step = Step {
+            let step = TraceFields {
                 version: Some(*to),
                 node,
-                ..Step::default()
+                ..TraceFields::default()
             };
-            self.say(now, what, data_info_id, step);
+            self.log(now, what, data_info_id, step);
         }
     }
 
-    fn says_push(
+    fn trace_push(
         &self,
         now: Now,
         what: &str,
@@ -192,13 +201,13 @@ impl Trail {
         connection: ConnectId,
         request_id: u32,
     ) {
-        if let Some((data_info_id, version)) = session.shown_by(connection, request_id) {
-            let step = Step {
+        if let Some((data_info_id, version)) = session.pushed_version(connection, request_id) {
+            let step = TraceFields {
                 version: Some(version),
                 connection: Some(connection),
-                ..Step::default()
+                ..TraceFields::default()
             };
-            self.say(now, what, data_info_id, step);
+            self.log(now, what, data_info_id, step);
         }
     }
 
@@ -210,30 +219,30 @@ impl Trail {
         }
     }
 
-    fn say(&self, now: Now, step: &str, service: &DataInfoId, with: Step<'_>) {
-        if !is_followed(now, service, ONE_IN.load(Ordering::Relaxed)) {
+    fn log(&self, now: Now, step: &str, service: &DataInfoId, fields: TraceFields<'_>) {
+        if !is_sampled(now, service, ONE_IN.load(Ordering::Relaxed)) {
             return;
         }
-        let Some(untold) = self.lines.pass() else {
+        let Some(suppressed) = self.limiter.allow() else {
             return;
         };
         tracing::info!(
             target: "rollcall::trail",
-            step, %service, core = self.core.0, untold,
-            registration = with.registration.map(tracing::field::display),
-            version = with.version.map(DatumVersion::wire),
-            connection = with.connection.map(tracing::field::display),
-            node = with.node.map(|node| format!("{:016x}", node.0)),
-            peer = with.node.map(|node| self.label_of(node)),
+            step, %service, core = self.core.0, untold = suppressed,
+            registration = fields.registration.map(tracing::field::display),
+            version = fields.version.map(DatumVersion::wire),
+            connection = fields.connection.map(tracing::field::display),
+            node = fields.node.map(|node| format!("{:016x}", node.0)),
+            peer = fields.node.map(|node| self.label_of(node)),
             "change traced"
         );
     }
 }
 
 /// Whether the service is in the current sample. Each service is, once in `one_in` periods.
-fn is_followed(now: Now, service: &DataInfoId, one_in: u32) -> bool {
-    let term = now.wall_ms / TERM_MS;
-    let turn = service.ring_hash().wrapping_add(term);
+fn is_sampled(now: Now, service: &DataInfoId, one_in: u32) -> bool {
+    let period = now.wall_ms / SAMPLE_PERIOD_MS;
+    let turn = service.ring_hash().wrapping_add(period);
     turn.checked_rem(one_in.into()) == Some(0)
 }
 
@@ -245,27 +254,27 @@ mod tests {
 
     use super::*;
 
-    fn followed(at_ms: u64, one_in: u32) -> Vec<usize> {
+    fn sampled(at_ms: u64, one_in: u32) -> Vec<usize> {
         let now = Now {
             monotonic: Instant::default(),
             wall_ms: at_ms,
         };
         let is_it = |number: &usize| {
             let service = DataInfoId::new(&format!("service-{number}"), "", "");
-            is_followed(now, &service, one_in)
+            is_sampled(now, &service, one_in)
         };
         (0..10_000).filter(is_it).collect()
     }
 
     #[test]
-    fn one_in_so_many_services_is_followed_for_a_term_and_then_others() {
-        assert_eq!(followed(0, 0).len(), 0);
-        assert_eq!(followed(0, 1).len(), 10_000);
+    fn the_sample_rotates_through_all_services() {
+        assert_eq!(sampled(0, 0).len(), 0);
+        assert_eq!(sampled(0, 1).len(), 10_000);
 
-        let first = followed(0, 100);
+        let first = sampled(0, 100);
         assert!((60..140).contains(&first.len()), "{}", first.len());
-        assert_eq!(first, followed(TERM_MS - 1, 100));
-        let turns = (0..100).flat_map(|term| followed(term * TERM_MS, 100));
+        assert_eq!(first, sampled(SAMPLE_PERIOD_MS - 1, 100));
+        let turns = (0..100).flat_map(|period| sampled(period * SAMPLE_PERIOD_MS, 100));
         assert_eq!(turns.collect::<BTreeSet<_>>().len(), 10_000, "all have one");
     }
 }

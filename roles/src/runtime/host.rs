@@ -5,10 +5,10 @@
 use rollcall_core::limits;
 use rollcall_io::executor::available_cpus;
 use rollcall_io::net::TransportKind;
-use rollcall_io::probe::{self, Preference, Selection};
+use rollcall_io::probe::{self, RuntimePreference, RuntimeSelection};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config::{Config, Cores, NodeConfig, Runtime, Transport};
+use crate::config::{Config, Cores, NodeConfig, RuntimeSetting, TransportSetting};
 
 /// The file descriptors outside the cores: the control executor, HTTP listeners, the admin settings
 /// and the log.
@@ -28,7 +28,7 @@ const DESCRIPTORS_MIN: u64 = 1024;
 pub enum HostError {
     /// The configuration requires io_uring, and the host does not allow it.
     #[error("{0}; or set [node] runtime and transport to \"auto\" to run without it")]
-    IoUring(probe::HostError),
+    IoUring(probe::IoUringError),
     /// The configuration requires the ring transport, and the kernel lacks it.
     #[error("{0}; set [node] transport = \"auto\" to run without it")]
     RingTransport(String),
@@ -46,7 +46,7 @@ pub enum HostError {
 
 /// The host's resources. Limits are hard limits.
 #[derive(Clone, Debug)]
-struct Host {
+struct HostResources {
     descriptors: u64,
     /// The number of data cores that will run.
     cores: u64,
@@ -56,7 +56,7 @@ struct Host {
 /// the descriptors allow.
 pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     raise(Resource::Memlock);
-    let host = Host {
+    let host = HostResources {
         descriptors: raise(Resource::Nofile),
         cores: match config.node.cores {
             Cores::All => available_cpus().count() as u64,
@@ -66,11 +66,11 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     host.check()?;
     let room = host.connections();
     if room < config.session.connections_max {
-        let asked = config.session.connections_max;
+        let configured = config.session.connections_max;
         tracing::warn!(
             target: "rollcall::host",
             connections_max = room,
-            asked,
+            asked = configured,
             open_files = host.descriptors,
             "connections limited by open files; raise LimitNOFILE= or ulimit -n"
         );
@@ -81,11 +81,16 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
 
 /// Selects the runtime and the transport for this many data cores, and warns about a slower
 /// fallback.
-pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Selection, HostError> {
+pub(crate) fn select_runtime(
+    config: &NodeConfig,
+    cores: usize,
+) -> Result<RuntimeSelection, HostError> {
     let preference = match (config.runtime, config.transport) {
-        (Runtime::Epoll, _) => Preference::Epoll,
-        (Runtime::IoUring, _) | (Runtime::Auto, Transport::Ring) => Preference::IoUring,
-        (Runtime::Auto, _) => Preference::Auto,
+        (RuntimeSetting::Epoll, _) => RuntimePreference::Epoll,
+        (RuntimeSetting::IoUring, _) | (RuntimeSetting::Auto, TransportSetting::Ring) => {
+            RuntimePreference::IoUring
+        }
+        (RuntimeSetting::Auto, _) => RuntimePreference::Auto,
     };
     let mut selection = probe::select(preference, cores).map_err(HostError::IoUring)?;
     if let Some(reason) = &selection.fallback_reason {
@@ -98,12 +103,14 @@ pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Select
         );
     }
     match (config.transport, &selection.host.ring_refused) {
-        (Transport::Plain, _) => selection.host.transport = TransportKind::Plain,
-        (Transport::Ring, Some(reason)) => return Err(HostError::RingTransport(reason.clone())),
-        (Transport::Auto, Some(reason)) => {
+        (TransportSetting::Plain, _) => selection.host.transport = TransportKind::Plain,
+        (TransportSetting::Ring, Some(reason)) => {
+            return Err(HostError::RingTransport(reason.clone()));
+        }
+        (TransportSetting::Auto, Some(reason)) => {
             tracing::warn!(target: "rollcall::host", reason, "using the plain transport")
         }
-        (Transport::Auto | Transport::Ring, None) => {}
+        (TransportSetting::Auto | TransportSetting::Ring, None) => {}
     }
     Ok(selection)
 }
@@ -120,7 +127,7 @@ fn http_connections_of(descriptors: u64) -> u64 {
     usual.min(descriptors / 4 / HTTP_PORTS)
 }
 
-impl Host {
+impl HostResources {
     fn check(&self) -> Result<(), HostError> {
         let needed = DESCRIPTORS_MIN.max(2 * self.own_descriptors());
         if self.descriptors < needed {
@@ -169,33 +176,33 @@ fn raise(resource: Resource) -> u64 {
 mod tests {
     use super::*;
 
-    fn able() -> Host {
-        Host {
+    fn sufficient_host() -> HostResources {
+        HostResources {
             descriptors: 1024,
             cores: 2,
         }
     }
 
     #[test]
-    fn a_host_with_just_enough_is_taken() {
-        let host = able();
+    fn a_host_with_the_minimum_is_accepted() {
+        let host = sufficient_host();
 
         assert!(host.check().is_ok());
         assert_eq!(host.connections(), 1024 - 112 - 255 - 128);
     }
 
     #[test]
-    fn each_lack_is_told_with_what_to_do() {
-        let few_descriptors = Host {
+    fn each_error_includes_its_remedy() {
+        let few_descriptors = HostResources {
             descriptors: 1023,
-            ..able()
+            ..sufficient_host()
         };
-        let little_memory = probe::HostError::TooLittleLockedMemory {
+        let little_memory = probe::IoUringError::TooLittleLockedMemory {
             limit_bytes: 64 << 10,
             needed_bytes: 1 << 20,
         };
         let lacks = [
-            (HostError::IoUring(probe::HostError::KernelTooOld), "5.8"),
+            (HostError::IoUring(probe::IoUringError::KernelTooOld), "5.8"),
             (few_descriptors.check().expect_err("too few"), "LimitNOFILE"),
             (HostError::IoUring(little_memory), "LimitMEMLOCK"),
         ];
@@ -207,13 +214,13 @@ mod tests {
 
     #[test]
     fn clients_get_what_cores_and_http_leave() {
-        let host = Host {
+        let host = HostResources {
             descriptors: 20_000,
-            ..able()
+            ..sufficient_host()
         };
-        let many_cores = Host {
+        let many_cores = HostResources {
             cores: 64,
-            ..able()
+            ..sufficient_host()
         };
 
         assert_eq!(host.connections(), 20_000 - 112 - 768 - 256);

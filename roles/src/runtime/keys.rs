@@ -16,21 +16,21 @@ const FILE: &str = "access.root";
 
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
 /// standalone node generates and saves its own.
-pub(crate) fn root(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
-    if cluster.is_on() {
+pub(crate) fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
+    if cluster.is_enabled() {
         let secret = cluster.secret.as_ref();
         return Ok(secret.map(|secret| secret.hardened(cluster.name())));
     }
     let file = data.join(FILE);
     let text = match fs::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let drawn = random_bytes::<32>()
+            let generated = random_bytes::<32>()
                 .map(|byte| format!("{byte:02x}"))
                 .concat();
             let mut options = OpenOptions::new();
             let options = options.write(true).create_new(true).mode(0o600);
-            options.open(&file)?.write_all(drawn.as_bytes())?;
-            drawn.into_bytes()
+            options.open(&file)?.write_all(generated.as_bytes())?;
+            generated.into_bytes()
         }
         read => read?,
     };

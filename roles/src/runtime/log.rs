@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
-use rollcall_core::limits::LOG_LINES_WAITING_MAX;
+use rollcall_core::limits::LOG_QUEUE_LINES_MAX;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
@@ -21,14 +21,14 @@ use crate::runtime::change_trace;
 /// How long the process waits at exit for the last lines to be written.
 const FINISH_WAIT_MAX: Duration = Duration::from_secs(1);
 
-static QUEUE: OnceLock<SyncSender<Line>> = OnceLock::new();
+static QUEUE: OnceLock<SyncSender<LogQueueItem>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
-static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, Source)> = OnceLock::new();
+static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, LogConfigSource)> = OnceLock::new();
 
 /// Loads the log configuration for a reload.
-pub type Source = Box<dyn Fn() -> Result<LogConfig, String> + Send + Sync>;
+pub type LogConfigSource = Box<dyn Fn() -> Result<LogConfig, String> + Send + Sync>;
 
-enum Line {
+enum LogQueueItem {
     Text(Vec<u8>),
     /// The writer drops this sender after it has written all earlier lines.
     Finish(SyncSender<Infallible>),
@@ -36,25 +36,25 @@ enum Line {
 
 /// Starts logging for the rest of the process. Call it once. `source` provides the configuration on
 /// a reload.
-pub fn start(config: &LogConfig, source: Source) -> io::Result<()> {
-    let (queue, lines) = sync_channel(LOG_LINES_WAITING_MAX);
+pub fn start(config: &LogConfig, source: LogConfigSource) -> io::Result<()> {
+    let (queue, lines) = sync_channel(LOG_QUEUE_LINES_MAX);
     std::thread::Builder::new()
         .name("log".to_owned())
         .spawn(move || write_lines(&lines, io::stderr()))?;
-    change_trace::follow_one_in(config.follow_one_in);
+    change_trace::set_sample_rate(config.follow_one_in);
     QUEUE.set(queue.clone()).expect("logging is started once");
     let (filter, handle) = reload::Layer::new(config.filter.to_env_filter());
     FILTER
         .set((handle, source))
         .ok()
         .expect("logging is started once");
-    let subscriber = Registry::default().with(layer(config, filter, Lines(queue)));
+    let subscriber = Registry::default().with(layer(config, filter, LogQueueWriter(queue)));
     tracing::subscriber::set_global_default(subscriber).expect("logging is started once");
     Ok(())
 }
 
 /// Reloads the log configuration. Keeps the current one if that fails.
-pub fn read_again() {
+pub fn reload_config() {
     let Some((handle, source)) = FILTER.get() else {
         return;
     };
@@ -73,7 +73,7 @@ pub fn read_again() {
         follow_one_in,
         ..
     } = config;
-    change_trace::follow_one_in(follow_one_in);
+    change_trace::set_sample_rate(follow_one_in);
     let changed = handle.reload(filter.to_env_filter());
     match changed {
         Ok(()) => {
@@ -90,7 +90,7 @@ pub fn finish() {
     let Some(queue) = QUEUE.get() else { return };
     let deadline = Instant::now() + FINISH_WAIT_MAX;
     let (written, wait) = sync_channel(0);
-    let mut finish = Line::Finish(written);
+    let mut finish = LogQueueItem::Finish(written);
     while let Err(TrySendError::Full(again)) = queue.try_send(finish) {
         if Instant::now() > deadline {
             return;
@@ -110,7 +110,7 @@ pub fn dropped_lines() -> u64 {
 fn layer(
     config: &LogConfig,
     filter: impl Filter<Registry> + Send + Sync + 'static,
-    lines: Lines,
+    lines: LogQueueWriter,
 ) -> Box<dyn Layer<Registry> + Send + Sync> {
     let terminal = io::stderr().is_terminal();
     let human = match config.format {
@@ -138,9 +138,9 @@ fn layer(
 
 /// The sending end of the queue. Each write is one line.
 #[derive(Clone)]
-struct Lines(SyncSender<Line>);
+struct LogQueueWriter(SyncSender<LogQueueItem>);
 
-impl<'a> MakeWriter<'a> for Lines {
+impl<'a> MakeWriter<'a> for LogQueueWriter {
     type Writer = Self;
 
     fn make_writer(&'a self) -> Self {
@@ -148,9 +148,9 @@ impl<'a> MakeWriter<'a> for Lines {
     }
 }
 
-impl Write for Lines {
+impl Write for LogQueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.0.try_send(Line::Text(line.to_vec())).is_err() {
+        if self.0.try_send(LogQueueItem::Text(line.to_vec())).is_err() {
             DROPPED.fetch_add(1, Ordering::Relaxed);
         }
         Ok(line.len())
@@ -161,20 +161,20 @@ impl Write for Lines {
     }
 }
 
-fn write_lines(lines: &Receiver<Line>, mut out: impl Write) {
-    let mut told = 0;
+fn write_lines(lines: &Receiver<LogQueueItem>, mut out: impl Write) {
+    let mut reported = 0;
     for line in lines {
         match line {
             // There is nowhere to report a failed write to standard error.
-            Line::Text(text) => drop(out.write_all(&text)),
-            Line::Finish(written) => drop(written),
+            LogQueueItem::Text(text) => drop(out.write_all(&text)),
+            LogQueueItem::Finish(written) => drop(written),
         }
         let dropped = dropped_lines();
-        if dropped > told {
+        if dropped > reported {
             // This goes through the queue to get the log's format. There is room, because a line
             // was just removed.
-            tracing::warn!(target: "rollcall::log", lines = dropped - told, "log lines dropped");
-            told = dropped;
+            tracing::warn!(target: "rollcall::log", lines = dropped - reported, "log lines dropped");
+            reported = dropped;
         }
     }
 }
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_reader_that_does_not_read_costs_lines_and_no_time() {
         let (queue, _unread) = sync_channel(2);
-        let mut lines = Lines(queue);
+        let mut lines = LogQueueWriter(queue);
         let before = dropped_lines();
 
         for _ in 0..5 {
@@ -205,7 +205,11 @@ mod tests {
             ..crate::config::Config::default().log
         };
         let subscriber = Registry::default()
-            .with(layer(&config, config.filter.to_env_filter(), Lines(queue)))
+            .with(layer(
+                &config,
+                config.filter.to_env_filter(),
+                LogQueueWriter(queue),
+            ))
             .with(LevelFilter::INFO);
 
         tracing::subscriber::with_default(subscriber, || {
@@ -219,7 +223,7 @@ mod tests {
         });
 
         let lines: Vec<_> = written.try_iter().collect();
-        let [Line::Text(line)] = &lines[..] else {
+        let [LogQueueItem::Text(line)] = &lines[..] else {
             panic!("one line, not {}", lines.len())
         };
         let line: serde_json::Value = serde_json::from_slice(line).expect("JSON");

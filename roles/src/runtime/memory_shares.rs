@@ -7,18 +7,18 @@ use crate::config::Config;
 
 /// The limit for each use, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct MemoryShares {
     /// The registrations of clients, for all cores together.
     pub(crate) registered: usize,
     /// The unsent output of one core's connections.
-    pub(crate) owed: usize,
+    pub(crate) unsent: usize,
     /// The partially received frames of one core.
     pub(crate) partial: usize,
     /// The encoded lists that one core caches.
     pub(crate) bodies: usize,
 }
 
-impl Shares {
+impl MemoryShares {
     /// `memory` is the host's memory, if it is known. Registrations get a quarter unless the
     /// configuration sets their limit. Pushes and data that clients are replacing take as much
     /// again.
@@ -27,22 +27,22 @@ impl Shares {
         let of_core = |part: usize| memory / part / cores;
         // Nodes replicate each other's publishers, so on average a node stores this multiple of its
         // own.
-        let kept = if config.cluster.is_on() {
+        let replication_factor = if config.cluster.is_enabled() {
             1 + usize::from(config.cluster.copies)
         } else {
             1
         };
         let registered = match config.session.published_bytes_max {
-            0 => memory / 4 / kept,
+            0 => memory / 4 / replication_factor,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
         // A client that keeps reading can receive a list of any allowed size, even above a core's
         // share. The cores share the list's memory.
-        let one_list = config.session.list_bytes_max as usize + limits::OWED_BYTES_CUT;
+        let one_list = config.session.list_bytes_max as usize + limits::SEND_QUEUE_CLOSE_BYTES;
         Self {
             registered,
-            owed: of_core(4)
-                .min(limits::OWED_BYTES_PER_CORE_MAX)
+            unsent: of_core(4)
+                .min(limits::SEND_QUEUE_BYTES_PER_CORE_MAX)
                 .max(one_list),
             partial: of_core(16).clamp(
                 2 * limits::FRAME_BYTES_MAX,
@@ -62,38 +62,38 @@ mod tests {
 
     #[test]
     fn a_large_host_has_the_usual_bounds() {
-        let shares = Shares::new(&Config::default(), Some(256 * GIB), 16);
+        let shares = MemoryShares::new(&Config::default(), Some(256 * GIB), 16);
 
-        let expected = Shares {
+        let expected = MemoryShares {
             registered: 64 << 30,
-            owed: limits::OWED_BYTES_PER_CORE_MAX,
+            unsent: limits::SEND_QUEUE_BYTES_PER_CORE_MAX,
             partial: limits::PARTIAL_BYTES_PER_CORE_MAX,
             bodies: limits::BODY_CACHE_BYTES_MAX,
         };
         assert_eq!(shares, expected);
         assert_eq!(
-            Shares::new(&Config::default(), None, 16).owed,
-            expected.owed
+            MemoryShares::new(&Config::default(), None, 16).unsent,
+            expected.unsent
         );
     }
 
     #[test]
-    fn among_others_a_node_leaves_room_for_their_copies() {
+    fn a_cluster_node_leaves_room_for_replicas() {
         let mut config = Config::default();
-        let alone = Shares::new(&config, Some(16 * GIB), 1).registered;
+        let alone = MemoryShares::new(&config, Some(16 * GIB), 1).registered;
         config.cluster.meta = vec!["10.0.0.1".parse().expect("an address")];
 
-        let among_others = Shares::new(&config, Some(16 * GIB), 1).registered;
+        let among_others = MemoryShares::new(&config, Some(16 * GIB), 1).registered;
 
         assert_eq!(among_others, alone / 4);
     }
 
     #[test]
     fn a_small_host_with_many_cores_holds_one_allowed_list_and_little_else() {
-        let shares = Shares::new(&Config::default(), Some(2 * GIB), 16);
+        let shares = MemoryShares::new(&Config::default(), Some(2 * GIB), 16);
 
-        assert!(shares.registered >= 4 * limits::LIST_BYTES);
-        assert!(shares.owed >= limits::LIST_BYTES && shares.owed < 100 * MIB);
+        assert!(shares.registered >= 4 * limits::LIST_BYTES_DEFAULT);
+        assert!(shares.unsent >= limits::LIST_BYTES_DEFAULT && shares.unsent < 100 * MIB);
         assert_eq!((shares.partial, shares.bodies), (16 * MIB, 8 * MIB));
     }
 }

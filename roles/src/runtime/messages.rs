@@ -5,24 +5,24 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::peer_message::Parcel;
-use rollcall_core::cluster::slots::Table;
+use rollcall_core::cluster::peer_message::PeerMessage;
+use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
-use rollcall_core::protocol::dns::{Found, Sought};
+use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::Form;
-use rollcall_core::query::{Answer, Order, Query};
-use rollcall_core::session::lane::Lane;
+use rollcall_core::query::{AdminCommand, Query, QueryResult};
+use rollcall_core::session::lane::CoreMessage;
 use serde::{Deserialize, Serialize};
 
 /// A message between two executors.
 #[derive(Debug)]
-pub(crate) enum Message {
+pub(crate) enum MeshMessage {
     /// Between data cores: a message from one session to another.
-    Lane(Lane),
+    Session(CoreMessage),
     /// Between data cores: a peer's message about a slot of the receiving core.
-    FromNode(NodeId, Box<Parcel>),
+    FromNode(NodeId, Box<PeerMessage>),
     /// Between data cores: this peer reconnected, so its earlier messages may be lost.
     Linked(NodeId),
     /// From the control executor to a data core.
@@ -37,11 +37,11 @@ pub(crate) struct Ticket(pub(crate) u64);
 
 /// The slot table and the peers that a core exchanges slot messages with.
 #[derive(Debug)]
-pub(crate) struct Neighbours {
+pub(crate) struct ClusterTopology {
     /// The slot table.
-    pub(crate) table: Arc<Table>,
+    pub(crate) table: Arc<SlotTable>,
     /// The id, address and incarnation of each other node.
-    pub(crate) others: Vec<(NodeId, Box<str>, u64)>,
+    pub(crate) peers: Vec<(NodeId, Box<str>, u64)>,
     /// This node's incarnation in the member list.
     pub(crate) incarnation: u64,
     /// The labels of all nodes, including this one.
@@ -55,39 +55,39 @@ pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
 #[derive(Debug)]
 pub(crate) enum ToCore {
     /// Answer an admin query.
-    Ask(Ticket, Query),
+    Query(Ticket, Query),
     /// Apply a command to the admin settings.
     Apply(Ticket, MetaCommand),
     /// Replace the admin settings.
     Replace(Box<MetaState>),
     /// Install a new slot table and peer list.
-    Follow(Arc<Neighbours>),
+    Topology(Arc<ClusterTopology>),
     /// Execute a one-time admin command.
-    Order(Ticket, Order),
+    Command(Ticket, AdminCommand),
     /// Stop accepting clients, and close all connections within this time.
     Drain(Duration),
     /// Move some clients to other nodes.
-    SendAway(Departure),
+    MoveClients(ClientMove),
     /// The response to the core's request with this number; `None` if it failed.
-    Told(u32, Option<AskResponse>),
+    Response(u32, Option<ControlResponse>),
     /// Execute a Nacos request that a peer forwarded.
-    Visit(Ticket, Visit),
+    Forwarded(Ticket, ForwardedRequest),
     /// Seal the journal and exit.
     Stop,
 }
 
 /// A request to move clients to another node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Departure {
+pub struct ClientMove {
     /// The clients to move.
-    pub who: Leaving,
+    pub clients: ClientsToMove,
     /// The target node as `host:port`. Clients that cannot be redirected pick a node themselves.
     pub to: Option<Arc<str>>,
 }
 
 /// Selects the clients to move.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Leaving {
+pub enum ClientsToMove {
     /// A fraction of all clients, oldest connection first.
     Part {
         /// The fraction, from 0 to 1.
@@ -102,11 +102,12 @@ pub enum Leaving {
 /// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the
 /// node that tracks those heartbeats, so the field order is part of the peer protocol.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Visit {
+pub(crate) struct ForwardedRequest {
     /// The HTTP method.
     pub(crate) method: String,
     /// The end of the request path.
-    pub(crate) what: String,
+    #[serde(rename = "what")]
+    pub(crate) endpoint: String,
     /// The request parameters.
     pub(crate) form: Form,
     /// The client's address.
@@ -115,13 +116,13 @@ pub(crate) struct Visit {
 
 /// A client request that a core cannot serve alone.
 #[derive(Debug)]
-pub(crate) enum Ask {
+pub(crate) enum ControlRequest {
     /// List the names of all services in this service's group, across the cluster.
     Services(DataInfoId),
     /// Resolve DNS names to services, across the cluster.
-    Named(Vec<Sought>),
+    Resolve(Vec<NameSearch>),
     /// Forward a Nacos request to this node.
-    Visit(NodeId, Visit),
+    Forward(NodeId, ForwardedRequest),
     /// Store a persistent instance for the client at this address, or remove it if the value is
     /// `None`.
     Store(IpAddr, DataInfoId, Option<Arc<str>>),
@@ -129,13 +130,13 @@ pub(crate) enum Ask {
 
 /// The response to the [`ControlRequest`] variant of the same name.
 #[derive(Debug)]
-pub(crate) enum AskResponse {
+pub(crate) enum ControlResponse {
     /// Service names in sorted order.
     Services(Vec<String>),
     /// One result for each name in the request.
-    Named(Vec<Found>),
+    Resolve(Vec<NameMatch>),
     /// The peer's response as it arrived on the link.
-    Visit(Vec<u8>),
+    Forward(Vec<u8>),
     /// Whether the change was committed, or why not.
     Store(Result<(), String>),
 }
@@ -144,18 +145,18 @@ pub(crate) enum AskResponse {
 #[derive(Debug)]
 pub(crate) enum ToControl {
     /// The answer to an admin query.
-    Answered(Ticket, Answer),
+    QueryResponse(Ticket, QueryResult),
     /// A command was executed. The number counts the affected connections, plus the affected
     /// publishers that await a reconnect.
     Done(Ticket, u64),
     /// Why the core is degraded; `None` if it is healthy.
-    Trouble(CoreId, Option<String>),
+    Health(CoreId, Option<String>),
     /// A slot owner's progress report.
     Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.
-    Asked(CoreId, u32, Ask),
+    Request(CoreId, u32, ControlRequest),
     /// The JSON response to a forwarded Nacos request.
-    Visited(Ticket, Vec<u8>),
+    ForwardedResponse(Ticket, Vec<u8>),
     /// The core has no client connections left.
     Drained,
 }

@@ -12,13 +12,13 @@ use sd_notify::NotifyState;
 
 /// Reports that all listeners accept connections. `systemctl status` shows `status`.
 pub fn ready(status: &str) {
-    tell(&[NotifyState::Ready, NotifyState::Status(status)]);
+    notify(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
 /// Reports that startup continues, and extends its timeout.
 pub fn still_starting(status: &str, extended_by: Duration) {
     let micros = u32::try_from(extended_by.as_micros()).unwrap_or(u32::MAX);
-    tell(&[
+    notify(&[
         NotifyState::Status(status),
         NotifyState::ExtendTimeoutUsec(micros),
     ]);
@@ -26,7 +26,7 @@ pub fn still_starting(status: &str, extended_by: Duration) {
 
 /// Reports that the node is draining its clients and will stop.
 pub fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify(&[NotifyState::Stopping]);
 }
 
 /// How often to call [`still_alive`]: half the watchdog timeout. `None` without a watchdog.
@@ -36,10 +36,10 @@ pub fn watchdog_interval() -> Option<Duration> {
 
 /// Feeds the watchdog. Call it only if every core has replied since the last call.
 pub fn still_alive() {
-    tell(&[NotifyState::Watchdog]);
+    notify(&[NotifyState::Watchdog]);
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify(state: &[NotifyState<'_>]) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else {
         return;
     };

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::tls::{Credentials, LinkTls, PortTls, Protocol, Unusable};
+use rollcall_io::tls::{AlpnProtocol, LinkTls, PortTls, TlsCredentials, TlsFileError};
 
-use crate::config::{Demand, TlsConfig};
+use crate::config::{TlsConfig, TlsMode};
 
 /// How often the files are checked for changes. SIGHUP reloads them at once.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A certificate that expires within this many days is reported as a problem.
 const RENEW_BEFORE_DAYS: u64 = 14;
 /// The seconds in a day.
@@ -19,15 +19,15 @@ const DAY: u64 = 24 * 60 * 60;
 
 /// The node's credentials and the TLS mode of each port.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls {
-    credentials: Option<Arc<Credentials>>,
+pub(crate) struct NodeTls {
+    credentials: Option<Arc<TlsCredentials>>,
     config: TlsConfig,
 }
 
-impl Tls {
+impl NodeTls {
     /// Reads the files that the configuration names.
-    pub(crate) fn read(config: &TlsConfig) -> Result<Self, Unusable> {
-        let credentials = config.files().map(Credentials::read).transpose()?;
+    pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+        let credentials = config.files().map(TlsCredentials::read).transpose()?;
         Ok(Self {
             credentials,
             config: config.clone(),
@@ -36,51 +36,51 @@ impl Tls {
 
     /// TLS for Bolt clients.
     pub(crate) fn bolt(&self) -> Option<PortTls> {
-        self.port(Protocol::Bolt, self.config.bolt)
+        self.port(AlpnProtocol::Bolt, self.config.bolt)
     }
 
     /// TLS for discovery, the admin API and metrics.
     pub(crate) fn http(&self) -> Option<PortTls> {
-        self.port(Protocol::Http, self.config.http)
+        self.port(AlpnProtocol::Http, self.config.http)
     }
 
     /// TLS for Nacos gRPC clients.
     pub(crate) fn nacos_grpc(&self) -> Option<PortTls> {
-        self.port(Protocol::Grpc, self.config.nacos)
+        self.port(AlpnProtocol::Grpc, self.config.nacos)
     }
 
     /// TLS for Nacos HTTP clients.
     pub(crate) fn nacos_http(&self) -> Option<PortTls> {
-        self.port(Protocol::Http, self.config.nacos)
+        self.port(AlpnProtocol::Http, self.config.nacos)
     }
 
     /// TLS for peer links.
     pub(crate) fn links(&self) -> Option<LinkTls> {
         let credentials = Arc::clone(self.credentials.as_ref()?);
-        (self.config.links != Demand::Off).then_some(LinkTls {
+        (self.config.links != TlsMode::Off).then_some(LinkTls {
             credentials,
-            is_required: self.config.links == Demand::Require,
+            is_required: self.config.links == TlsMode::Require,
         })
     }
 
-    fn port(&self, protocol: Protocol, demand: Demand) -> Option<PortTls> {
+    fn port(&self, protocol: AlpnProtocol, demand: TlsMode) -> Option<PortTls> {
         let credentials = Arc::clone(self.credentials.as_ref()?);
-        (demand != Demand::Off).then_some(PortTls {
+        (demand != TlsMode::Off).then_some(PortTls {
             credentials,
             protocol,
-            is_required: demand == Demand::Require,
+            is_required: demand == TlsMode::Require,
         })
     }
 
     /// The certificate's expiry in milliseconds since the Unix epoch, if there is a certificate.
-    pub(crate) fn ends_ms(&self) -> Option<u64> {
+    pub(crate) fn expires_at_ms(&self) -> Option<u64> {
         let credentials = self.credentials.as_ref()?;
-        Some(credentials.ends_ms())
+        Some(credentials.expires_ms())
     }
 
     /// A warning if the certificate has expired or expires soon.
-    pub(crate) fn trouble(&self) -> Option<String> {
-        let left_ms = self.ends_ms()?.saturating_sub(Clock::now().wall_ms);
+    pub(crate) fn expiry_warning(&self) -> Option<String> {
+        let left_ms = self.expires_at_ms()?.saturating_sub(Clock::now().wall_ms);
         let days = Duration::from_millis(left_ms).as_secs() / DAY;
         let when = match left_ms {
             0 => "has expired, so clients reject it".to_owned(),
@@ -93,11 +93,11 @@ impl Tls {
     }
 
     /// Reloads the files. Existing connections are not affected.
-    pub(crate) fn read_again(&self) {
+    pub(crate) fn reload(&self) {
         let Some(credentials) = &self.credentials else {
             return;
         };
-        match credentials.read_again() {
+        match credentials.reload() {
             Ok(()) => tracing::info!(target: "rollcall::tls", "TLS files reloaded"),
             Err(error) => {
                 tracing::error!(target: "rollcall::tls", %error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
@@ -110,22 +110,22 @@ impl Tls {
         let Some(credentials) = &self.credentials else {
             return;
         };
-        let mut known = credentials.written_at();
-        let mut told = None;
+        let mut last_written = credentials.modified_at();
+        let mut logged = None;
         loop {
-            rt::sleep(LOOK_EVERY).await;
-            let written = credentials.written_at();
-            if written != known {
-                known = written;
-                self.read_again();
+            rt::sleep(POLL_INTERVAL).await;
+            let written = credentials.modified_at();
+            if written != last_written {
+                last_written = written;
+                self.reload();
             }
-            let trouble = self.trouble();
-            if trouble != told
-                && let Some(trouble) = &trouble
+            let warning = self.expiry_warning();
+            if warning != logged
+                && let Some(warning) = &warning
             {
-                tracing::warn!(target: "rollcall::tls", "{trouble}");
+                tracing::warn!(target: "rollcall::tls", "{warning}");
             }
-            told = trouble;
+            logged = warning;
         }
     }
 }

@@ -8,18 +8,18 @@ use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::auth::Keys;
+use rollcall_core::auth::AccessKeys;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{CoreId, Name};
-use rollcall_core::protocol::nacos::{Worlds, response};
+use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::Session;
 use rollcall_core::support::tables::Seed;
-use rollcall_io::executor::{Ringer, rt};
-use rollcall_io::http::{HttpListener, HttpServer, Passage};
-use rollcall_io::net::{Admission, EndedBy, Settings, TransportKind};
+use rollcall_io::executor::{WakeHandle, rt};
+use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
+use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
 
 use super::gateway::{Gateway, GatewayOptions};
 use super::http::HttpApi;
@@ -32,15 +32,15 @@ pub(crate) struct ApiOptions {
     /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,
     /// Which publishers are visible across protocols.
-    pub(crate) worlds: Worlds,
+    pub(crate) visibility: Visibility,
     /// The client addresses whose Nacos requests are logged.
-    pub(crate) traced: Arc<[IpAddr]>,
+    pub(crate) traced_clients: Arc<[IpAddr]>,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
-    pub(crate) operators_port: u16,
+    pub(crate) admin_port: u16,
     /// The root secret from which the secrets of access keys are derived.
     pub(crate) root: Option<Secret>,
     /// Whether every request needs an access key.
-    pub(crate) demands_keys: bool,
+    pub(crate) requires_keys: bool,
 }
 
 /// The listeners of one core for Nacos and `/v1` clients.
@@ -52,7 +52,7 @@ pub(crate) struct ApiListeners {
     pub(crate) http: Vec<HttpListener>,
     /// Receives the connections that request `/v1` paths on the admin port. It is on the same core
     /// as `http`.
-    pub(crate) from_operators: Option<Passage>,
+    pub(crate) from_admin_port: Option<HandoffChannel>,
 }
 
 /// The gateway, the Nacos front end and the `/v1` API of one core.
@@ -70,29 +70,29 @@ impl ClientApis {
     /// Creates the front ends without listeners. They wake the worker through `ringer`.
     pub(crate) fn new(
         core: CoreId,
-        ringer: Ringer,
+        wake_handle: WakeHandle,
         seed: Seed,
         options: ApiOptions,
         admission: Arc<Admission>,
     ) -> Rc<Self> {
-        let keys = if options.demands_keys {
-            Keys::demanded(options.root)
+        let keys = if options.requires_keys {
+            AccessKeys::required(options.root)
         } else {
-            Keys::new(options.root)
+            AccessKeys::new(options.root)
         };
         let gateway_options = GatewayOptions {
             zone: options.zone,
-            worlds: options.worlds,
+            visibility: options.visibility,
             keys,
             admission,
         };
-        let gateway = Rc::new(Gateway::new(core, ringer, seed, gateway_options));
+        let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
         Rc::new(Self {
-            nacos: Rc::new(Nacos::new(Rc::clone(&gateway), options.traced)),
+            nacos: Rc::new(Nacos::new(Rc::clone(&gateway), options.traced_clients)),
             http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
             gateway,
             http_server: RefCell::default(),
-            admin_port: options.operators_port,
+            admin_port: options.admin_port,
             swept_at: Cell::default(),
         })
     }
@@ -102,15 +102,15 @@ impl ClientApis {
         &self,
         listeners: ApiListeners,
         transport: TransportKind,
-        settings: Settings,
+        settings: NetOptions,
     ) -> std::io::Result<()> {
         let ApiListeners {
             grpc,
             http,
-            from_operators,
+            from_admin_port,
         } = listeners;
-        let has_none = grpc.is_empty() && http.is_empty();
-        if let Some(from_operators) = from_operators {
+        let has_no_listeners = grpc.is_empty() && http.is_empty();
+        if let Some(from_admin_port) = from_admin_port {
             let port = HttpPort {
                 gateway: Rc::clone(&self.gateway),
                 nacos: Rc::clone(&self.nacos),
@@ -118,9 +118,9 @@ impl ClientApis {
                 admin_port: self.admin_port,
             };
             self.http_server
-                .replace(Some(port.start(http, from_operators)?));
+                .replace(Some(port.start(http, from_admin_port)?));
         }
-        if has_none {
+        if has_no_listeners {
             return Ok(());
         }
         self.nacos.serve_grpc(grpc, transport, settings)
@@ -132,45 +132,45 @@ impl ClientApis {
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {
                 // Clients whose requests are cut off retry on another node.
-                let _ = server.stop(limits::NACOS_LIST_MAX).await;
+                let _ = server.stop(limits::NACOS_LIST_TIMEOUT).await;
             });
         }
     }
 
     /// Whether nothing is queued for the worker.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.gateway.is_quiet() && !self.nacos.has_renewed()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.gateway.is_idle() && !self.nacos.has_refreshes()
     }
 
     /// Returns whether the core may sleep. If it may, any further client input wakes it.
     pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
-        self.is_quiet() && self.nacos.prepare_sleep(now, deadline)
+        self.is_idle() && self.nacos.prepare_sleep(now, deadline)
     }
 
     /// Applies an effect of the session to a gateway connection.
-    pub(crate) fn perform(&self, effect: ClientEffect, session: &mut Session) {
+    pub(crate) fn apply_effect(&self, effect: ClientEffect, session: &mut Session) {
         let Some(connection) = self.gateway.find(effect.connect_id()) else {
             return;
         };
         match effect {
             ClientEffect::Answer {
                 reply_to, answer, ..
-            } => connection.answered(reply_to.request_id, answer),
+            } => connection.on_response(reply_to.request_id, answer),
             ClientEffect::Push { request_id, .. } => {
                 if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
                     self.nacos.push(&connection, request_id, push);
                 }
             }
-            ClientEffect::Resume(_) => self.gateway.list(connection),
-            ClientEffect::Close(_) => connection.line.cut(EndedBy::Operator),
+            ClientEffect::Resume(_) => self.gateway.schedule(connection),
+            ClientEffect::Close(_) => connection.outbox.close(SocketEndedBy::Operator),
         }
     }
 
     /// Runs the periodic sweep if it is due: heartbeat and lease expiry, health checks and liveness
     /// probes.
-    pub(crate) fn look(&self, now: Instant) {
+    pub(crate) fn sweep(&self, now: Instant) {
         if self.gateway.connections() == 0
-            || now.since(self.swept_at.get()) < limits::NACOS_LOOK_EVERY
+            || now.since(self.swept_at.get()) < limits::NACOS_IDLE_CHECK_INTERVAL
         {
             return;
         }
@@ -178,18 +178,18 @@ impl ClientApis {
         self.nacos.sweep(now);
         self.http.sweep(now);
         // Last, because the sweeps above mark the connections of connectionless clients as active.
-        self.gateway.check_liveness(now, response::detect);
+        self.gateway.check_liveness(now, response::liveness_probe);
     }
 
     /// When the next sweep is due.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let has_some = self.gateway.connections() > 0;
-        has_some.then(|| self.swept_at.get() + limits::NACOS_LOOK_EVERY)
+        let has_connections = self.gateway.connections() > 0;
+        has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL)
     }
 
     /// Restarts all idle timers after a stall of this core.
-    pub(crate) fn stood_still(&self, now: Now) {
-        self.nacos.stood_still(now);
-        self.gateway.stood_still(now.monotonic);
+    pub(crate) fn on_stall(&self, now: Now) {
+        self.nacos.on_stall(now);
+        self.gateway.on_stall(now.monotonic);
     }
 }

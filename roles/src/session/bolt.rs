@@ -15,19 +15,21 @@ use rollcall_core::protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
 };
 use rollcall_core::session::answer::ReplyTo;
-use rollcall_core::session::request::Request;
-use rollcall_core::session::{self, Event, Refused};
+use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::{self, Event, RefusedRegistration};
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
-use rollcall_io::net::{EndedBy, Flow, FrameLen, Framing, Net, Outgoing, Reason, Service};
-use rollcall_io::seldom::Seldom;
-use rollcall_io::tls::Shown;
+use rollcall_io::net::{
+    CloseReason, Flow, FrameLen, FrameService, Framing, Net, Outgoing, SocketEndedBy,
+};
+use rollcall_io::seldom::LogLimiter;
+use rollcall_io::tls::PeerCertificate;
 
-use crate::runtime::change_trace::Trail;
-use crate::session::bolt::cancel::MayCancel;
-use crate::session::bolt::refusal_log::Complaints;
+use crate::runtime::change_trace::ChangeTracer;
+use crate::session::bolt::cancel::CancelPolicy;
+use crate::session::bolt::refusal_log::RefusalLog;
 use crate::session::connections::ConnectionListener;
-use crate::session::permissions::Rights;
+use crate::session::permissions::BoltPermissions;
 
 /// The framing of Bolt connections.
 #[derive(Debug)]
@@ -45,20 +47,20 @@ impl Framing for Bolt {
 }
 
 /// Owns a core's engine and feeds it the events of client connections.
-pub(crate) struct Roles {
-    pub(crate) engine: Engine<Trail>,
+pub(crate) struct ClientHandler {
+    pub(crate) engine: Engine<ChangeTracer>,
     pub(crate) stats: Stats,
     names: Interner,
     /// The zone of registrations that name none.
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
-    complaints: Complaints,
-    may_cancel: MayCancel,
-    refused_cancels: Seldom,
-    pub(crate) rights: Rights,
+    refusal_log: RefusalLog,
+    cancel_policy: CancelPolicy,
+    refused_cancels: LogLimiter,
+    pub(crate) permissions: BoltPermissions,
 }
 
-impl Service<Bolt> for Roles {
+impl FrameService<Bolt> for ClientHandler {
     fn opened(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
         for listener in &mut self.listeners {
             listener.connected(connect_id, peer, local);
@@ -72,18 +74,19 @@ impl Service<Bolt> for Roles {
         });
     }
 
-    fn introduced(&mut self, connect_id: ConnectId, shown: &Shown) {
-        self.rights.introduce(connect_id, &shown.name);
+    fn on_certificate(&mut self, connect_id: ConnectId, certificate: &PeerCertificate) {
+        self.permissions
+            .on_certificate(connect_id, &certificate.name);
     }
 
     fn frame(&mut self, connect_id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
         self.stats.frames_received += 1;
         match bolt::decode(bytes) {
-            Ok(Decoded::Frame { frame, .. }) => self.route(connect_id, &frame, out),
-            Ok(Decoded::Incomplete { .. }) => Flow::Close(EndedBy::Us(Reason::BadFrame)),
+            Ok(Decoded::Frame { frame, .. }) => self.on_frame(connect_id, &frame, out),
+            Ok(Decoded::Incomplete { .. }) => Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame)),
             Err(error) => {
                 self.bad_frame(connect_id, &error, out);
-                Flow::Close(EndedBy::Us(Reason::BadFrame))
+                Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame))
             }
         }
     }
@@ -105,8 +108,8 @@ impl Service<Bolt> for Roles {
         let Some(peer) = self.engine.session().peer(connect_id) else {
             return;
         };
-        if let Some(untold) = self.complain(peer.ip(), "", "frame") {
-            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, %error, untold, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
+        if let Some(suppressed) = self.should_log(peer.ip(), "", "frame") {
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, %error, untold = suppressed, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
         }
     }
 
@@ -121,37 +124,39 @@ impl Service<Bolt> for Roles {
         self.engine.enqueue(Event::Writable(connect_id));
     }
 
-    fn closed(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
-        self.count_closed(ended_by);
-        self.rights.forget(connect_id);
+    fn closed(&mut self, connect_id: ConnectId, closed_by: SocketEndedBy) {
+        self.count_closed(closed_by);
+        self.permissions.on_closed(connect_id);
         for listener in &mut self.listeners {
-            listener.disconnected(connect_id, ended_by);
+            listener.disconnected(connect_id, closed_by);
         }
-        let ended_by = match ended_by {
-            EndedBy::Peer => session::EndedBy::Peer,
-            EndedBy::Silent => session::EndedBy::Silence,
+        let closed_by = match closed_by {
+            SocketEndedBy::Peer => session::ClosedBy::Client,
+            SocketEndedBy::Silent => session::ClosedBy::IdleTimeout,
             // The client may not publish again, so its publishers get no grace period.
-            EndedBy::Us(Reason::NoRight) => session::EndedBy::Peer,
+            SocketEndedBy::Us(CloseReason::PermissionRevoked) => session::ClosedBy::Client,
             // An operator closes a connection to make the client reconnect, so its publishers get a
             // grace period. So do those of a client that left during a stall of this core, which
             // may have been the cause.
-            EndedBy::Operator | EndedBy::Us(_) | EndedBy::PeerUnheard => session::EndedBy::Us,
+            SocketEndedBy::Operator | SocketEndedBy::Us(_) | SocketEndedBy::PeerDuringStall => {
+                session::ClosedBy::Server
+            }
         };
         self.engine.enqueue(Event::Closed {
             connect_id,
-            ended_by,
+            closed_by,
         });
     }
 }
 
-impl Roles {
+impl ClientHandler {
     pub(crate) fn new(
-        engine: Engine<Trail>,
+        engine: Engine<ChangeTracer>,
         names: Interner,
         stats: Stats,
         listeners: Vec<Box<dyn ConnectionListener>>,
         zone: Name,
-        may_cancel: MayCancel,
+        cancel_policy: CancelPolicy,
     ) -> Self {
         Self {
             engine,
@@ -159,23 +164,23 @@ impl Roles {
             names,
             zone,
             listeners,
-            complaints: Complaints::default(),
-            may_cancel,
-            refused_cancels: MayCancel::refusals(),
-            rights: Rights::default(),
+            refusal_log: RefusalLog::default(),
+            cancel_policy,
+            refused_cancels: CancelPolicy::refusal_limiter(),
+            permissions: BoltPermissions::default(),
         }
     }
 
     /// Dispatches a frame: a push acknowledgement, a heartbeat, or a request.
-    fn route(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
+    fn on_frame(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
         match frame.kind {
             Kind::Response { .. } => {
-                let delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
+                let is_delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
                 let request_id = frame.request_id;
                 self.engine.enqueue(Event::Acknowledged {
                     connect_id,
                     request_id,
-                    delivered,
+                    is_delivered,
                 });
             }
             Kind::Heartbeat { .. } => {
@@ -184,19 +189,14 @@ impl Roles {
             }
             Kind::HeartbeatAck { .. } => {}
             Kind::Request { .. } | Kind::OneWay { .. } => {
-                return self.route_request(connect_id, frame, out);
+                return self.on_request(connect_id, frame, out);
             }
         }
         Flow::Continue
     }
 
-    fn route_request(
-        &mut self,
-        connect_id: ConnectId,
-        frame: &Frame<'_>,
-        out: &mut Outgoing,
-    ) -> Flow {
-        let mut request = match Request::of(frame, &mut self.names, &self.zone) {
+    fn on_request(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
+        let mut request = match ClientRequest::decode(frame, &mut self.names, &self.zone) {
             Ok(request) => request,
             Err(error) => {
                 self.refuse(connect_id, frame, &error, out);
@@ -206,12 +206,12 @@ impl Roles {
         let now_ms = self.engine.now().wall_ms;
         let engine = &mut self.engine;
         let publishes = || engine.session().has_publishers(connect_id);
-        let rights = &mut self.rights;
-        rights.judge(connect_id, frame, &mut request, now_ms, publishes);
-        if let Request::CancelAddresses(connections) = &request {
+        let permissions = &mut self.permissions;
+        permissions.authorize(connect_id, frame, &mut request, now_ms, publishes);
+        if let ClientRequest::CancelAddresses(connections) = &request {
             let peer = self.peer_ip(connect_id);
-            let is_allowed = peer.is_some_and(|peer| self.may_cancel.allows(peer));
-            MayCancel::tell(peer, connections, is_allowed, &self.refused_cancels);
+            let is_allowed = peer.is_some_and(|peer| self.cancel_policy.allows(peer));
+            CancelPolicy::log_request(peer, connections, is_allowed, &self.refused_cancels);
             if !is_allowed {
                 let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
                 self.stats.responses_refused += 1;
@@ -230,7 +230,7 @@ impl Roles {
             request_id: frame.request_id,
             one_way: matches!(frame.kind, Kind::OneWay { .. }),
         };
-        self.engine.enqueue(Event::Asked {
+        self.engine.enqueue(Event::Request {
             connect_id,
             reply_to,
             request,
@@ -252,9 +252,9 @@ impl Roles {
     ) {
         if let Some(peer) = self.peer_ip(connect_id)
             && let Glance { data_id, app } = Glance::at(frame)
-            && let Some(untold) = self.complain(peer, &app, what_is_wrong(error))
+            && let Some(suppressed) = self.should_log(peer, &app, error_kind(error))
         {
-            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused (repeats from this address are counted, not logged)");
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold = suppressed, "request refused (repeats from this address are counted, not logged)");
         }
         *match error {
             MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
@@ -280,37 +280,43 @@ impl Roles {
     }
 
     /// Logs a refused registration, with a rate limit.
-    pub(crate) fn tell_refused(&mut self, connect_id: ConnectId, refused: &Refused) {
-        let Refused {
+    pub(crate) fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
+        let RefusedRegistration {
             refusal,
             service,
             app,
             ..
         } = refused;
         if let Some(peer) = self.engine.session().peer(connect_id)
-            && let Some(untold) = self.complain(peer.ip(), app, refusal.word())
+            && let Some(suppressed) = self.should_log(peer.ip(), app, refusal.label())
         {
-            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service, app, reason = %refusal, untold = suppressed, "registration refused (repeats with this address and reason are counted, not logged)");
         }
     }
 
     /// Returns the number of suppressed similar lines if this one may be logged.
-    fn complain(&mut self, of: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
+    fn should_log(&mut self, address: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
         let now = self.engine.now().monotonic;
-        self.complaints.note(now, of, app, kind)
+        self.refusal_log.allow(now, address, app, kind)
     }
 
-    fn count_closed(&mut self, ended_by: EndedBy) {
+    fn count_closed(&mut self, ended_by: SocketEndedBy) {
         *match ended_by {
-            EndedBy::Peer | EndedBy::PeerUnheard => &mut self.stats.closed_by_peer,
-            EndedBy::Silent => &mut self.stats.closed_idle,
-            EndedBy::Operator | EndedBy::Us(Reason::NoRight) => &mut self.stats.closed_operator,
-            EndedBy::Us(Reason::SlowReader | Reason::Stalled) => &mut self.stats.closed_slow_reader,
-            EndedBy::Us(Reason::PartialLimit) => &mut self.stats.closed_partial_memory,
-            EndedBy::Us(Reason::BadFrame) => &mut self.stats.closed_bad_frame,
-            EndedBy::Us(Reason::Drain) => &mut self.stats.closed_drain,
-            EndedBy::Us(Reason::FrameDeadline) => &mut self.stats.closed_slow_frame,
-            EndedBy::Us(Reason::Limit | Reason::LocalError) => &mut self.stats.closed_by_error,
+            SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall => &mut self.stats.closed_by_peer,
+            SocketEndedBy::Silent => &mut self.stats.closed_idle,
+            SocketEndedBy::Operator | SocketEndedBy::Us(CloseReason::PermissionRevoked) => {
+                &mut self.stats.closed_operator
+            }
+            SocketEndedBy::Us(CloseReason::SlowReader | CloseReason::Stalled) => {
+                &mut self.stats.closed_slow_reader
+            }
+            SocketEndedBy::Us(CloseReason::PartialLimit) => &mut self.stats.closed_partial_memory,
+            SocketEndedBy::Us(CloseReason::BadFrame) => &mut self.stats.closed_bad_frame,
+            SocketEndedBy::Us(CloseReason::Drain) => &mut self.stats.closed_drain,
+            SocketEndedBy::Us(CloseReason::FrameDeadline) => &mut self.stats.closed_slow_frame,
+            SocketEndedBy::Us(CloseReason::Limit | CloseReason::LocalError) => {
+                &mut self.stats.closed_by_error
+            }
         } += 1;
     }
 
@@ -323,7 +329,7 @@ impl Roles {
                 mut answer,
             } => {
                 if let Some(out) = net.out(connect_id) {
-                    self.rights.put_in_words_of(connect_id, &mut answer);
+                    self.permissions.restore_client_ids(connect_id, &mut answer);
                     answer.encode(reply_to, out.bytes());
                 }
             }
@@ -332,7 +338,7 @@ impl Roles {
                 request_id,
             } => self.push(connect_id, request_id, net),
             ClientEffect::Resume(connect_id) => net.resume(connect_id),
-            ClientEffect::Close(connect_id) => net.close(connect_id, EndedBy::Operator),
+            ClientEffect::Close(connect_id) => net.close(connect_id, SocketEndedBy::Operator),
         }
     }
 
@@ -341,7 +347,7 @@ impl Roles {
             return;
         };
         if !out.has_room() {
-            self.engine.session().no_room(connect_id, request_id);
+            self.engine.session().on_blocked(connect_id, request_id);
             return;
         }
         let Some(written) = self
@@ -352,13 +358,13 @@ impl Roles {
             return;
         };
         out.shared(&written.body);
-        out.bytes().extend(written.tail.into_iter().flatten());
+        out.bytes().extend(written.checksum.into_iter().flatten());
         out.mark(request_id);
     }
 }
 
 /// The rate limit key of a bad request, which separates exceeded limits from protocol errors.
-fn what_is_wrong(error: &MessageError) -> &'static str {
+fn error_kind(error: &MessageError) -> &'static str {
     match error {
         MessageError::OverLimit { .. } => "over_limit",
         _ => "undecodable",
@@ -373,53 +379,59 @@ mod tests {
     use rollcall_core::data::Data;
     use rollcall_core::data::journal::Journal;
     use rollcall_core::engine::EngineOptions;
-    use rollcall_core::model::names::{CoreId, DEFAULT_ZONE, Member, NodeId};
+    use rollcall_core::model::names::{CoreId, DEFAULT_ZONE, NodeCore, NodeId};
     use rollcall_core::model::version::DatumVersion;
-    use rollcall_core::session::{Place, Rules, Session};
+    use rollcall_core::session::{Session, SessionIdentity, SessionOptions};
     use rollcall_core::support::tables::Seed;
 
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Heard(Rc<RefCell<Vec<String>>>);
+    struct RecordingListener(Rc<RefCell<Vec<String>>>);
 
-    impl ConnectionListener for Heard {
+    impl ConnectionListener for RecordingListener {
         fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, _: SocketAddr) {
             self.0
                 .borrow_mut()
                 .push(format!("{connect_id} from {peer}"));
         }
 
-        fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
+        fn disconnected(&mut self, connect_id: ConnectId, ended_by: SocketEndedBy) {
             self.0
                 .borrow_mut()
                 .push(format!("{connect_id} {ended_by:?}"));
         }
     }
 
-    fn roles() -> Roles {
+    fn handler() -> ClientHandler {
         let node = NodeId(1);
         let core = CoreId(0);
-        let (me, seed) = (Member { node, core }, Seed(7));
-        let place = Place::alone(me, 7, 1);
-        let session = Session::with_rules(place, seed, Rules::default());
-        let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let (me, seed) = (NodeCore { node, core }, Seed(7));
+        let place = SessionIdentity::new(me, 7, 1);
+        let session = Session::with_options(place, seed, SessionOptions::default());
+        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
         let options = EngineOptions { me, cores: 1, seed };
-        Roles::new(
-            Engine::new(options, Clock::now(), session, data, Trail::new(core)),
+        ClientHandler::new(
+            Engine::new(
+                options,
+                Clock::now(),
+                session,
+                data,
+                ChangeTracer::new(core),
+            ),
             Interner::new(seed),
             Stats::default(),
             Vec::new(),
             Name::from(DEFAULT_ZONE),
-            MayCancel::default(),
+            CancelPolicy::default(),
         )
     }
 
     #[test]
-    fn a_listener_is_told_once_of_each_begin_and_end() {
-        let heard = Heard::default();
-        let mut roles = roles();
-        roles.listeners.push(Box::new(heard.clone()));
+    fn a_listener_sees_each_connect_and_disconnect_once() {
+        let recorded = RecordingListener::default();
+        let mut roles = handler();
+        roles.listeners.push(Box::new(recorded.clone()));
         let connect_id = ConnectId {
             core: CoreId(0),
             slot: 3,
@@ -429,10 +441,10 @@ mod tests {
             .map(|address| address.parse().expect("an address"));
 
         roles.opened(connect_id, peer, local);
-        roles.closed(connect_id, EndedBy::Us(Reason::Stalled));
+        roles.closed(connect_id, SocketEndedBy::Us(CloseReason::Stalled));
 
         assert_eq!(
-            *heard.0.borrow(),
+            *recorded.0.borrow(),
             ["0.3.1 from 127.0.0.1:5000", "0.3.1 Us(Stalled)"]
         );
         assert_eq!(roles.stats.closed_slow_reader, 1);

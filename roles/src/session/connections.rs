@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rollcall_core::model::names::{ConnectId, CoreId};
-use rollcall_io::net::{EndedBy, Reason};
+use rollcall_io::net::{CloseReason, SocketEndedBy};
 
 /// Observes the client connections of one core: once when each opens, once when it ends.
 pub trait ConnectionListener {
@@ -16,7 +16,7 @@ pub trait ConnectionListener {
     fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
     /// The connection ended, and all its requests have been handled.
-    fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy);
+    fn disconnected(&mut self, connect_id: ConnectId, ended_by: SocketEndedBy);
 }
 
 /// Creates the listeners of a core, on that core's thread.
@@ -31,19 +31,21 @@ impl ConnectionListener for ConnectionLog {
         tracing::debug!(target: "rollcall::connections", connection = %connect_id, %peer, %local, "client connected");
     }
 
-    fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
+    fn disconnected(&mut self, connect_id: ConnectId, ended_by: SocketEndedBy) {
         match ended_by {
             // Bad frames are logged per address elsewhere, not per connection.
-            EndedBy::Us(reason) if !matches!(reason, Reason::Drain | Reason::BadFrame) => {
+            SocketEndedBy::Us(reason)
+                if !matches!(reason, CloseReason::Drain | CloseReason::BadFrame) =>
+            {
                 tracing::info!(target: "rollcall::connections", connection = %connect_id, ?reason, "client connection closed by the server");
             }
             ended_by => {
                 let ended_by = match ended_by {
-                    EndedBy::Peer | EndedBy::PeerUnheard => "client",
-                    EndedBy::Silent => "idle timeout",
-                    EndedBy::Operator => "operator",
-                    EndedBy::Us(Reason::Drain) => "drain",
-                    EndedBy::Us(_) => "invalid frame",
+                    SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall => "client",
+                    SocketEndedBy::Silent => "idle timeout",
+                    SocketEndedBy::Operator => "operator",
+                    SocketEndedBy::Us(CloseReason::Drain) => "drain",
+                    SocketEndedBy::Us(_) => "invalid frame",
                 };
                 tracing::debug!(target: "rollcall::connections", connection = %connect_id, ended_by, "client disconnected");
             }

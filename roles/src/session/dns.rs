@@ -20,41 +20,43 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::auth::Right;
+use rollcall_core::auth::Permission;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::answer::write_fault;
-use rollcall_core::protocol::dns::question::Fault;
-use rollcall_core::protocol::dns::{Answer, Code, Meaning, Question, Rates, Terms, Zones};
+use rollcall_core::protocol::dns::answer::write_error;
+use rollcall_core::protocol::dns::question::InvalidQuestion;
+use rollcall_core::protocol::dns::{
+    Code, DnsAnswer, DnsAuthority, DnsQuestion, DnsRateLimiter, DnsTarget, NetworkZones,
+};
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
-use rollcall_io::desk::{Answers, Desk, Sockets, Streams};
-use rollcall_io::executor::Ringer;
+use rollcall_io::desk::{TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets};
+use rollcall_io::executor::WakeHandle;
 
 use crate::config::{Config, DnsConfig, ListenOrOff};
-use crate::session::gateway::{Follower, Gateway, List, Lists};
-use names::Names;
-use waiting::{Waiting, Way};
+use crate::session::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
+use names::DnsCache;
+use waiting::{DnsReplyTo, PendingQuestion};
 
 /// How often idle names and overdue questions are removed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The configuration of the DNS front end.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
-    pub(crate) terms: Terms,
+pub(crate) struct DnsOptions {
+    pub(crate) authority: DnsAuthority,
     /// Maps client addresses to zones.
-    pub(crate) zones: Zones,
+    pub(crate) zones: NetworkZones,
     /// Whether a client gets only the providers of its own zone, if there are any.
     pub(crate) own_zone_only: bool,
     /// The number of full UDP answers per second and client address.
     pub(crate) answers_per_second: u32,
 }
 
-impl Rules {
-    pub(crate) fn of(config: &Config) -> Self {
+impl DnsOptions {
+    pub(crate) fn from_config(config: &Config) -> Self {
         let DnsConfig {
             listen,
             domain,
@@ -68,7 +70,7 @@ impl Rules {
             ListenOrOff::Off => None,
         };
         Self {
-            terms: Terms {
+            authority: DnsAuthority {
                 domain: domain.0.clone(),
                 ttl: *ttl_s,
                 // For a wildcard listener, the address that others reach is unknown.
@@ -83,82 +85,91 @@ impl Rules {
 
 /// The DNS server of one core.
 pub(crate) struct Dns {
-    itself: Weak<Self>,
+    this: Weak<Self>,
     gateway: Rc<Gateway>,
-    rules: Rules,
+    options: DnsOptions,
     address: SocketAddr,
-    desk: RefCell<Option<Desk>>,
-    streams: RefCell<Option<Streams>>,
+    udp: RefCell<Option<UdpServer>>,
+    tcp: RefCell<Option<TcpFallback>>,
     /// Subscribes on behalf of all DNS clients. Created for the first question.
-    follower: RefCell<Option<Follower>>,
-    names: RefCell<Names>,
+    watcher: RefCell<Option<ListWatcher>>,
+    names: RefCell<DnsCache>,
     /// The questions that wait for a list, in order of arrival.
-    waiting: RefCell<Vec<Waiting>>,
+    pending: RefCell<Vec<PendingQuestion>>,
     /// The search task is running.
-    is_seeking: Cell<bool>,
-    rates: RefCell<Rates>,
+    is_searching: Cell<bool>,
+    rate_limiter: RefCell<DnsRateLimiter>,
     stats: RefCell<Stats>,
-    looked_at: Cell<Instant>,
+    swept_at: Cell<Instant>,
 }
 
 /// A received DNS message.
-struct Asking<'a> {
+struct DnsRequest<'a> {
     from: IpAddr,
     bytes: &'a [u8],
     /// The size limit of a UDP answer; `None` over TCP.
-    room: Option<usize>,
+    size_limit: Option<usize>,
 }
 
 impl Dns {
     /// Starts serving on these sockets. Returns `None` if there are none.
     pub(crate) fn start(
         gateway: &Rc<Gateway>,
-        sockets: Sockets,
+        sockets: UdpServerSockets,
         seed: Seed,
-        rules: Rules,
-        ringer: &Ringer,
+        options: DnsOptions,
+        wake_handle: &WakeHandle,
     ) -> std::io::Result<Option<Rc<Self>>> {
-        let Sockets { datagrams, streams } = sockets;
+        let UdpServerSockets { datagrams, streams } = sockets;
         let Some(socket) = datagrams.first() else {
             return Ok(None);
         };
         let address = socket.local_addr()?;
-        let desk = Desk::new(datagrams, ringer)?;
-        let dns = Rc::new_cyclic(|itself| Self {
-            itself: Weak::clone(itself),
+        let udp = UdpServer::new(datagrams, wake_handle)?;
+        let dns = Rc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             gateway: Rc::clone(gateway),
             address,
-            desk: RefCell::new(Some(desk)),
-            streams: RefCell::default(),
-            follower: RefCell::default(),
-            names: RefCell::new(Names::new(seed)),
-            waiting: RefCell::default(),
-            is_seeking: Cell::default(),
-            rates: RefCell::new(Rates::new(seed, rules.answers_per_second)),
+            udp: RefCell::new(Some(udp)),
+            tcp: RefCell::default(),
+            watcher: RefCell::default(),
+            names: RefCell::new(DnsCache::new(seed)),
+            pending: RefCell::default(),
+            is_searching: Cell::default(),
+            rate_limiter: RefCell::new(DnsRateLimiter::new(seed, options.answers_per_second)),
             stats: RefCell::default(),
-            looked_at: Cell::default(),
-            rules,
+            swept_at: Cell::default(),
+            options,
         });
-        dns.streams.replace(Some(Streams::start(streams, &dns)?));
+        dns.tcp.replace(Some(TcpFallback::start(streams, &dns)?));
         Ok(Some(dns))
     }
 
     /// Answers a bounded batch of UDP questions, so that registrations and pushes also get their
     /// turn. Returns false if there were none.
     pub(crate) fn serve(&self, now: Instant) -> bool {
-        let mut desk = self.desk.borrow_mut();
-        let count = desk.as_mut().map_or(0, |desk| {
-            desk.serve(|asker, bytes, out| {
-                let Some(from) = asker.ip() else { return };
-                let is_allowed = self.rates.borrow_mut().allow(now, from);
-                let room = if is_allowed {
+        let mut udp = self.udp.borrow_mut();
+        let count = udp.as_mut().map_or(0, |udp| {
+            udp.serve(|client, bytes, out| {
+                let Some(from) = client.ip() else { return };
+                let is_allowed = self.rate_limiter.borrow_mut().allow(now, from);
+                let size_limit = if is_allowed {
                     limits::DNS_DATAGRAM_BYTES_MAX
                 } else {
                     0
                 };
-                let room = Some(room);
-                let way = || Way::Datagram(Box::new(asker.clone()));
-                self.answer(now, &Asking { from, bytes, room }, way, out);
+                let size_limit = Some(size_limit);
+                let reply_to = || DnsReplyTo::Datagram(Box::new(client.clone()));
+                self.answer(
+                    now,
+                    &DnsRequest {
+                        from,
+                        bytes,
+                        size_limit,
+                    },
+                    reply_to,
+                    out,
+                );
             })
         });
         count > 0
@@ -169,53 +180,53 @@ impl Dns {
     fn answer(
         &self,
         now: Instant,
-        asking: &Asking<'_>,
-        way: impl FnOnce() -> Way,
+        request: &DnsRequest<'_>,
+        reply_to: impl FnOnce() -> DnsReplyTo,
         out: &mut Vec<u8>,
     ) {
-        let question = match Question::read(asking.bytes) {
+        let question = match DnsQuestion::parse(request.bytes) {
             Ok(question) => question,
-            Err(fault) => {
+            Err(error) => {
                 self.stats.borrow_mut().dns_malformed += 1;
-                if let Fault::Told(code) = fault {
-                    write_fault(asking.bytes, code, out);
+                if let InvalidQuestion::Respond(code) = error {
+                    write_error(request.bytes, code, out);
                 }
                 return;
             }
         };
-        let room = asking
-            .room
-            .map_or(usize::MAX, |room| room.min(question.room));
+        let size_limit = request
+            .size_limit
+            .map_or(usize::MAX, |size_limit| size_limit.min(question.size_limit));
         let mut names = self.names.borrow_mut();
         if names.find(&question.name).is_none()
-            && let Err(answer) = self.begin(now, &question, &mut names)
+            && let Err(answer) = self.add_name(now, &question, &mut names)
         {
-            return self.write(&answer, &question, room, 0, out);
+            return self.write(&answer, &question, size_limit, 0, out);
         }
         let name = names.find(&question.name);
         let name = name.expect("it is followed from here on at the latest");
-        name.be_asked(now);
-        let zone = self.rules.zones.of(asking.from);
-        if let Some((answer, turn)) = name.answer(question.kind, zone, &self.rules) {
-            return self.write(answer, &question, room, turn, out);
+        name.on_query(now);
+        let zone = self.options.zones.zone_of(request.from);
+        if let Some((answer, rotation)) = name.answer(question.kind, zone, &self.options) {
+            return self.write(answer, &question, size_limit, rotation, out);
         }
-        if name.is_sought() {
-            self.seek();
+        if name.needs_search() {
+            self.start_search();
         }
-        self.wait(now, question.name, asking, way);
+        self.defer(now, question.name, request, reply_to);
     }
 
     fn write(
         &self,
-        answer: &Answer,
-        question: &Question<'_>,
-        room: usize,
-        turn: usize,
+        answer: &DnsAnswer,
+        question: &DnsQuestion<'_>,
+        size_limit: usize,
+        rotation: usize,
         out: &mut Vec<u8>,
     ) {
-        let is_whole = answer.write(question, room, turn, out);
+        let fits = answer.write(question, size_limit, rotation, out);
         let mut stats = self.stats.borrow_mut();
-        if is_whole {
+        if fits {
             stats.dns_answered += 1;
         } else {
             stats.dns_truncated += 1;
@@ -224,141 +235,145 @@ impl Dns {
 
     /// Subscribes to a name that is not cached. If there is nothing to subscribe to, the error is
     /// the answer to send.
-    fn begin(
+    fn add_name(
         &self,
         now: Instant,
-        question: &Question<'_>,
-        names: &mut Names,
-    ) -> Result<(), Answer> {
-        let terms = &self.rules.terms;
-        let refused = |code| Err(Answer::refused(code));
-        let service = match Meaning::of(&question.name, &terms.domain) {
-            Some(Meaning::Service(service)) => service,
-            Some(Meaning::Domain) => return Err(Answer::of_domain(question.kind, terms)),
-            Some(Meaning::Address(address)) => {
-                return Err(Answer::of_address(question.kind, address, terms));
+        question: &DnsQuestion<'_>,
+        names: &mut DnsCache,
+    ) -> Result<(), DnsAnswer> {
+        let authority = &self.options.authority;
+        let refused = |code| Err(DnsAnswer::error(code));
+        let service = match DnsTarget::parse(&question.name, &authority.domain) {
+            Some(DnsTarget::Service(service)) => service,
+            Some(DnsTarget::Domain) => return Err(DnsAnswer::for_domain(question.kind, authority)),
+            Some(DnsTarget::Address(address)) => {
+                return Err(DnsAnswer::for_address(question.kind, address, authority));
             }
-            Some(Meaning::Group) => return Err(Answer::nothing(terms)),
-            Some(Meaning::Nothing) => return Err(Answer::no_name(terms)),
+            Some(DnsTarget::Group) => return Err(DnsAnswer::no_data(authority)),
+            Some(DnsTarget::Invalid) => return Err(DnsAnswer::no_name(authority)),
             None => return refused(Code::Refused),
         };
-        if !names.may_grow(now) {
+        if !names.may_add(now) {
             return refused(Code::ServFail);
         }
-        self.follow(now, question, service, names)
+        self.subscribe(now, question, service, names)
             .map_err(|reason| {
                 tracing::debug!(target: "rollcall::dns", reason, name = %question.name, "cannot subscribe to the service of a DNS name");
-                Answer::refused(Code::ServFail)
+                DnsAnswer::error(Code::ServFail)
             })
     }
 
     /// Whether anonymous clients may subscribe to a service.
-    fn may_be_told(&self, service: &DataInfoId) -> bool {
+    fn is_public(&self, service: &DataInfoId) -> bool {
         let keys = self.gateway.keys().borrow();
-        keys.may(None, Right::Subscribe, service)
+        keys.allows(None, Permission::Subscribe, service)
     }
 
-    fn follow(
+    fn subscribe(
         &self,
         now: Instant,
-        question: &Question<'_>,
+        question: &DnsQuestion<'_>,
         service: DataInfoId,
-        names: &mut Names,
+        names: &mut DnsCache,
     ) -> Result<(), String> {
-        let mut follower = self.follower.borrow_mut();
-        let follower = match &mut *follower {
-            Some(follower) => follower,
+        let mut watcher = self.watcher.borrow_mut();
+        let watcher = match &mut *watcher {
+            Some(watcher) => watcher,
             none => {
-                let lists = self.itself.upgrade().expect("whoever serves holds it");
-                none.insert(Follower::new(&self.gateway, self.address, lists)?)
+                let sink = self.this.upgrade().expect("whoever serves holds it");
+                none.insert(ListWatcher::new(&self.gateway, self.address, sink)?)
             }
         };
-        if let Some(former) = names.make_room() {
-            follower.follow(&former.service, &former.id, false);
+        if let Some(evicted) = names.evict_if_full() {
+            watcher.set_subscribed(&evicted.service, &evicted.id, false);
         }
         // A denied name is cached too, because it may refer to another service that is allowed.
-        let is_allowed = self.may_be_told(&service);
+        let is_allowed = self.is_public(&service);
         let name = names.add(now, question.name.clone(), service, is_allowed);
         if is_allowed {
-            follower.follow(&name.service, &name.id, true);
+            watcher.set_subscribed(&name.service, &name.id, true);
         }
         Ok(())
     }
 
     /// Removes idle names and fails overdue questions, if a sweep is due.
-    pub(crate) fn look(&self, now: Instant) {
-        if now.since(self.looked_at.get()) < LOOK_EVERY {
+    pub(crate) fn sweep(&self, now: Instant) {
+        if now.since(self.swept_at.get()) < SWEEP_INTERVAL {
             return;
         }
-        self.looked_at.set(now);
-        let forgotten = self.names.borrow_mut().take_forgotten(now);
-        if let Some(follower) = &*self.follower.borrow() {
-            for name in forgotten {
-                follower.follow(&name.service, &name.id, false);
+        self.swept_at.set(now);
+        let idle = self.names.borrow_mut().take_idle(now);
+        if let Some(watcher) = &*self.watcher.borrow() {
+            for name in idle {
+                watcher.set_subscribed(&name.service, &name.id, false);
             }
         }
-        self.disappoint(now);
+        self.fail_overdue(now);
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let has_some = self.names.borrow().len() > 0;
-        has_some.then(|| self.looked_at.get() + LOOK_EVERY)
+        let has_names = self.names.borrow().len() > 0;
+        has_names.then(|| self.swept_at.get() + SWEEP_INTERVAL)
     }
 
     /// Returns whether the core may sleep. If it may, the next question wakes it.
     pub(crate) fn prepare_sleep(&self) -> bool {
-        let mut desk = self.desk.borrow_mut();
-        desk.as_mut().is_none_or(Desk::prepare_sleep)
+        let mut udp = self.udp.borrow_mut();
+        udp.as_mut().is_none_or(UdpServer::prepare_sleep)
     }
 
     /// Closes the sockets, so that resolvers fail over to another node at once.
     pub(crate) fn stop(&self) {
-        self.desk.take();
-        self.streams.take();
-        self.follower.take();
+        self.udp.take();
+        self.tcp.take();
+        self.watcher.take();
     }
 
     /// Adds the DNS counters to `stats`.
-    pub(crate) fn tell_counts(&self, stats: &mut Stats) {
+    pub(crate) fn add_stats(&self, stats: &mut Stats) {
         stats.add(&self.stats.borrow());
         stats.dns_names += self.names.borrow().len() as u64;
     }
 }
 
-impl Lists for Dns {
-    fn put(&self, list: List) -> bool {
+impl ListSink for Dns {
+    fn on_list(&self, list: ListUpdate) -> bool {
         for id in &list.register_ids {
             let json = list.json.clone();
             let name = self.names.borrow_mut().put(id, list.version, json);
             if let Some(name) = name {
-                self.tell_waiting(&name);
+                self.answer_pending(&name);
             }
         }
         true
     }
 
-    fn end(&self) {
+    fn on_closed(&self) {
         // Permissions may have changed, so the cache is dropped. Waiting clients retry.
         self.names.borrow_mut().clear();
-        self.waiting.take();
-        self.follower.take();
+        self.pending.take();
+        self.watcher.take();
     }
 }
 
-impl Answers for Dns {
+impl TcpRequestHandler for Dns {
     async fn answer(&self, from: IpAddr, bytes: &[u8]) -> Option<Vec<u8>> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let mut out = Vec::new();
-        let room = None;
-        let way = || Way::Stream(tell);
+        let size_limit = None;
+        let reply_to = || DnsReplyTo::Stream(sender);
         self.answer(
             Clock::monotonic(),
-            &Asking { from, bytes, room },
-            way,
+            &DnsRequest {
+                from,
+                bytes,
+                size_limit,
+            },
+            reply_to,
             &mut out,
         );
         if out.is_empty() {
-            told.await.ok()
+            receiver.await.ok()
         } else {
             Some(out)
         }

@@ -15,219 +15,240 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::client::{Client, Heard, Identity, PUSH_BYTES_MAX, Registration};
+use rollcall_core::client::{
+    ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
+};
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::machine::Now;
-use rollcall_core::meta::centers::{Center, is_discovery, speaks_tls};
+use rollcall_core::meta::centers::{Center, is_discovery, uses_tls};
 use rollcall_core::model::names::{DEFAULT_ZONE, DataInfoId, Name, Scope};
 use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::Told;
+use rollcall_core::session::CenterList;
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::{Ringer, rt};
+use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::host::random;
-use rollcall_io::reach::Dialled;
-use rollcall_io::seldom::Seldom;
-use rollcall_io::tls::Trust;
+use rollcall_io::reach::OutboundConnection;
+use rollcall_io::seldom::LogLimiter;
+use rollcall_io::tls::TlsClientFiles;
 
 use crate::config::Advertise;
-use crate::runtime::admin_client::Door;
+use crate::runtime::admin_client::AdminClient;
 
 /// The largest receive buffer that is retained between lists.
-const BUFFER_KEPT_BYTES: usize = 256 << 10;
+const BUFFER_RETAINED_BYTES: usize = 256 << 10;
 /// The path at which a node lists the session servers, as `host:port;host:port`.
-const SERVERS: &str = "/api/servers/query";
+const SERVERS_PATH: &str = "/api/servers/query";
 
 /// The connections of one core to all remote data centers.
-pub(crate) struct Centers {
+pub(crate) struct Federation {
     /// The application name that this node reports to remote servers.
     app: Name,
     /// The certificate authority and client certificate for servers that use TLS.
-    trust: Option<Trust>,
-    lines: BTreeMap<Name, Rc<Line>>,
-    inbox: Rc<Inbox>,
+    trust: Option<TlsClientFiles>,
+    connections: BTreeMap<Name, Rc<CenterConnection>>,
+    inbox: Rc<FederationInbox>,
 }
 
 /// The lists received from all data centers, until the worker takes them.
-struct Inbox {
-    ringer: Ringer,
-    told: RefCell<Vec<Told>>,
+struct FederationInbox {
+    wake_handle: WakeHandle,
+    lists: RefCell<Vec<CenterList>>,
     /// The total size of the queued lists.
-    told_bytes: Cell<usize>,
+    list_bytes: Cell<usize>,
     /// A data center became unreachable or reachable.
-    has_news: Cell<bool>,
+    has_status_change: Cell<bool>,
     /// The connections that wait for the worker to empty the queue.
     waiting: RefCell<Vec<Waker>>,
 }
 
 /// The connection to one data center, across reconnects.
-struct Line {
+struct CenterConnection {
     center: Name,
-    trust: Option<Trust>,
+    trust: Option<TlsClientFiles>,
     servers: RefCell<Vec<Box<str>>>,
     /// The session servers from the last successful discovery.
     discovered: RefCell<Vec<Box<str>>>,
-    client: RefCell<Client>,
+    client: RefCell<ClientMachine>,
     /// The bytes that have yet to be sent.
-    unsaid: RefCell<Vec<u8>>,
-    speaker: RefCell<Option<Waker>>,
-    state: Cell<State>,
+    outgoing: RefCell<Vec<u8>>,
+    write_waker: RefCell<Option<Waker>>,
+    state: Cell<CenterState>,
     /// The server of the current connection has sent something.
-    is_heard: Cell<bool>,
+    has_responded: Cell<bool>,
     /// The last connection attempt got no response from any server.
-    is_lost: Cell<bool>,
+    is_unreachable: Cell<bool>,
     /// Limits the log lines about refused subscriptions.
-    refusals: Seldom,
+    refusal_log: LogLimiter,
 }
 
 /// A subscription to a remote service. Its scope excludes what the remote side receives from
 /// further data centers.
-fn subscriber(service: DataInfoId) -> Registration {
-    Registration::Subscriber(service, Scope::DataCenter)
+fn subscriber(service: DataInfoId) -> RegistrationKey {
+    RegistrationKey::Subscriber(service, Scope::DataCenter)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum CenterState {
     /// No connection is needed: there is no subscription, or the data center is not configured.
     Unused,
     /// A connection is being opened, or will be after a backoff.
-    Dialled,
+    Connecting,
     /// The connection is open.
-    Up,
+    Connected,
 }
 
-impl Centers {
+impl Federation {
     /// Starts without data centers. Received lists wake the worker.
-    pub(crate) fn new(ringer: Ringer, data_center: &str, trust: Option<Trust>) -> Self {
+    pub(crate) fn new(
+        wake_handle: WakeHandle,
+        data_center: &str,
+        trust: Option<TlsClientFiles>,
+    ) -> Self {
         Self {
             trust,
             app: format!("rollcall of {data_center}").into(),
-            lines: BTreeMap::new(),
-            inbox: Rc::new(Inbox {
-                ringer,
-                told: RefCell::default(),
-                told_bytes: Cell::default(),
-                has_news: Cell::default(),
+            connections: BTreeMap::new(),
+            inbox: Rc::new(FederationInbox {
+                wake_handle,
+                lists: RefCell::default(),
+                list_bytes: Cell::default(),
+                has_status_change: Cell::default(),
                 waiting: RefCell::default(),
             }),
         }
     }
 
     /// Sets the remote data centers and their servers.
-    pub(crate) fn be(&mut self, centers: Vec<Center>) {
-        for line in self.lines.values() {
-            line.servers.take();
+    pub(crate) fn set_centers(&mut self, centers: Vec<Center>) {
+        for connection in self.connections.values() {
+            connection.servers.take();
         }
         for Center { name, servers } in centers {
-            self.line(&name).servers.replace(servers);
+            self.connection(&name).servers.replace(servers);
         }
-        self.lines.values().for_each(|line| self.tend(line));
+        self.connections
+            .values()
+            .for_each(|connection| self.reconcile(connection));
         // A removed data center keeps its subscriptions, which resume if it is added again.
-        let is_known = |line: &Rc<Line>| !line.servers.borrow().is_empty() || line.follows() > 0;
-        self.lines.retain(|_, line| is_known(line));
-        self.inbox.has_news.set(true);
+        let is_known = |connection: &Rc<CenterConnection>| {
+            !connection.servers.borrow().is_empty() || connection.subscription_count() > 0
+        };
+        self.connections
+            .retain(|_, connection| is_known(connection));
+        self.inbox.has_status_change.set(true);
     }
 
     /// Subscribes to a service in a data center, whose servers may be configured later.
-    pub(crate) fn follow(&mut self, center: &Name, service: DataInfoId) {
-        let line = Rc::clone(self.line(center));
+    pub(crate) fn subscribe(&mut self, center: &Name, service: DataInfoId) {
+        let connection = Rc::clone(self.connection(center));
         let subscriber = subscriber(service);
-        line.change(|client, now| client.register(now.monotonic, subscriber, Boxes::default()));
-        self.tend(&line);
+        connection
+            .change(|client, now| client.register(now.monotonic, subscriber, Boxes::default()));
+        self.reconcile(&connection);
     }
 
     /// Unsubscribes from a service in a data center.
-    pub(crate) fn unfollow(&mut self, center: &Name, service: &DataInfoId) {
-        let line = Rc::clone(self.line(center));
+    pub(crate) fn unsubscribe(&mut self, center: &Name, service: &DataInfoId) {
+        let connection = Rc::clone(self.connection(center));
         let subscriber = subscriber(service.clone());
-        line.change(|client, now| client.unregister(now.monotonic, &subscriber));
-        self.tend(&line);
+        connection.change(|client, now| client.unregister(now.monotonic, &subscriber));
+        self.reconcile(&connection);
     }
 
-    fn line(&mut self, center: &Name) -> &Rc<Line> {
-        let line = self.lines.entry(Name::clone(center));
-        line.or_insert_with(|| {
+    fn connection(&mut self, center: &Name) -> &Rc<CenterConnection> {
+        let connection = self.connections.entry(Name::clone(center));
+        connection.or_insert_with(|| {
             let (center, app) = (Name::clone(center), Name::clone(&self.app));
-            Rc::new(Line::new(center, app, self.trust.clone()))
+            Rc::new(CenterConnection::new(center, app, self.trust.clone()))
         })
     }
 
     /// Connects to a data center that is needed. Otherwise wakes its task, which disconnects if it
     /// is not needed.
-    fn tend(&self, line: &Rc<Line>) {
-        match line.state.get() {
-            State::Unused if line.is_wanted() => {
-                line.state.set(State::Dialled);
-                rt::spawn(Rc::clone(line).keep(Rc::clone(&self.inbox)));
+    fn reconcile(&self, connection: &Rc<CenterConnection>) {
+        match connection.state.get() {
+            CenterState::Unused if connection.is_needed() => {
+                connection.state.set(CenterState::Connecting);
+                rt::spawn(Rc::clone(connection).run(Rc::clone(&self.inbox)));
             }
-            _ => line.wake(),
+            _ => connection.wake(),
         }
     }
 
     /// Whether nothing is queued for the worker.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.inbox.told.borrow().is_empty() && !self.inbox.has_news.get()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.inbox.lists.borrow().is_empty() && !self.inbox.has_status_change.get()
     }
 
     /// Takes the received lists.
-    pub(crate) fn take(&self) -> Vec<Told> {
+    pub(crate) fn take_lists(&self) -> Vec<CenterList> {
         self.inbox
             .waiting
             .borrow_mut()
             .drain(..)
             .for_each(Waker::wake);
-        self.inbox.told_bytes.take();
-        self.inbox.told.take()
+        self.inbox.list_bytes.take();
+        self.inbox.lists.take()
     }
 
     /// Whether the set of unreachable data centers may have changed since the last call.
-    pub(crate) fn take_news(&self) -> bool {
-        self.inbox.has_news.take()
+    pub(crate) fn take_status_change(&self) -> bool {
+        self.inbox.has_status_change.take()
     }
 
     /// A message that names the unreachable data centers, if there are any.
-    pub(crate) fn trouble(&self) -> Option<String> {
-        let lost: Vec<_> = self.lost().map(|line| &*line.center).collect();
-        let say = |lost: String| {
-            format!("data center {lost} is unreachable; serving its last known publishers")
+    pub(crate) fn degraded_reason(&self) -> Option<String> {
+        let unreachable: Vec<_> = self
+            .unreachable()
+            .map(|connection| &*connection.center)
+            .collect();
+        let describe = |unreachable: String| {
+            format!("data center {unreachable} is unreachable; serving its last known publishers")
         };
-        (!lost.is_empty()).then(|| say(lost.join(", ")))
+        (!unreachable.is_empty()).then(|| describe(unreachable.join(", ")))
     }
 
     /// The number of unreachable data centers.
-    pub(crate) fn lost_count(&self) -> usize {
-        self.lost().count()
+    pub(crate) fn unreachable_count(&self) -> usize {
+        self.unreachable().count()
     }
 
     /// The number of subscriptions in all data centers.
-    pub(crate) fn follows(&self) -> usize {
-        self.lines.values().map(|line| line.follows()).sum()
+    pub(crate) fn subscription_count(&self) -> usize {
+        self.connections
+            .values()
+            .map(|connection| connection.subscription_count())
+            .sum()
     }
 
-    fn lost(&self) -> impl Iterator<Item = &Rc<Line>> {
-        self.lines.values().filter(|line| line.is_lost.get())
+    fn unreachable(&self) -> impl Iterator<Item = &Rc<CenterConnection>> {
+        self.connections
+            .values()
+            .filter(|connection| connection.is_unreachable.get())
     }
 }
 
-impl Inbox {
-    fn put(&self, told: Told) {
+impl FederationInbox {
+    fn put(&self, list: CenterList) {
         // Bounded by `wait_for_room`, which each connection awaits before it reads more.
-        self.told_bytes.set(self.told_bytes.get() + told.weight());
-        self.told.borrow_mut().push(told);
-        self.ringer.ring_if_asleep();
+        self.list_bytes
+            .set(self.list_bytes.get() + list.memory_bytes());
+        self.lists.borrow_mut().push(list);
+        self.wake_handle.wake_if_asleep();
     }
 
-    fn tell_news(&self) {
-        self.has_news.set(true);
-        self.ringer.ring_if_asleep();
+    fn notify_status_change(&self) {
+        self.has_status_change.set(true);
+        self.wake_handle.wake_if_asleep();
     }
 
     /// Waits until the queue is below its limits.
-    async fn has_room(&self) {
+    async fn wait_for_room(&self) {
         poll_fn(|context| {
-            if self.told.borrow().len() < limits::CENTER_LISTS_WAITING_MAX
-                && self.told_bytes.get() < limits::CENTER_BYTES_WAITING_MAX
+            if self.lists.borrow().len() < limits::CENTER_QUEUE_LISTS_MAX
+                && self.list_bytes.get() < limits::CENTER_QUEUE_BYTES_MAX
             {
                 return Poll::Ready(());
             }
@@ -242,9 +263,9 @@ impl Inbox {
     }
 }
 
-impl Line {
-    fn new(center: Name, app: Name, trust: Option<Trust>) -> Self {
-        let who = Identity {
+impl CenterConnection {
+    fn new(center: Name, app: Name, trust: Option<TlsClientFiles>) -> Self {
+        let identity = ClientIdentity {
             id: random(),
             app,
             zone: DEFAULT_ZONE.into(),
@@ -255,77 +276,83 @@ impl Line {
             trust,
             servers: RefCell::default(),
             discovered: RefCell::default(),
-            client: RefCell::new(Client::new(who, limits::CENTER_SILENCE_MAX)),
-            unsaid: RefCell::default(),
-            speaker: RefCell::default(),
-            state: Cell::new(State::Unused),
-            is_heard: Cell::default(),
-            is_lost: Cell::default(),
-            refusals: Seldom::new(1, Duration::from_secs(60)),
+            client: RefCell::new(ClientMachine::new(
+                identity,
+                limits::CENTER_HEARTBEAT_INTERVAL,
+            )),
+            outgoing: RefCell::default(),
+            write_waker: RefCell::default(),
+            state: Cell::new(CenterState::Unused),
+            has_responded: Cell::default(),
+            is_unreachable: Cell::default(),
+            refusal_log: LogLimiter::new(1, Duration::from_secs(60)),
         }
     }
 
-    fn follows(&self) -> usize {
-        self.client.borrow().wants()
+    fn subscription_count(&self) -> usize {
+        self.client.borrow().registration_count()
     }
 
-    fn is_wanted(&self) -> bool {
-        self.follows() > 0 && !self.servers.borrow().is_empty()
+    fn is_needed(&self) -> bool {
+        self.subscription_count() > 0 && !self.servers.borrow().is_empty()
     }
 
     fn wake(&self) {
-        if let Some(speaker) = self.speaker.take() {
-            speaker.wake();
+        if let Some(waker) = self.write_waker.take() {
+            waker.wake();
         }
     }
 
     /// Changes the subscriptions. Without a connection, they are sent when one opens.
-    fn change<T>(&self, change: impl FnOnce(&mut Client, Now) -> T) {
+    fn change<T>(&self, change: impl FnOnce(&mut ClientMachine, Now) -> T) {
         change(&mut self.client.borrow_mut(), Clock::now());
         self.wake();
     }
 
     /// Maintains a connection for as long as the data center is needed.
-    async fn keep(self: Rc<Self>, inbox: Rc<Inbox>) {
+    async fn run(self: Rc<Self>, inbox: Rc<FederationInbox>) {
         let mut backoff = Backoff::default();
         // A random start spreads cores and nodes over the servers.
         let mut tries = random() as usize;
-        while let Some(named) = self.named(tries) {
+        while let Some(configured) = self.configured_server(tries) {
             tries = tries.wrapping_add(1);
-            let server = if is_discovery(&named) {
-                self.discover(&named, tries).await
+            let server = if is_discovery(&configured) {
+                self.discover(&configured, tries).await
             } else {
-                Some(named.clone())
+                Some(configured.clone())
             };
-            let is_sealed = speaks_tls(&named);
-            let why = match &server {
-                Some(server) => self.visit(server, is_sealed, &mut backoff, &inbox).await,
+            let is_sealed = uses_tls(&configured);
+            let reason = match &server {
+                Some(server) => {
+                    self.connect_and_serve(server, is_sealed, &mut backoff, &inbox)
+                        .await
+                }
                 None => "the node did not return a list of session servers".to_owned(),
             };
-            if self.is_wanted() {
-                self.be_without(server.as_ref().unwrap_or(&named), &why, &inbox);
-                rt::sleep(backoff.pause(random())).await;
+            if self.is_needed() {
+                self.on_disconnected(server.as_ref().unwrap_or(&configured), &reason, &inbox);
+                rt::sleep(backoff.next_delay(random())).await;
             }
         }
-        self.state.set(State::Unused);
-        self.is_lost.set(false);
-        inbox.tell_news();
+        self.state.set(CenterState::Unused);
+        self.is_unreachable.set(false);
+        inbox.notify_status_change();
     }
 
     /// The next configured address, or `None` if the data center is not needed.
-    fn named(&self, tries: usize) -> Option<Box<str>> {
+    fn configured_server(&self, tries: usize) -> Option<Box<str>> {
         let servers = self.servers.borrow();
         let server = servers.get(tries % servers.len().max(1));
-        server.filter(|_| self.follows() > 0).cloned()
+        server.filter(|_| self.subscription_count() > 0).cloned()
     }
 
     /// Picks a session server from the list that `node` returns. If it does not respond, the
     /// previous list is used.
     async fn discover(&self, node: &str, tries: usize) -> Option<Box<str>> {
-        let node = Door::open_to_all(node.to_owned(), self.trust.clone());
-        let asked = rt::on_thread(move || node.ask("GET", SERVERS, ""));
-        if let Some(Ok(answer)) = asked.await {
-            let servers = answer
+        let node = AdminClient::anonymous(node.to_owned(), self.trust.clone());
+        let request = rt::on_thread(move || node.request("GET", SERVERS_PATH, ""));
+        if let Some(Ok(response)) = request.await {
+            let servers = response
                 .split(';')
                 .filter(|it| it.parse::<Advertise>().is_ok());
             let servers: Vec<_> = servers.map(Box::from).collect();
@@ -338,101 +365,111 @@ impl Line {
     }
 
     /// Connects to a server and serves the connection. Returns the reason why it failed or ended.
-    async fn visit(
+    async fn connect_and_serve(
         &self,
         server: &str,
-        is_sealed: bool,
+        uses_tls: bool,
         backoff: &mut Backoff,
-        inbox: &Inbox,
+        inbox: &FederationInbox,
     ) -> String {
-        let wire = match Dialled::to(server, limits::LINK_CONNECT_MAX).await {
-            Ok(wire) => wire,
+        let stream = match OutboundConnection::connect(server, limits::LINK_CONNECT_TIMEOUT).await {
+            Ok(stream) => stream,
             Err(error) => return error.to_string(),
         };
-        if is_sealed && let Err(why) = self.seal(&wire, server).await {
-            return why;
+        if uses_tls && let Err(reason) = self.start_tls(&stream, server).await {
+            return reason;
         }
         let since = Clock::monotonic();
-        self.state.set(State::Up);
-        let why = self.converse(&wire, inbox).await;
-        self.state.set(State::Dialled);
-        if Clock::monotonic().since(since) >= limits::LINK_SOUND_AFTER {
+        self.state.set(CenterState::Connected);
+        let reason = self.serve(&stream, inbox).await;
+        self.state.set(CenterState::Connecting);
+        if Clock::monotonic().since(since) >= limits::LINK_HEALTHY_AFTER {
             backoff.reset();
         }
-        why
+        reason
     }
 
-    async fn seal(&self, wire: &Dialled, server: &str) -> Result<(), String> {
-        let lacking = "TLS needs a certificate authority: set [tls] authority to the CA file of the remote data center";
-        let trust = self.trust.as_ref().ok_or(lacking)?;
+    async fn start_tls(&self, stream: &OutboundConnection, server: &str) -> Result<(), String> {
+        let missing_authority = "TLS needs a certificate authority: set [tls] authority to the CA file of the remote data center";
+        let trust = self.trust.as_ref().ok_or(missing_authority)?;
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let sealed = rt::within(limits::LINK_HANDSHAKE_MAX, wire.seal(trust, host)).await;
-        let sealed = sealed.ok_or("TLS handshake timed out")?;
-        sealed.map_err(|error| error.to_string())
+        let handshake = rt::timeout(
+            limits::LINK_HANDSHAKE_TIMEOUT,
+            stream.start_tls(trust, host),
+        )
+        .await;
+        let handshake = handshake.ok_or("TLS handshake timed out")?;
+        handshake.map_err(|error| error.to_string())
     }
 
     /// Handles a closed connection or a failed attempt. Losing a server that had responded is not
     /// an outage yet: the next attempt decides.
-    fn be_without(&self, server: &str, why: &str, inbox: &Inbox) {
+    fn on_disconnected(&self, server: &str, reason: &str, inbox: &FederationInbox) {
         let center = &*self.center;
-        if self.is_heard.take() {
+        if self.has_responded.take() {
             tracing::info!(
                 target: "rollcall::centers",
                 center,
                 server,
-                why,
+                why = reason,
                 "connection to a remote data center closed; reconnecting"
             );
-        } else if !self.is_lost.replace(true) {
+        } else if !self.is_unreachable.replace(true) {
             tracing::warn!(
                 target: "rollcall::centers",
                 center,
                 server,
-                why,
+                why = reason,
                 "remote data center unreachable; serving its last known publishers"
             );
-            inbox.tell_news();
+            inbox.notify_status_change();
         }
     }
 
     /// Records that the server has sent something.
-    fn be_heard(&self, inbox: &Inbox) {
-        self.is_heard.set(true);
-        if self.is_lost.take() {
+    fn on_received(&self, inbox: &FederationInbox) {
+        self.has_responded.set(true);
+        if self.is_unreachable.take() {
             tracing::info!(target: "rollcall::centers", center = &*self.center, "remote data center reachable again");
-            inbox.tell_news();
+            inbox.notify_status_change();
         }
     }
 
     /// Reads and writes until the connection ends, and returns the reason.
-    async fn converse(&self, wire: &Dialled, inbox: &Inbox) -> String {
-        self.unsaid.take();
-        self.client.borrow_mut().connected(Clock::monotonic());
-        let (mut speak, mut hear) = (pin!(self.speak(wire)), pin!(self.hear(wire, inbox)));
-        poll_fn(|context| match speak.as_mut().poll(context) {
-            Poll::Ready(why) => Poll::Ready(why),
-            Poll::Pending => hear.as_mut().poll(context).map(|Err(why)| why),
+    async fn serve(&self, stream: &OutboundConnection, inbox: &FederationInbox) -> String {
+        self.outgoing.take();
+        self.client.borrow_mut().on_connected(Clock::monotonic());
+        let (mut writing, mut reading) = (
+            pin!(self.write_loop(stream)),
+            pin!(self.read_loop(stream, inbox)),
+        );
+        poll_fn(|context| match writing.as_mut().poll(context) {
+            Poll::Ready(reason) => Poll::Ready(reason),
+            Poll::Pending => reading.as_mut().poll(context).map(|Err(reason)| reason),
         })
         .await
     }
 
-    async fn speak(&self, wire: &Dialled) -> String {
+    async fn write_loop(&self, stream: &OutboundConnection) -> String {
         loop {
-            let unsaid = poll_fn(|context| {
-                let mut unsaid = self.unsaid.take();
-                if unsaid.is_empty() {
+            let outgoing = poll_fn(|context| {
+                let mut outgoing = self.outgoing.take();
+                if outgoing.is_empty() {
                     // The read loop detects a silent server.
-                    let _ = self.client.borrow_mut().go_on(Clock::now(), &mut unsaid);
+                    let _ = self
+                        .client
+                        .borrow_mut()
+                        .poll_transmit(Clock::now(), &mut outgoing);
                 }
-                if !unsaid.is_empty() || !self.is_wanted() {
-                    return Poll::Ready(unsaid);
+                if !outgoing.is_empty() || !self.is_needed() {
+                    return Poll::Ready(outgoing);
                 }
-                self.speaker.replace(Some(context.waker().clone()));
+                self.write_waker.replace(Some(context.waker().clone()));
                 Poll::Pending
             });
-            match wire.say(&unsaid.await).await {
-                Ok(()) if !self.is_wanted() => {
+            match stream.write_all(&outgoing.await).await {
+                Ok(()) if !self.is_needed() => {
                     return "no subscriber needs this data center".to_owned();
                 }
                 Ok(()) => {}
@@ -441,72 +478,76 @@ impl Line {
         }
     }
 
-    async fn hear(&self, wire: &Dialled, inbox: &Inbox) -> Result<Infallible, String> {
+    async fn read_loop(
+        &self,
+        stream: &OutboundConnection,
+        inbox: &FederationInbox,
+    ) -> Result<Infallible, String> {
         let mut buffer = Vec::new();
         loop {
-            let heard = wire.hear(&mut buffer);
-            match rt::within(limits::CENTER_SILENCE_MAX, heard).await {
+            let received = stream.read(&mut buffer);
+            match rt::timeout(limits::CENTER_HEARTBEAT_INTERVAL, received).await {
                 Some(Ok(1..)) => {
-                    self.take(&mut buffer, inbox)?;
-                    self.be_heard(inbox);
+                    self.handle_frames(&mut buffer, inbox)?;
+                    self.on_received(inbox);
                 }
                 Some(Ok(0)) => return Err("the server closed the connection".to_owned()),
                 Some(Err(error)) => return Err(error.to_string()),
-                None => self.ask_for_life()?,
+                None => self.on_idle_timeout()?,
             }
-            inbox.has_room().await;
+            inbox.wait_for_room().await;
         }
     }
 
     /// Sends a heartbeat after a long silence. Fails if too many went unanswered.
-    fn ask_for_life(&self) -> Result<(), String> {
-        let (mut client, mut unsaid) = (self.client.borrow_mut(), self.unsaid.borrow_mut());
-        let lives = client.go_on(Clock::now(), &mut unsaid);
+    fn on_idle_timeout(&self) -> Result<(), String> {
+        let (mut client, mut outgoing) = (self.client.borrow_mut(), self.outgoing.borrow_mut());
+        let result = client.poll_transmit(Clock::now(), &mut outgoing);
         self.wake();
-        lives.map_err(|silent| silent.to_string())
+        result.map_err(|error| error.to_string())
     }
 
     /// Handles the complete frames in `buffer`.
-    fn take(&self, buffer: &mut Vec<u8>, inbox: &Inbox) -> Result<(), String> {
-        let mut taken = 0;
+    fn handle_frames(&self, buffer: &mut Vec<u8>, inbox: &FederationInbox) -> Result<(), String> {
+        let mut consumed = 0;
         while let Decoded::Frame { frame, len } =
-            bolt::decode_within(&buffer[taken..], PUSH_BYTES_MAX).map_err(|it| it.to_string())?
+            bolt::decode_within(&buffer[consumed..], PUSH_BYTES_MAX).map_err(|it| it.to_string())?
         {
-            let (mut client, mut unsaid) = (self.client.borrow_mut(), self.unsaid.borrow_mut());
-            let heard = client.hear(Clock::monotonic(), &frame, &mut unsaid);
-            match heard.map_err(|it| it.to_string())? {
-                None | Some(Heard::Taken(_) | Heard::Value { .. }) => {}
-                Some(Heard::Refused { why, .. }) => {
-                    if let Some(suppressed) = self.refusals.pass() {
+            let (mut client, mut outgoing) = (self.client.borrow_mut(), self.outgoing.borrow_mut());
+            let received = client.on_frame(Clock::monotonic(), &frame, &mut outgoing);
+            match received.map_err(|it| it.to_string())? {
+                None | Some(ServerEvent::Accepted(_) | ServerEvent::Value { .. }) => {}
+                Some(ServerEvent::Refused { reason, .. }) => {
+                    if let Some(suppressed) = self.refusal_log.allow() {
                         let center = &*self.center;
                         tracing::warn!(
                             target: "rollcall::centers",
                             center,
-                            why,
+                            why = reason,
                             unsaid = suppressed,
                             "remote data center refused a subscription"
                         );
                     }
                 }
-                Some(Heard::List {
+                Some(ServerEvent::List {
                     data_info_id,
                     version,
                     zones,
                     ..
-                }) => inbox.put(Told {
+                }) => inbox.put(CenterList {
                     center: Name::clone(&self.center),
                     data_info_id,
                     version,
                     zones,
                 }),
             }
-            taken += len;
+            consumed += len;
         }
-        if taken > 0 {
+        if consumed > 0 {
             self.wake();
         }
-        buffer.drain(..taken);
-        if buffer.is_empty() && buffer.capacity() > BUFFER_KEPT_BYTES {
+        buffer.drain(..consumed);
+        if buffer.is_empty() && buffer.capacity() > BUFFER_RETAINED_BYTES {
             *buffer = Vec::new();
         }
         Ok(())

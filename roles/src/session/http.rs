@@ -30,61 +30,63 @@ use hyper::header::{
 };
 use hyper::{HeaderMap, StatusCode};
 use percent_encoding::percent_decode_str;
-use rollcall_core::auth::Right;
+use rollcall_core::auth::Permission;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::protocol::nacos::{Form, Service};
-use rollcall_core::session::request::Request as SessionRequest;
+use rollcall_core::protocol::nacos::{Form, NacosService};
+use rollcall_core::session::request::ClientRequest as SessionRequest;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::http::{Body, Request, Response, Sink};
-use rollcall_io::net::EndedBy;
+use rollcall_io::http::{HttpBody, HttpRequest, HttpResponse, Sink};
+use rollcall_io::net::SocketEndedBy;
 use serde_json::json;
 
 use crate::admin::reply;
-use crate::session::gateway::requests::taken;
-use crate::session::gateway::{Connection, Endpoints, Gateway, List, Lists, Refused};
+use crate::session::gateway::requests::accepted;
+use crate::session::gateway::{
+    Endpoints, Gateway, GatewayConnection, HttpError, ListSink, ListUpdate,
+};
 
-use changes::Once;
-use compression::Packed;
-use leases::Leases;
+use changes::LastResultCache;
+use compression::CompressionCache;
+use leases::ProviderLeases;
 
 /// The prefix of all service routes.
-pub(super) const SERVICES: &str = "/v1/services";
+pub(super) const SERVICES_PATH: &str = "/v1/services";
 /// The path of the OpenAPI description.
-pub(super) const DESCRIBED_AT: &str = "/v1/openapi.json";
-pub(super) const DESCRIPTION: &str = include_str!("../../openapi.json");
+pub(super) const OPENAPI_PATH: &str = "/v1/openapi.json";
+pub(super) const OPENAPI_JSON: &str = include_str!("../../openapi.json");
 /// The content type of server-sent events.
-const EVENTS: &str = "text/event-stream";
+const EVENT_STREAM: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// How often an idle event stream gets a comment line. A failed write reveals a client that is
 /// gone.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The longest wait of a long poll.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Whether a path belongs to the `/v1` API.
-pub(crate) fn is_plain(path: &str) -> bool {
+pub(crate) fn is_v1_path(path: &str) -> bool {
     path.starts_with("/v1/")
 }
 
 /// The resource that a request path names.
-enum Path {
+enum ServicesRoute {
     Services,
     Service(String),
     Provider(String, String),
 }
 
-impl Path {
+impl ServicesRoute {
     /// Parses the part of a path after `/v1/services`. Returns `None` if there is no such route.
-    fn of(behind: &str) -> Option<Self> {
+    fn parse(suffix: &str) -> Option<Self> {
         let part = |text: &str| {
             let text = percent_decode_str(text).decode_utf8().ok()?;
             let is_name = !text.trim().is_empty() && text.len() <= limits::NAME_BYTES_MAX;
             is_name.then(|| text.into_owned())
         };
-        let mut parts = behind.strip_prefix('/').unwrap_or(behind).split('/');
+        let mut parts = suffix.strip_prefix('/').unwrap_or(suffix).split('/');
         let parts = (parts.next()?, parts.next(), parts.next());
         Some(match parts {
             ("", None, _) => Self::Services,
@@ -105,36 +107,36 @@ impl Path {
 
 /// Holds the newest list until the response takes it.
 #[derive(Default)]
-struct Reader {
-    next: RefCell<Option<List>>,
-    is_over: Cell<bool>,
+struct LatestList {
+    next: RefCell<Option<ListUpdate>>,
+    is_closed: Cell<bool>,
     waker: RefCell<Option<Waker>>,
 }
 
-impl Lists for Reader {
-    fn put(&self, list: List) -> bool {
+impl ListSink for LatestList {
+    fn on_list(&self, list: ListUpdate) -> bool {
         self.next.replace(Some(list));
         self.wake();
         false
     }
 
-    fn end(&self) {
-        self.is_over.set(true);
+    fn on_closed(&self) {
+        self.is_closed.set(true);
         self.wake();
     }
 }
 
-impl Reader {
+impl LatestList {
     fn wake(&self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
-    async fn next(&self) -> Option<List> {
+    async fn next(&self) -> Option<ListUpdate> {
         poll_fn(|context| {
             let next = self.next.take();
-            if next.is_some() || self.is_over.get() {
+            if next.is_some() || self.is_closed.get() {
                 return Poll::Ready(next);
             }
             self.waker.replace(Some(context.waker().clone()));
@@ -145,33 +147,33 @@ impl Reader {
 }
 
 /// The subscription of one request. It ends on drop.
-struct Following {
+struct RequestSubscription {
     api: Rc<HttpApi>,
-    connection: Rc<Connection>,
-    reader: Rc<Reader>,
+    connection: Rc<GatewayConnection>,
+    latest: Rc<LatestList>,
 }
 
-impl Following {
+impl RequestSubscription {
     /// Waits for the next version of the list, starting with the current one. Returns `None` when
     /// the connection has ended.
-    async fn next(&self) -> Option<List> {
-        let list = self.reader.next().await?;
-        self.api.gateway.settle(&self.connection, list.number);
+    async fn next(&self) -> Option<ListUpdate> {
+        let list = self.latest.next().await?;
+        self.api.gateway.acknowledge(&self.connection, list.number);
         Some(list)
     }
 
     /// Streams the list and then its changes, as events whose ids are versions. The first list is
     /// skipped if the client already has that version.
-    async fn tell(self, known: &str, sink: &mut Sink) {
-        let mut told = None;
+    async fn stream_events(self, client_version: &str, sink: &mut Sink) {
+        let mut previous = None;
         loop {
-            match rt::within(SIGN_OF_LIFE, self.next()).await {
+            match rt::timeout(KEEPALIVE_INTERVAL, self.next()).await {
                 Some(Some(list)) => {
                     let version = list.version.number();
-                    if told.is_some() || version.to_string() != known {
-                        sink.send(self.event(told.as_ref(), &list)).await;
+                    if previous.is_some() || version.to_string() != client_version {
+                        sink.send(self.event(previous.as_ref(), &list)).await;
                     }
-                    told = Some(list.json);
+                    previous = Some(list.json);
                 }
                 // The client reconnects, to another node.
                 Some(None) => return,
@@ -182,10 +184,10 @@ impl Following {
 
     /// Encodes the event that leads from `before` to `list`. All streams at the same version share
     /// the bytes.
-    fn event(&self, before: Option<&Bytes>, list: &List) -> Bytes {
-        let of: Vec<_> = before.into_iter().chain([&list.json]).collect();
-        let event = self.api.events.made(&of, || {
-            let change = before.and_then(|before| changes::between(before, &list.json));
+    fn event(&self, before: Option<&Bytes>, list: &ListUpdate) -> Bytes {
+        let inputs: Vec<_> = before.into_iter().chain([&list.json]).collect();
+        let event = self.api.events.get_or_make(&inputs, || {
+            let change = before.and_then(|before| changes::diff(before, &list.json));
             let (event, data) = match &change {
                 Some(change) => ("change", change),
                 None => ("list", &list.json),
@@ -197,107 +199,112 @@ impl Following {
     }
 }
 
-impl Drop for Following {
+impl Drop for RequestSubscription {
     fn drop(&mut self) {
-        self.connection.line.cut(EndedBy::Peer);
+        self.connection.outbox.close(SocketEndedBy::Peer);
     }
 }
 
 /// The `/v1` API of one core.
 pub(crate) struct HttpApi {
     gateway: Rc<Gateway>,
-    leases: Leases,
+    leases: ProviderLeases,
     /// The latest server-sent event, shared by all streams of the same list.
-    events: Once,
+    events: LastResultCache,
     /// The latest compressed list in each encoding.
-    packed: Packed,
+    compressed: CompressionCache,
 }
 
 impl HttpApi {
     pub(super) fn new(gateway: Rc<Gateway>) -> Self {
         Self {
             gateway,
-            leases: Leases::default(),
-            events: Once::default(),
-            packed: Packed::default(),
+            leases: ProviderLeases::default(),
+            events: LastResultCache::default(),
+            compressed: CompressionCache::default(),
         }
     }
 
     /// Expires leases and clears the caches.
     pub(super) fn sweep(self: &Rc<Self>, now: Instant) {
-        self.look_at_leases(now);
-        self.events.forget();
-        self.packed.forget();
+        self.expire_leases(now);
+        self.events.clear();
+        self.compressed.clear();
     }
 
     /// Handles a request. `suffix` is its path after `/v1/services`.
-    pub(super) async fn tell_plainly(
+    pub(super) async fn handle(
         self: &Rc<Self>,
-        behind: &str,
+        suffix: &str,
         form: &Form,
-        request: &Request,
-    ) -> Response {
-        let told = self.try_to_tell(behind, form, request).await;
-        told.unwrap_or_else(|Refused(status, why)| {
+        request: &HttpRequest,
+    ) -> HttpResponse {
+        let result = self.route(suffix, form, request).await;
+        result.unwrap_or_else(|HttpError(status, reason)| {
             self.gateway.count_refused();
-            let outcome = json!({"success": false, "message": why});
+            let outcome = json!({"success": false, "message": reason});
             reply::json_with(status, &outcome)
         })
     }
 
-    async fn try_to_tell(
+    async fn route(
         self: &Rc<Self>,
-        behind: &str,
+        suffix: &str,
         form: &Form,
-        request: &Request,
-    ) -> Result<Response, Refused> {
-        let path = Path::of(behind);
-        let path =
-            path.ok_or_else(|| no(StatusCode::NOT_FOUND, "unknown path; see /v1/openapi.json"))?;
-        let ends = Endpoints::of(request);
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, HttpError> {
+        let path = ServicesRoute::parse(suffix);
+        let path = path.ok_or_else(|| {
+            api_error(StatusCode::NOT_FOUND, "unknown path; see /v1/openapi.json")
+        })?;
+        let endpoints = Endpoints::of(request);
         let method = request.head.method.as_str();
         if !path.methods().split(", ").any(|it| it == method) {
-            let why = format!("method not allowed; use {}", path.methods());
-            return Err(no(StatusCode::METHOD_NOT_ALLOWED, &why));
+            let reason = format!("method not allowed; use {}", path.methods());
+            return Err(api_error(StatusCode::METHOD_NOT_ALLOWED, &reason));
         }
         match (method, path) {
-            (_, Path::Services) => {
+            (_, ServicesRoute::Services) => {
                 let part = |name| form.value(name).unwrap_or_default();
                 let group = form.clone().with("groupName", part("group"));
                 let group = group.with("namespaceId", part("instanceId"));
-                let group = Service::group_of_form(&group)?;
+                let group = NacosService::group_from_form(&group)?;
                 let names = self.gateway.list_services(&group).await;
-                let names = names.map_err(|why| no(StatusCode::SERVICE_UNAVAILABLE, &why))?;
+                let names =
+                    names.map_err(|reason| api_error(StatusCode::SERVICE_UNAVAILABLE, &reason))?;
                 Ok(reply::json(&names))
             }
-            (_, Path::Service(name)) => {
-                let service = self.named(&name, form);
-                self.gateway.allow_id(form, Right::Subscribe, &service)?;
-                self.read_plainly(service, form, &request.head.headers, ends)
+            (_, ServicesRoute::Service(name)) => {
+                let service = self.service_id(&name, form);
+                self.gateway
+                    .authorize(form, Permission::Subscribe, &service)?;
+                self.get_service(service, form, &request.head.headers, endpoints)
                     .await
             }
-            ("PUT", Path::Provider(name, provider)) => {
-                let service = self.named(&name, form);
+            ("PUT", ServicesRoute::Provider(name, provider)) => {
+                let service = self.service_id(&name, form);
                 let value = std::str::from_utf8(&request.body).ok();
                 let value = value.ok_or_else(|| {
-                    no(
+                    api_error(
                         StatusCode::BAD_REQUEST,
                         "the request body is not valid UTF-8",
                     )
                 })?;
                 let value = if value.is_empty() { &provider } else { value };
-                let ttl = self.lease(service, &provider, value, form, ends).await?;
+                let ttl = self
+                    .put_lease(service, &provider, value, form, endpoints)
+                    .await?;
                 Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
             }
-            (_, Path::Provider(name, provider)) => {
-                let service = self.named(&name, form);
+            (_, ServicesRoute::Provider(name, provider)) => {
+                let service = self.service_id(&name, form);
                 self.end_lease(service, &provider, form).await?;
                 Ok(reply::json(&json!({"success": true})))
             }
         }
     }
 
-    fn named(&self, name: &str, form: &Form) -> DataInfoId {
+    fn service_id(&self, name: &str, form: &Form) -> DataInfoId {
         let [instance_id, group] =
             ["instanceId", "group"].map(|part| form.value(part).unwrap_or_default());
         let mut names = self.gateway.names.borrow_mut();
@@ -306,104 +313,111 @@ impl HttpApi {
 
     /// The registration id of a provider. With an access key the id is scoped to that key, so other
     /// clients cannot name it.
-    fn provider_id(&self, provider: &str, who: &str) -> RegisterId {
+    fn provider_id(&self, provider: &str, principal: &str) -> RegisterId {
         let id = rollcall_core::protocol::json::register_id(provider);
-        let owner = (!who.is_empty()).then(|| self.gateway.keys().borrow().owner(who));
+        let owner = (!principal.is_empty()).then(|| self.gateway.keys().borrow().owner(principal));
         owner
             .flatten()
             .map_or(id.clone(), |owner| id.owned_by(owner))
     }
 
-    async fn read_plainly(
+    async fn get_service(
         self: &Rc<Self>,
         service: DataInfoId,
         form: &Form,
         headers: &HeaderMap,
-        ends: Endpoints,
-    ) -> Result<Response, Refused> {
-        let following = self.follow_plainly(service, ends).await?;
-        let said = |name| headers.get(name)?.to_str().ok();
-        if said(&ACCEPT).is_some_and(|accept| accept.contains(EVENTS)) {
-            let known = said(&LAST_EVENT_ID).unwrap_or_default().to_owned();
-            let told = Body::produced(async move |mut sink| {
-                following.tell(&known, &mut sink).await;
+        endpoints: Endpoints,
+    ) -> Result<HttpResponse, HttpError> {
+        let subscription = self.subscribe(service, endpoints).await?;
+        let header = |name| headers.get(name)?.to_str().ok();
+        if header(&ACCEPT).is_some_and(|accept| accept.contains(EVENT_STREAM)) {
+            let client_version = header(&LAST_EVENT_ID).unwrap_or_default().to_owned();
+            let stream = HttpBody::produced(async move |mut sink| {
+                subscription.stream_events(&client_version, &mut sink).await;
                 Ok(())
             });
-            let told = told.await;
-            let told = told.map_err(|error| silent(&error.to_string()))?;
-            let mut response = reply::typed_body(EVENTS, told.endless());
+            let stream = stream.await;
+            let stream = stream.map_err(|error| unavailable(&error.to_string()))?;
+            let mut response = reply::typed_body(EVENT_STREAM, stream.endless());
             let headers = response.headers_mut();
             headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
             return Ok(response);
         }
-        let first = rt::within(limits::NACOS_LIST_MAX, following.next()).await;
+        let first = rt::timeout(limits::NACOS_LIST_TIMEOUT, subscription.next()).await;
         let mut list = first
             .flatten()
-            .ok_or_else(|| silent("provider list not available yet; retry"))?;
-        let known = said(&IF_NONE_MATCH).or(form.value("after"));
-        let known = known.unwrap_or_default().trim_matches('"');
+            .ok_or_else(|| unavailable("provider list not available yet; retry"))?;
+        let client_version = header(&IF_NONE_MATCH).or(form.value("after"));
+        let client_version = client_version.unwrap_or_default().trim_matches('"');
         let wait = form.value("wait").and_then(|wait| wait.parse().ok());
         let until = Clock::monotonic() + Duration::from_secs(wait.unwrap_or(0)).min(WAIT_MAX);
-        while list.version.number().to_string() == known {
+        while list.version.number().to_string() == client_version {
             let left = until.since(Clock::monotonic());
-            match rt::within(left, following.next()).await.flatten() {
+            match rt::timeout(left, subscription.next()).await.flatten() {
                 Some(next) => list = next,
                 None => {
-                    let mut same = tagged(reply::typed(reply::JSON, Bytes::new()), &list);
+                    let mut same = with_etag(reply::typed(reply::JSON, Bytes::new()), &list);
                     *same.status_mut() = StatusCode::NOT_MODIFIED;
                     same.headers_mut().remove(CONTENT_TYPE);
                     return Ok(same);
                 }
             }
         }
-        let packed = self.packed.liked(headers, &list.json);
-        let (packing, body) = packed.map_or((None, list.json.clone()), |(it, packed)| {
-            (Some(HeaderValue::from_static(it.name())), packed)
+        let compressed = self.compressed.compress_for(headers, &list.json);
+        let (encoding, body) = compressed.map_or((None, list.json.clone()), |(it, compressed)| {
+            (Some(HeaderValue::from_static(it.name())), compressed)
         });
-        let mut response = tagged(reply::typed(reply::JSON, body), &list);
+        let mut response = with_etag(reply::typed(reply::JSON, body), &list);
         let headers = response.headers_mut();
         headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
-        headers.extend(packing.map(|packing| (CONTENT_ENCODING, packing)));
+        headers.extend(encoding.map(|encoding| (CONTENT_ENCODING, encoding)));
         Ok(response)
     }
 
-    async fn follow_plainly(
+    async fn subscribe(
         self: &Rc<Self>,
         service: DataInfoId,
-        ends: Endpoints,
-    ) -> Result<Following, Refused> {
-        let connection = self.gateway.visit(ends).map_err(|why| silent(&why))?;
-        let reader = Rc::new(Reader::default());
-        connection.reader.replace(Some(Rc::clone(&reader) as _));
+        endpoints: Endpoints,
+    ) -> Result<RequestSubscription, HttpError> {
+        let connection = self
+            .gateway
+            .open_connectionless(endpoints)
+            .map_err(|reason| unavailable(&reason))?;
+        let latest = Rc::new(LatestList::default());
+        connection.list_sink.replace(Some(Rc::clone(&latest) as _));
         let register_id = RegisterId::new(&connection.name);
-        let request = SessionRequest::Plain {
-            declared: self.gateway.declared(&connection, &service, register_id),
+        let request = SessionRequest::Json {
+            info: self
+                .gateway
+                .registration(&connection, &service, register_id),
             registers: true,
         };
-        let following = Following {
+        let subscription = RequestSubscription {
             api: Rc::clone(self),
             connection,
-            reader,
+            latest,
         };
-        let asked = self.gateway.ask(&following.connection, request);
-        taken(asked).await.map_err(|why| silent(&why.to_string()))?;
-        Ok(following)
+        let response = self.gateway.submit(&subscription.connection, request);
+        accepted(response)
+            .await
+            .map_err(|reason| unavailable(&reason.to_string()))?;
+        Ok(subscription)
     }
 }
 
-fn tagged(mut response: Response, list: &List) -> Response {
+fn with_etag(mut response: HttpResponse, list: &ListUpdate) -> HttpResponse {
     let tag = format!("\"{}\"", list.version.number());
     let tag = HeaderValue::try_from(tag).expect("digits");
     response.headers_mut().insert(ETAG, tag);
     response
 }
 
-fn no(status: StatusCode, why: &str) -> Refused {
-    Refused(status, why.to_owned())
+fn api_error(status: StatusCode, reason: &str) -> HttpError {
+    HttpError(status, reason.to_owned())
 }
 
-fn silent(why: &str) -> Refused {
-    no(StatusCode::SERVICE_UNAVAILABLE, why)
+fn unavailable(reason: &str) -> HttpError {
+    api_error(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
 
 #[cfg(test)]
@@ -411,11 +425,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_names_a_service_and_a_provider_of_any_letters() {
-        let names = |behind| match Path::of(behind) {
-            Some(Path::Services) => vec![String::new()],
-            Some(Path::Service(name)) => vec![name],
-            Some(Path::Provider(name, provider)) => vec![name, provider],
+    fn service_and_provider_names_may_contain_any_character() {
+        let names = |suffix| match ServicesRoute::parse(suffix) {
+            Some(ServicesRoute::Services) => vec![String::new()],
+            Some(ServicesRoute::Service(name)) => vec![name],
+            Some(ServicesRoute::Provider(name, provider)) => vec![name, provider],
             None => Vec::new(),
         };
 
@@ -432,17 +446,17 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_done_is_what_programs_are_told() {
-        let described: serde_json::Value = serde_json::from_str(DESCRIPTION).expect("JSON");
+    fn the_openapi_description_matches_the_routes() {
+        let described: serde_json::Value = serde_json::from_str(OPENAPI_JSON).expect("JSON");
         let paths = described["paths"].as_object().expect("paths");
         assert_eq!(paths.len(), 3);
-        for (path, does) in paths {
-            let behind = path.strip_prefix(SERVICES).expect("all begin so");
-            let there = Path::of(&behind.replace(['{', '}'], "")).expect("a path");
-            let methods = does.as_object().expect("methods").keys();
+        for (path, operations) in paths {
+            let suffix = path.strip_prefix(SERVICES_PATH).expect("all begin so");
+            let route = ServicesRoute::parse(&suffix.replace(['{', '}'], "")).expect("a path");
+            let methods = operations.as_object().expect("methods").keys();
             let methods = methods.filter(|it| *it != "parameters");
             let methods: Vec<_> = methods.map(|it| it.to_uppercase()).collect();
-            assert_eq!(methods.join(", "), there.methods(), "{path}");
+            assert_eq!(methods.join(", "), route.methods(), "{path}");
         }
     }
 }

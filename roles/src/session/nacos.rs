@@ -28,23 +28,23 @@ use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
-use rollcall_core::protocol::nacos::request::Said;
-use rollcall_core::protocol::nacos::{Message, datagram, response, service_info, settings};
-use rollcall_core::query::Introduction;
-use rollcall_core::session::lane::Slice;
-use rollcall_core::session::pushes::BarePush;
+use rollcall_core::protocol::nacos::request::NacosStreamMessage;
+use rollcall_core::protocol::nacos::{GrpcMessage, datagram, response, service_info, settings};
+use rollcall_core::query::ClientInfo;
+use rollcall_core::session::lane::Projection;
+use rollcall_core::session::pushes::PushContent;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
-use rollcall_io::grpc::{self, Line, Server};
-use rollcall_io::http::Http2;
-use rollcall_io::net::{EndedBy, Reason, Settings, TransportKind};
-use rollcall_io::tls::Shown;
+use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
+use rollcall_io::http::Http2Connection;
+use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::tls::PeerCertificate;
 
-use crate::runtime::messages::Neighbours;
-use crate::session::gateway::{Connection, Gateway, Heard};
-use beats::Providers;
-use persistent::Kept;
-use polls::Askers;
+use crate::runtime::messages::ClusterTopology;
+use crate::session::gateway::{Gateway, GatewayConnection, GatewayEvent};
+use beats::HeartbeatClients;
+use persistent::PersistentInstances;
+use polls::Pollers;
 
 pub(crate) use http::error_response;
 
@@ -52,31 +52,31 @@ pub(crate) use http::error_response;
 pub(crate) struct Nacos {
     gateway: Rc<Gateway>,
     /// The client addresses whose requests are logged.
-    traced: Arc<[IpAddr]>,
+    traced_clients: Arc<[IpAddr]>,
     /// The other nodes, in cluster mode.
-    neighbours: RefCell<Option<Arc<Neighbours>>>,
-    server: RefCell<Option<Server<Self>>>,
-    providers: Providers,
-    askers: Askers,
-    kept: Kept,
+    peers: RefCell<Option<Arc<ClusterTopology>>>,
+    server: RefCell<Option<GrpcServer<Self>>>,
+    heartbeat_clients: HeartbeatClients,
+    pollers: Pollers,
+    persistent_instances: PersistentInstances,
     /// The stored service settings, by service.
-    settings: RefCell<BTreeMap<DataInfoId, settings::Settings>>,
+    settings: RefCell<BTreeMap<DataInfoId, settings::ServiceSettings>>,
     /// Services whose lists must be pushed again because their settings changed.
-    renewed: RefCell<Vec<DataInfoId>>,
+    pending_refreshes: RefCell<Vec<DataInfoId>>,
 }
 
 impl Nacos {
-    pub(crate) fn new(gateway: Rc<Gateway>, traced: Arc<[IpAddr]>) -> Self {
+    pub(crate) fn new(gateway: Rc<Gateway>, traced_clients: Arc<[IpAddr]>) -> Self {
         Self {
             gateway,
-            traced,
-            neighbours: RefCell::default(),
+            traced_clients,
+            peers: RefCell::default(),
             server: RefCell::default(),
-            providers: Providers::default(),
-            askers: Askers::default(),
-            kept: Kept::default(),
+            heartbeat_clients: HeartbeatClients::default(),
+            pollers: Pollers::default(),
+            persistent_instances: PersistentInstances::default(),
             settings: RefCell::default(),
-            renewed: RefCell::default(),
+            pending_refreshes: RefCell::default(),
         }
     }
 
@@ -85,20 +85,20 @@ impl Nacos {
         self: &Rc<Self>,
         listeners: Vec<TcpListener>,
         transport: TransportKind,
-        settings: Settings,
+        settings: NetOptions,
     ) -> std::io::Result<()> {
         let Gateway {
             core,
-            ringer,
+            wake_handle,
             admission,
             ..
         } = &*self.gateway;
-        let server = Server::new(
+        let server = GrpcServer::new(
             *core,
             listeners,
             transport,
             settings,
-            ringer,
+            wake_handle,
             Arc::clone(admission),
             Rc::clone(self),
         )?;
@@ -107,14 +107,14 @@ impl Nacos {
     }
 
     /// Serves gRPC on a connection that arrived on the HTTP port.
-    pub(crate) fn take_over(&self, connection: Http2) {
+    pub(crate) fn take_over(&self, connection: Http2Connection) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.take_over(connection);
         }
     }
 
     /// Reads from the gRPC connections. Returns false if there was no input.
-    pub(crate) fn hear_calls(&self, now: Now) -> bool {
+    pub(crate) fn poll_grpc(&self, now: Now) -> bool {
         let mut server = self.server.borrow_mut();
         server.as_mut().is_some_and(|server| server.poll(now))
     }
@@ -127,9 +127,9 @@ impl Nacos {
     }
 
     /// Adds the traffic of the gRPC connections to `stats`.
-    pub(crate) fn tell_traffic(&self, stats: &mut Stats) {
+    pub(crate) fn add_traffic_stats(&self, stats: &mut Stats) {
         if let Some(server) = &*self.server.borrow() {
-            server.tell_traffic(stats);
+            server.report_traffic(stats);
         }
     }
 
@@ -138,19 +138,21 @@ impl Nacos {
     pub(crate) fn redirect(&self, id: ConnectId, to: &str) {
         let (Some(connection), Some((host, port))) = (self.gateway.find(id), to.rsplit_once(':'))
         else {
-            return self.gateway.close(id, EndedBy::Us(Reason::Drain));
+            return self
+                .gateway
+                .close(id, SocketEndedBy::Us(CloseReason::Drain));
         };
-        let leaves_by = Clock::monotonic() + limits::NACOS_PROBE_MAX;
-        connection.leaves_by.set(Some(leaves_by));
-        connection.line.say(response::reset(host, port), None);
+        let leaves_by = Clock::monotonic() + limits::NACOS_PROBE_TIMEOUT;
+        connection.redirect_deadline.set(Some(leaves_by));
+        connection.outbox.send(response::reset(host, port), None);
     }
 
     /// Sets the peer nodes. Returns true if the home nodes of connectionless clients may have
     /// changed.
-    pub(crate) fn be_among(&self, neighbours: Arc<Neighbours>) -> bool {
-        let table = Arc::clone(&neighbours.table);
-        let former = self.neighbours.replace(Some(neighbours));
-        former.is_none_or(|former| former.table.sessions() != table.sessions())
+    pub(crate) fn set_peers(&self, peers: Arc<ClusterTopology>) -> bool {
+        let table = Arc::clone(&peers.table);
+        let previous = self.peers.replace(Some(peers));
+        previous.is_none_or(|previous| previous.table.sessions() != table.sessions())
     }
 
     /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the
@@ -164,7 +166,7 @@ impl Nacos {
 
     /// Closes the gRPC listeners and leaves the persistent instances to other nodes.
     pub(crate) fn stop_accepting(&self) {
-        self.let_go();
+        self.release_persistent();
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.stop_accepting();
         }
@@ -172,25 +174,26 @@ impl Nacos {
 
     /// Completes the calls that wait for this list. Also sends it to the client, unless all of them
     /// were one-time queries.
-    pub(crate) fn push(&self, connection: &Rc<Connection>, number: u32, push: BarePush) {
-        let service = match push.key.slice {
-            Slice::Instances(_) => push.body,
+    pub(crate) fn push(&self, connection: &Rc<GatewayConnection>, number: u32, push: PushContent) {
+        let service = match push.key.projection {
+            Projection::Instances(_) => push.body,
             // A client that may not subscribe receives an empty list in the Nacos format.
             _ => service_info::encode_empty(&push.key.data_info_id, push.version).into(),
         };
-        if connection.give(&push.register_ids, &service) {
-            return self.gateway.settle(connection, number);
+        if connection.deliver_list(&push.register_ids, &service) {
+            return self.gateway.acknowledge(connection, number);
         }
         let Some(datagrams) = connection.datagrams.borrow().clone() else {
             let message = response::notify(number, service);
-            return connection.line.say(message, Some(number));
+            return connection.outbox.send(message, Some(number));
         };
-        let message = datagram::tell(number, &service_info::alone(&service));
+        let message = datagram::encode_push(number, &service_info::standalone(&service));
         if message.is_some_and(|message| datagrams.send(&message).is_ok()) {
-            self.gateway.note(connection, Heard::Sent(number));
+            self.gateway
+                .queue_event(connection, GatewayEvent::Sent(number));
         } else {
             // The client polls again soon.
-            self.gateway.settle(connection, number);
+            self.gateway.acknowledge(connection, number);
         }
     }
 
@@ -198,77 +201,93 @@ impl Nacos {
     /// due.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
-            server.look(now);
+            server.expire_calls(now);
         }
-        self.look_at_providers(now);
-        self.look_at_askers(now);
-        self.look_at_kept(now);
+        self.expire_heartbeats(now);
+        self.expire_pollers(now);
+        self.start_health_checks(now);
     }
 
     /// Restarts the gRPC server's timers after a stall of this core.
-    pub(crate) fn stood_still(&self, now: Now) {
+    pub(crate) fn on_stall(&self, now: Now) {
         if let Some(server) = &mut *self.server.borrow_mut() {
-            server.stood_still(now);
+            server.on_stall(now);
         }
     }
 }
 
-impl grpc::Service for Nacos {
-    type Connection = Connection;
+impl grpc::GrpcService for Nacos {
+    type Connection = GatewayConnection;
 
-    fn opened(&self, peer: SocketAddr, local: SocketAddr, line: Rc<Line>) -> Rc<Connection> {
+    fn opened(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        line: Rc<GrpcSendQueue>,
+    ) -> Rc<GatewayConnection> {
         self.gateway.opened(peer, local, line)
     }
 
-    fn introduced(&self, connection: &Connection, shown: &Shown) {
-        connection.who.replace(Some(shown.name.clone()));
+    fn on_certificate(&self, connection: &GatewayConnection, certificate: &PeerCertificate) {
+        connection.principal.replace(Some(certificate.name.clone()));
     }
 
-    async fn answer(self: Rc<Self>, connection: Rc<Connection>, message: Bytes) -> Message {
-        connection.be_heard(Clock::monotonic());
-        self.call(&connection, &message).await
+    async fn answer(
+        self: Rc<Self>,
+        connection: Rc<GatewayConnection>,
+        message: Bytes,
+    ) -> GrpcMessage {
+        connection.mark_active(Clock::monotonic());
+        self.on_call(&connection, &message).await
     }
 
-    fn heard(&self, connection: &Connection, message: &[u8]) {
-        connection.be_heard(Clock::monotonic());
-        let said = Said::of(message);
-        match said {
-            Ok(Said::Setup {
+    fn on_stream_message(&self, connection: &GatewayConnection, message: &[u8]) {
+        connection.mark_active(Clock::monotonic());
+        let decoded = NacosStreamMessage::decode(message);
+        match decoded {
+            Ok(NacosStreamMessage::Setup {
                 app,
                 client_version,
                 labels,
-                asks_abilities,
+                wants_abilities,
             }) => {
                 let mut names = self.gateway.names.borrow_mut();
                 let labels = labels.iter();
                 let labels = labels.map(|(name, value)| (names.intern(name), names.intern(value)));
-                let told = Introduction {
+                let client_info = ClientInfo {
                     labels: labels.collect(),
                     client_version: Some(names.intern(&client_version)),
                     connection: Some(connection.name.as_str().into()),
                 };
-                connection.told.replace(told);
+                connection.client_info.replace(client_info);
                 connection.app.replace(names.intern(&app));
-                if asks_abilities {
-                    connection.line.say(response::abilities(), None);
+                if wants_abilities {
+                    connection.outbox.send(response::abilities(), None);
                 }
-                match self.gateway.admission.place_of_app(&app) {
-                    Ok(place) => drop(connection.place.replace(Some(place))),
+                match self.gateway.admission.acquire_for_app(&app) {
+                    Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
                     Err(reason) => {
                         tracing::warn!(target: "rollcall::nacos", peer = %connection.peer, %reason, "gRPC connection refused");
-                        connection.line.cut(EndedBy::Us(Reason::Limit));
+                        connection
+                            .outbox
+                            .close(SocketEndedBy::Us(CloseReason::Limit));
                     }
                 }
             }
-            Ok(Said::Answer {
+            Ok(NacosStreamMessage::Response {
                 request_id,
-                is_taken,
+                is_accepted,
             }) => {
                 if let (Ok(number), Some(connection)) =
                     (request_id.parse(), self.gateway.find(connection.id))
                 {
-                    self.gateway
-                        .note(&connection, Heard::Acknowledged { number, is_taken });
+                    self.gateway.queue_event(
+                        &connection,
+                        GatewayEvent::Acknowledged {
+                            number,
+                            is_accepted,
+                        },
+                    );
                 }
             }
             Err(error) => {
@@ -278,19 +297,21 @@ impl grpc::Service for Nacos {
         }
     }
 
-    fn sent(&self, connection: &Connection, number: u32) {
+    fn sent(&self, connection: &GatewayConnection, number: u32) {
         if let Some(connection) = self.gateway.find(connection.id) {
-            self.gateway.note(&connection, Heard::Sent(number));
+            self.gateway
+                .queue_event(&connection, GatewayEvent::Sent(number));
         }
     }
 
-    fn has_room(&self, connection: &Connection) {
+    fn on_writable(&self, connection: &GatewayConnection) {
         if let Some(connection) = self.gateway.find(connection.id) {
-            self.gateway.note(&connection, Heard::Writable);
+            self.gateway
+                .queue_event(&connection, GatewayEvent::Writable);
         }
     }
 
-    fn closed(&self, connection: &Connection, ended_by: EndedBy) {
-        self.gateway.closed(connection, ended_by);
+    fn closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
+        self.gateway.on_closed(connection, ended_by);
     }
 }

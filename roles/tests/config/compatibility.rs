@@ -80,7 +80,7 @@ fn allow_unauthenticated_admin_is_accepted_with_a_deprecation_warning() {
         let warnings = local.warnings();
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].contains("deprecated"), "{warnings:?}");
-        assert!(!local.access.demands_keys());
+        assert!(!local.access.requires_keys());
         assert_eq!(reloaded(&local), local);
         assert!(exposed.access.is_open(Port::Bolt));
         assert_eq!(exposed.warnings().len(), 2 + usize::from(value));

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::fs;
 
 use clap::{CommandFactory, Parser};
-use rollcall::cli::args::LowArgs;
+use rollcall::cli::args::CommandLine;
 
 use super::{crate_folder, parse};
 
@@ -108,9 +108,9 @@ pub(super) fn sections() -> Vec<Section> {
 
 /// The flag of each key that has one.
 fn flags() -> BTreeMap<(&'static str, &'static str), &'static str> {
-    let command = LowArgs::command();
+    let command = CommandLine::command();
     let names = command.get_arguments().filter_map(|flag| flag.get_long());
-    let parse = |name| LowArgs::try_parse_from(["rollcall", &format!("--{name}"), "x"]).ok();
+    let parse = |name| CommandLine::try_parse_from(["rollcall", &format!("--{name}"), "x"]).ok();
     let values = names.filter_map(parse).flat_map(|args| args.flags.values());
     values.map(|it| ((it.section, it.key), it.flag)).collect()
 }

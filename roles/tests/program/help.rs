@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use rollcall::cli::args::LowArgs;
-use rollcall::cli::args::help::{self, Topic};
+use rollcall::cli::args::CommandLine;
+use rollcall::cli::args::help::{self, HelpTopic};
 
 use super::{output, rollcall};
 
@@ -38,7 +38,7 @@ fn every_command_shows_its_own_options_and_its_examples() {
         let (code, printed, _) = output(&mut rollcall(&arguments));
 
         assert_eq!(code, Some(0), "{path}");
-        let examples = Topic::of(&path).expect("a topic").examples;
+        let examples = HelpTopic::of(&path).expect("a topic").examples;
         assert!(
             !examples.is_empty() && examples.iter().all(|it| printed.contains(it)),
             "{printed}"
@@ -62,7 +62,7 @@ fn every_command_shows_its_own_options_and_its_examples() {
 #[test]
 fn every_example_parses_with_server_flags_in_any_position() {
     for path in paths() {
-        for example in Topic::of(&path).expect("a topic").examples {
+        for example in HelpTopic::of(&path).expect("a topic").examples {
             let words = words(example);
             assert!(example.contains(&path), "{example}");
             let after_each_command = 1..=path.split(' ').count();
@@ -70,8 +70,8 @@ fn every_example_parses_with_server_flags_in_any_position() {
                 let mut words = words.clone();
                 words.insert(position, "--runtime=epoll".into());
 
-                let parsed =
-                    LowArgs::from_words(words).unwrap_or_else(|error| panic!("{example}: {error}"));
+                let parsed = CommandLine::from_words(words)
+                    .unwrap_or_else(|error| panic!("{example}: {error}"));
 
                 let flags = parsed.flags.values();
                 assert!(

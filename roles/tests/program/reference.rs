@@ -1,7 +1,7 @@
 //! Generates `docs/reference/command-line.md` from the command definitions, and checks that the page is current.
 
 use clap::{Arg, Command};
-use rollcall::cli::args::help::{self, EXIT_CODES, SERVER_OPTIONS, SIGNALS, Topic};
+use rollcall::cli::args::help::{self, EXIT_CODES, HelpTopic, SERVER_OPTIONS, SIGNALS};
 
 const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -143,6 +143,6 @@ fn summary(command: &Command) -> String {
     command.get_about().expect("a summary").to_string()
 }
 
-fn topic(command: &Command) -> &'static Topic {
-    Topic::of(path(command)).expect("every command has a topic")
+fn topic(command: &Command) -> &'static HelpTopic {
+    HelpTopic::of(path(command)).expect("every command has a topic")
 }

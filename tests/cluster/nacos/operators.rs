@@ -111,9 +111,9 @@ fn worlds_that_are_apart_see_only_their_own() {
     let node = Rollcall::with(options.set("nacos.shares_services", "false"));
     let mut other = node.client();
     let registration = Registration::new("shop", "one");
-    other.register_well(&registration.publish(Some(&["10.0.0.2:80".into()])));
+    other.register_ok(&registration.publish(Some(&["10.0.0.2:80".into()])));
     let registration = Registration::new("shop", "all");
-    other.register_well(&registration.subscribe("dataCenter"));
+    other.register_ok(&registration.subscribe("dataCenter"));
 
     assert_eq!(
         of_service(&node, "POST", "instance?ip=10.0.0.1&port=80").body,

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Child;
 
 use rollcall_tests::program::{Addresses, free_port, wait};
-use rollcall_tests::{PATIENCE, RawClient, eventually, http};
+use rollcall_tests::{RawClient, WAIT_TIMEOUT, eventually, http};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
@@ -198,7 +198,7 @@ fn an_exposed_nacos_port_and_bind_need_an_explicit_open() {
     let mut bind = rollcall(["check-config", "--bind", "0.0.0.0"]);
     let bind = bind.output().expect("the program runs");
 
-    assert_eq!(wait(&mut node.process, PATIENCE).code(), Some(64));
+    assert_eq!(wait(&mut node.process, WAIT_TIMEOUT).code(), Some(64));
     assert!(node.log().contains("--open"), "{}", node.log());
     assert_eq!(bind.status.code(), Some(64));
     assert!(String::from_utf8_lossy(&bind.stderr).contains("--open"));

@@ -181,7 +181,7 @@ fn every_recorded_route_is_served_on_its_port() {
 #[test]
 fn every_recorded_metric_is_exported_with_its_type_and_labels() {
     let certificates = Certificates::new();
-    let node = Rollcall::with(certificates.on(Options::cores(2).with_nacos()));
+    let node = Rollcall::with(certificates.with_client_tls(Options::cores(2).with_nacos()));
     // A role appears in the request counter after its first request.
     http::get(node.addresses.meta, "/livez");
 

@@ -1,11 +1,11 @@
 //! The Nacos operator APIs, with third-party clients.
 
-use rollcall_tests::{Client, Published, Rollcall, eventually, http};
+use rollcall_tests::{ClientKind, Rollcall, SimClient, eventually, http};
 
 use super::{NEWEST, node};
 
 /// A client that reconnects when asked to, and one that does not understand the request.
-const MOVED: [Published; 2] = [NEWEST, Published::NacosPython];
+const MOVED: [ClientKind; 2] = [NEWEST, ClientKind::NacosPython];
 
 /// Sends a request to the Nacos port and follows the redirect to the admin port.
 fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
@@ -25,9 +25,9 @@ fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
 #[test]
 fn operators_see_each_client_and_have_it_connect_anew_while_nobody_sees_fewer() {
     let node = node(2);
-    let clients = MOVED.map(|kind| Client::of(kind, &node));
+    let clients = MOVED.map(|kind| SimClient::connected_to(kind, &node));
     let mut clients: Vec<_> = clients.into();
-    let mut observer = Client::of(NEWEST, &node);
+    let mut observer = SimClient::connected_to(NEWEST, &node);
     observer.subscribe("sees", "shop", "");
     let all = ["10.0.0.1:80", "10.0.0.2:80"];
     for (client, instance) in clients.iter_mut().zip(all) {

@@ -5,23 +5,26 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use rollcall_core::cluster::link::{
-    Advertised, Handshake, Hello, Identity, Meant, Protocols, Purpose, Roles, Secret,
+    Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
+    Secret,
 };
-use rollcall_core::data::journal::record::{self, Entry, Record, Told};
-use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, SegmentWriter};
+use rollcall_core::data::journal::record::{self, BatchEncoder, JournalEntry, Record};
+use rollcall_core::data::journal::segment::{
+    ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
+};
 use rollcall_core::encoding::hessian::Value;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, Interner, NodeId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{self, Decoded, Head, Measured};
-use rollcall_core::protocol::dns::answer::write_fault;
-use rollcall_core::protocol::dns::names::spell;
-use rollcall_core::protocol::dns::question::Fault;
-use rollcall_core::protocol::dns::{Answer, Meaning, Name, Question, Terms};
-use rollcall_core::protocol::grpc::{self, Conversation, Heard};
-use rollcall_core::protocol::nacos::form::Beat;
-use rollcall_core::protocol::nacos::request::{Asked, Page, Said};
-use rollcall_core::protocol::nacos::{Form, Instance, Service, datagram, request};
+use rollcall_core::protocol::dns::answer::write_error;
+use rollcall_core::protocol::dns::names::service_name;
+use rollcall_core::protocol::dns::question::InvalidQuestion;
+use rollcall_core::protocol::dns::{DnsAnswer, DnsAuthority, DnsQuestion, DnsTarget, Name};
+use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcEvent};
+use rollcall_core::protocol::nacos::form::NacosHeartbeat;
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage, ServicePage};
+use rollcall_core::protocol::nacos::{Form, Instance, NacosService, datagram, request};
 use rollcall_core::protocol::sofa::{
     PublisherRegister, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse, Request,
     SyncConfigResponse, acknowledgement, cancel_address_request, configurator_register,
@@ -150,33 +153,33 @@ pub fn push_messages(bytes: &[u8]) {
 
 /// Decodes a message or a datagram from a Nacos client.
 pub fn nacos_message(bytes: &[u8]) {
-    match Asked::of(bytes) {
-        Ok(Asked {
-            request: request::Request::Publish { instances, .. },
+    match NacosCall::decode(bytes) {
+        Ok(NacosCall {
+            request: request::NacosRequest::Publish { instances, .. },
             ..
         }) => instances.iter().for_each(publish_instance),
         Ok(_) => {}
         Err(error) => drop((error.code(), error.to_string())),
     }
-    let _said = Said::of(bytes);
-    let _taken = datagram::taken(bytes);
+    let _said = NacosStreamMessage::decode(bytes);
+    let _taken = datagram::decode_acknowledgement(bytes);
 }
 
 /// Feeds the bytes to a gRPC connection, frame by frame.
 pub fn grpc_frames(bytes: &[u8]) {
     let (mut rest, mut out) = (bytes, Vec::new());
     let partial = Rc::new(Cell::new(0));
-    let mut conversation = Conversation::new(Rc::clone(&partial));
+    let mut conversation = GrpcConnection::new(Rc::clone(&partial));
     let mut calls = Vec::new();
-    let mut tell = |heard: Heard<'_>| {
-        if let Heard::Asked { call, .. } = heard {
+    let mut tell = |heard: GrpcEvent<'_>| {
+        if let GrpcEvent::Request { call, .. } = heard {
             calls.push(call);
         }
     };
     while let Ok(Measured::Whole { len }) = grpc::measure(rest) {
-        let heard = conversation.hear(Instant(1), &rest[..len], &mut out, &mut tell);
+        let heard = conversation.on_frame(Instant(1), &rest[..len], &mut out, &mut tell);
         if let Err(fault) = heard {
-            grpc::farewell(fault, &mut out);
+            grpc::write_go_away(fault, &mut out);
             break;
         }
         rest = &rest[len..];
@@ -192,11 +195,14 @@ pub fn nacos_form(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let pairs = text.split('&');
     let form = Form::new(pairs.filter_map(|pair| pair.split_once('=')));
-    let _service = Service::of_form(&form);
-    let page = Page::of_form(&form);
-    assert!(page.of(&[0; 100]).len() <= page.size, "a page has its size");
-    let beat = Beat::of_form(&form).map(|beat| beat.instance);
-    let described = Instance::of_form(&form).ok();
+    let _service = NacosService::from_form(&form);
+    let page = ServicePage::from_form(&form);
+    assert!(
+        page.slice(&[0; 100]).len() <= page.size,
+        "a page has its size"
+    );
+    let beat = NacosHeartbeat::from_form(&form).map(|beat| beat.instance);
+    let described = Instance::from_form(&form).ok();
     let published = Instance::parse(&text);
     let instances = beat.ok().into_iter().chain(described).chain(published);
     instances.for_each(|instance| publish_instance(&instance));
@@ -211,30 +217,30 @@ fn publish_instance(instance: &Instance) {
 /// Parses a DNS query, checks that its service name survives a round trip, and bounds the size of
 /// the response.
 pub fn dns_question(bytes: &[u8]) {
-    let terms = Terms {
+    let terms = DnsAuthority {
         domain: Name::from_ascii("rollcall.").expect("a name"),
         ttl: 1,
         servers: Vec::new(),
     };
     let mut out = Vec::new();
-    let question = match Question::read(bytes) {
+    let question = match DnsQuestion::parse(bytes) {
         Ok(question) => question,
-        Err(Fault::Silence) => return,
-        Err(Fault::Told(code)) => {
-            write_fault(bytes, code, &mut out);
+        Err(InvalidQuestion::Ignore) => return,
+        Err(InvalidQuestion::Respond(code)) => {
+            write_error(bytes, code, &mut out);
             return assert!(out.len() <= bytes.len() + 11, "little makes much");
         }
     };
-    if let Some(Meaning::Service(service)) = Meaning::of(&question.name, &terms.domain) {
-        let name = spell(&service, &terms.domain);
-        let again = Meaning::of(&name, &terms.domain);
+    if let Some(DnsTarget::Service(service)) = DnsTarget::parse(&question.name, &terms.domain) {
+        let name = service_name(&service, &terms.domain);
+        let again = DnsTarget::parse(&name, &terms.domain);
         if !name.to_ascii().contains("--hash") {
-            assert_eq!(again, Some(Meaning::Service(service)), "{name}");
+            assert_eq!(again, Some(DnsTarget::Service(service)), "{name}");
         }
     }
-    let answer = Answer::no_name(&terms);
-    let is_whole = answer.write(&question, question.room, 0, &mut out);
-    assert!(is_whole && out.len() <= question.room);
+    let answer = DnsAnswer::no_name(&terms);
+    let is_whole = answer.write(&question, question.size_limit, 0, &mut out);
+    assert!(is_whole && out.len() <= question.size_limit);
     out.clear();
     answer.write(&question, 0, 0, &mut out);
     assert!(
@@ -246,7 +252,7 @@ pub fn dns_question(bytes: &[u8]) {
 /// Feeds the bytes to a node's handshake as if they came from a peer.
 pub fn node_greeting(bytes: &[u8]) {
     let secret = Secret::new(b"that nobody can guess").expect("long enough");
-    let mut handshake = Handshake::answer(some_node(), Some(secret), [7; 32]);
+    let mut handshake = Handshake::accept(some_node(), Some(secret), [7; 32]);
     let (mut rest, mut out) = (bytes, Vec::new());
     // Split the input in two, as TCP may.
     for end in [bytes.len() / 2, bytes.len()] {
@@ -263,7 +269,7 @@ pub fn node_greeting(bytes: &[u8]) {
 
 /// The handshake greeting of a sample node.
 pub fn some_node() -> Hello {
-    let identity = Identity {
+    let identity = NodeIdentity {
         cluster: "prod".into(),
         cluster_id: None,
         generation: 0,
@@ -271,13 +277,13 @@ pub fn some_node() -> Hello {
         name: "n1".into(),
         incarnation: 1,
         roles: Roles::ALL,
-        protocols: Protocols::OURS,
+        protocols: ProtocolRange::SUPPORTED,
         advertised: Advertised::default(),
     };
     Hello {
         identity,
-        meant: Meant::Address("".into()),
-        purpose: Purpose::PRESENCE,
+        target: DialTarget::Address("".into()),
+        purpose: LinkPurpose::PRESENCE,
         highest_stamp: 0,
         wall_ms: 1,
     }
@@ -315,7 +321,7 @@ fn write_record_again(record: &Record<'_>) {
         } => {
             let service = service.to_data_info_id(&mut names);
             let publisher = publisher.to_publisher(&mut names);
-            write_entry(&Entry::put(&service, &publisher, version));
+            write_entry(&JournalEntry::put(&service, &publisher, version));
         }
         Record::Removed {
             version,
@@ -324,20 +330,20 @@ fn write_record_again(record: &Record<'_>) {
         } => {
             let service = service.to_data_info_id(&mut names);
             let register_id = register_id.to_register_id();
-            write_entry(&Entry::removed(&service, &register_id, version));
+            write_entry(&JournalEntry::removed(&service, &register_id, version));
         }
         Record::Empty { version, service } => {
             let service = service.to_data_info_id(&mut names);
-            write_entry(&Entry::empty(&service, version));
+            write_entry(&JournalEntry::empty(&service, version));
         }
-        Record::Ceiling { version } => write_entry(&Entry::Ceiling { version }),
-        Record::Sealed => write_entry(&Entry::Sealed),
+        Record::VersionLimit { version } => write_entry(&JournalEntry::VersionLimit { version }),
+        Record::Sealed => write_entry(&JournalEntry::Sealed),
     }
 }
 
-fn write_entry(entry: &Entry<'_>) {
+fn write_entry(entry: &JournalEntry<'_>) {
     let mut batch = vec![1];
-    entry.encode(&mut Told::default(), &mut batch);
+    entry.encode(&mut BatchEncoder::default(), &mut batch);
     let mut found = 0;
     let read = record::read(&batch, |record| {
         assert_eq!(record, entry.to_record());
@@ -346,8 +352,8 @@ fn write_entry(entry: &Entry<'_>) {
     assert_eq!((read, found), (Ok(()), 1));
 }
 
-fn segment() -> (Vec<u8>, Header) {
-    let header = Header {
+fn segment() -> (Vec<u8>, SegmentHeader) {
+    let header = SegmentHeader {
         cluster: 1,
         shard: 2,
         segment: 3,
@@ -365,17 +371,17 @@ fn segment() -> (Vec<u8>, Header) {
     {
         let service = DataInfoId::new(&longest[..len], "", "");
         let version = DatumVersion::new(number as u64);
-        writer.append(&Entry::empty(&service, version), &mut bytes);
+        writer.append(&JournalEntry::empty(&service, version), &mut bytes);
     }
-    writer.append(&Entry::Sealed, &mut bytes);
+    writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
     (bytes, header)
 }
 
 /// All records found in a segment, with their offsets.
-fn records(segment: &[u8], header: &Header) -> Vec<(u64, String)> {
+fn records(segment: &[u8], header: &SegmentHeader) -> Vec<(u64, String)> {
     let mut records = Vec::new();
-    let mut scanner = Scanner::new(Expected {
+    let mut scanner = Scanner::new(ExpectedSegment {
         cluster: Some(header.cluster),
         shard: header.shard,
         segment: header.segment,

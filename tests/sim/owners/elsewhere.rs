@@ -7,25 +7,27 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use rollcall_core::client::{Client, Heard, Identity, Registration};
+use rollcall_core::client::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Interner, Member, NodeId, Scope};
+use rollcall_core::model::names::{
+    ConnectId, CoreId, DataInfoId, Interner, NodeCore, NodeId, Scope,
+};
 use rollcall_core::protocol::bolt::{self, Decoded, Kind};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::request::Request;
-use rollcall_core::session::{self, Event, Session, Told};
+use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::{self, CenterList, Event, Session};
 
-use super::clients::{Subscriber, Wire, subscription};
-use super::nodes::{SERVICES, World};
-use super::omissions::Omitted;
-use super::sockets::{CLIENTS_AT, asked, written};
+use super::clients::{ClusterConnection, ClusterSubscriber, subscription};
+use super::nodes::{ClusterWorld, SERVICES};
+use super::omissions::OmittedRule;
+use super::sockets::{CLIENTS_AT, request_event, write_push};
 use crate::random::Random;
 
 /// The name of the simulated cluster in the remote data center.
-const HERE: &str = "here";
+const LOCAL_CENTER: &str = "here";
 /// The connection of the remote subscriber.
 const SUBSCRIBER: ConnectId = ConnectId {
     core: CoreId(0),
@@ -33,14 +35,14 @@ const SUBSCRIBER: ConnectId = ConnectId {
     generation: 1,
 };
 
-pub(super) struct Elsewhere {
+pub(super) struct SimRemoteCenter {
     /// A separate generator, so that the remote center does not use up the world's random numbers.
     random: Random,
     session: Session,
-    client: Client,
+    client: ClientMachine,
     names: Interner,
     /// The connection to the simulated cluster.
-    pub(super) wire: Option<Wire>,
+    pub(super) connection: Option<ClusterConnection>,
     dials_at: Instant,
     /// The frames received on that connection.
     pub(super) arrived: Vec<Vec<u8>>,
@@ -48,47 +50,47 @@ pub(super) struct Elsewhere {
     subscriber: usize,
 }
 
-fn subscriber(service: DataInfoId) -> Registration {
-    Registration::Subscriber(service, Scope::DataCenter)
+fn subscriber(service: DataInfoId) -> RegistrationKey {
+    RegistrationKey::Subscriber(service, Scope::DataCenter)
 }
 
-impl World {
+impl ClusterWorld {
     /// Starts the remote data center, with a subscriber of global scope.
-    pub(super) fn begin_elsewhere(&mut self) {
-        let member = Member {
+    pub(super) fn start_remote_center(&mut self) {
+        let member = NodeCore {
             node: NodeId(1_000),
             core: CoreId(0),
         };
-        let place = session::Place::alone(member, 1, 1);
-        let who = Identity {
+        let position = session::SessionIdentity::new(member, 1, 1);
+        let identity = ClientIdentity {
             id: self.seed,
             app: "elsewhere".into(),
             zone: "zone".into(),
             key: None,
         };
-        self.elsewhere = Some(Elsewhere {
+        self.remote_center = Some(SimRemoteCenter {
             random: Random::new(!self.seed),
-            session: Session::new(place, self.tables),
-            client: Client::new(who, limits::CENTER_SILENCE_MAX),
-            names: Interner::new(self.tables),
-            wire: None,
+            session: Session::new(position, self.hash_seed),
+            client: ClientMachine::new(identity, limits::CENTER_HEARTBEAT_INTERVAL),
+            names: Interner::new(self.hash_seed),
+            connection: None,
             dials_at: self.now.monotonic,
             arrived: Vec::new(),
             subscriber: self.subscribers.len(),
         });
-        self.subscribers.push(Subscriber {
-            wire: None,
+        self.subscribers.push(ClusterSubscriber {
+            connection: None,
             // It never connects to the simulated cluster.
             reconnects_at: Instant(u64::MAX),
             seen: BTreeMap::new(),
             pushed: BTreeMap::new(),
         });
-        self.hear_elsewhere(Event::Meta(MetaCommand::Put {
-            data_info_id: Center::id(HERE),
+        self.handle_at_remote(Event::Meta(MetaCommand::Put {
+            data_info_id: Center::id(LOCAL_CENTER),
             version: 1,
             value: "10.0.0.1:9600".into(),
         }));
-        self.hear_elsewhere(Event::Opened {
+        self.handle_at_remote(Event::Opened {
             connect_id: SUBSCRIBER,
             stamp: 1,
             peer: CLIENTS_AT,
@@ -96,105 +98,108 @@ impl World {
         });
         for service in 0..SERVICES {
             let request = subscription(service, &self.ids);
-            self.hear_elsewhere(asked(SUBSCRIBER, 1, request));
+            self.handle_at_remote(request_event(SUBSCRIBER, 1, request));
         }
     }
 
     /// Runs one turn of the remote data center.
-    pub(super) fn run_elsewhere(&mut self) {
+    pub(super) fn run_remote_center(&mut self) {
         let now = self.now;
-        let Some(there) = &mut self.elsewhere else {
+        let Some(remote) = &mut self.remote_center else {
             return;
         };
-        let is_cut = !self.calm && there.random.chance(3);
-        if is_cut && let Some(wire) = there.wire.take() {
-            let [noticed, away] = [3_000, 6_000].map(|ms| there.random.below(ms));
-            there.dials_at = now.monotonic + Duration::from_millis(away);
-            there.arrived.clear();
+        let is_cut = !self.calm && remote.random.chance(3);
+        if is_cut && let Some(wire) = remote.connection.take() {
+            let [noticed, away] = [3_000, 6_000].map(|ms| remote.random.below(ms));
+            remote.dials_at = now.monotonic + Duration::from_millis(away);
+            remote.arrived.clear();
             let noticed = now.monotonic + Duration::from_millis(noticed);
             self.closing.push((noticed, wire));
         }
-        self.dial_from_elsewhere();
-        let there = self.elsewhere.as_mut().expect("it is there");
-        if there.wire.is_some() {
-            self.say_from_elsewhere();
+        self.dial_from_remote();
+        let remote = self.remote_center.as_mut().expect("it is there");
+        if remote.connection.is_some() {
+            self.send_from_remote();
         }
-        self.take_up_elsewhere();
-        let there = self.elsewhere.as_mut().expect("it is there");
-        let mut wanted = Vec::new();
-        there.session.handle_timeout(now, &mut wanted);
-        self.perform_elsewhere(wanted);
+        self.receive_at_remote();
+        let remote = self.remote_center.as_mut().expect("it is there");
+        let mut effects = Vec::new();
+        remote.session.handle_timeout(now, &mut effects);
+        self.perform_at_remote(effects);
     }
 
-    fn dial_from_elsewhere(&mut self) {
+    fn dial_from_remote(&mut self) {
         let nodes = self.processes.len();
-        let there = self.elsewhere.as_mut().expect("it is there");
-        if there.wire.is_some() || self.now.monotonic < there.dials_at {
+        let remote = self.remote_center.as_mut().expect("it is there");
+        if remote.connection.is_some() || self.now.monotonic < remote.dials_at {
             return;
         }
-        let (node, number) = (there.random.index(nodes), there.random.next());
+        let (node, number) = (remote.random.index(nodes), remote.random.next());
         let wire = self.open_at(node, number);
-        let is_told_again = self.omitted != Some(Omitted::FollowedAgain);
-        let there = self.elsewhere.as_mut().expect("it is there");
-        there.wire = wire;
-        if wire.is_some() && is_told_again {
-            there.client.connected(self.now.monotonic);
+        let resubscribes = self.omitted != Some(OmittedRule::FollowedAgain);
+        let remote = self.remote_center.as_mut().expect("it is there");
+        remote.connection = wire;
+        if wire.is_some() && resubscribes {
+            remote.client.on_connected(self.now.monotonic);
         }
     }
 
     /// Disconnects the remote data center if it was connected to this node, which crashed.
-    pub(super) fn lose_elsewhere(&mut self, node: usize) {
-        if let Some(there) = &mut self.elsewhere
-            && there.wire.take_if(|wire| wire.node == node).is_some()
+    pub(super) fn disconnect_remote(&mut self, node: usize) {
+        if let Some(remote) = &mut self.remote_center
+            && remote
+                .connection
+                .take_if(|wire| wire.node == node)
+                .is_some()
         {
-            let away = Duration::from_millis(there.random.below(1_000));
-            there.dials_at = self.now.monotonic + away;
-            there.arrived.clear();
+            let away = Duration::from_millis(remote.random.below(1_000));
+            remote.dials_at = self.now.monotonic + away;
+            remote.arrived.clear();
         }
     }
 
-    fn say_from_elsewhere(&mut self) {
+    fn send_from_remote(&mut self) {
         let now = self.now;
-        let there = self.elsewhere.as_mut().expect("it speaks");
-        let Some(wire) = there.wire else {
+        let remote = self.remote_center.as_mut().expect("it speaks");
+        let Some(wire) = remote.connection else {
             return;
         };
-        let mut said = Vec::new();
-        let lives = there.client.go_on(now, &mut said);
-        lives.expect("signs of life are answered at once");
-        let mut said = &said[..];
-        while let Ok(Decoded::Frame { frame, len }) = bolt::decode(said) {
-            said = &said[len..];
-            let there = self.elsewhere.as_mut().expect("it speaks");
+        let mut sent = Vec::new();
+        let progress = remote.client.poll_transmit(now, &mut sent);
+        progress.expect("signs of life are answered at once");
+        let mut sent = &sent[..];
+        while let Ok(Decoded::Frame { frame, len }) = bolt::decode(sent) {
+            sent = &sent[len..];
+            let remote = self.remote_center.as_mut().expect("it speaks");
             if matches!(frame.kind, Kind::Heartbeat { .. }) {
                 let mut answer = Vec::new();
                 bolt::write_heartbeat_ack(&mut answer, &frame);
-                there.arrived.push(answer);
+                remote.arrived.push(answer);
                 continue;
             }
-            let request = Request::of(&frame, &mut there.names, "zone");
-            self.ask(wire, frame.request_id, request.expect("a subscriber"));
+            let request = ClientRequest::decode(&frame, &mut remote.names, "zone");
+            self.send_request(wire, frame.request_id, request.expect("a subscriber"));
         }
     }
 
-    fn take_up_elsewhere(&mut self) {
-        let there = self.elsewhere.as_mut().expect("it is there");
-        for bytes in std::mem::take(&mut there.arrived) {
+    fn receive_at_remote(&mut self) {
+        let remote = self.remote_center.as_mut().expect("it is there");
+        for bytes in std::mem::take(&mut remote.arrived) {
             let Ok(Decoded::Frame { frame, .. }) = bolt::decode(&bytes) else {
                 panic!("seed={}: a push is not a frame", self.seed);
             };
             let now = self.now.monotonic;
-            let there = self.elsewhere.as_mut().expect("it is there");
-            let heard = there.client.hear(now, &frame, &mut Vec::new());
-            if let Some(Heard::List {
+            let remote = self.remote_center.as_mut().expect("it is there");
+            let received = remote.client.on_frame(now, &frame, &mut Vec::new());
+            if let Some(ServerEvent::List {
                 data_info_id,
                 version,
                 zones,
                 ..
-            }) = heard.expect("a list")
+            }) = received.expect("a list")
             {
-                self.hear_elsewhere(Event::FromCenter(Told {
-                    center: HERE.into(),
+                self.handle_at_remote(Event::FromCenter(CenterList {
+                    center: LOCAL_CENTER.into(),
                     data_info_id,
                     version,
                     zones,
@@ -203,49 +208,49 @@ impl World {
         }
     }
 
-    fn hear_elsewhere(&mut self, event: Event) {
-        let there = self.elsewhere.as_mut().expect("it is there");
-        let mut wanted = Vec::new();
-        there.session.handle(self.now, event, &mut wanted);
-        self.perform_elsewhere(wanted);
+    fn handle_at_remote(&mut self, event: Event) {
+        let remote = self.remote_center.as_mut().expect("it is there");
+        let mut effects = Vec::new();
+        remote.session.handle(self.now, event, &mut effects);
+        self.perform_at_remote(effects);
     }
 
-    fn perform_elsewhere(&mut self, wanted: Vec<session::Effect>) {
-        let mut wanted = VecDeque::from(wanted);
-        while let Some(effect) = wanted.pop_front() {
+    fn perform_at_remote(&mut self, effects: Vec<session::Effect>) {
+        let mut effects = VecDeque::from(effects);
+        while let Some(effect) = effects.pop_front() {
             let now = self.now.monotonic;
-            let there = self.elsewhere.as_mut().expect("it is there");
+            let remote = self.remote_center.as_mut().expect("it is there");
             match effect {
                 session::Effect::Follow { data_info_id, .. } => {
                     let subscriber = subscriber(data_info_id);
-                    there.client.register(now, subscriber, Boxes::default());
+                    remote.client.register(now, subscriber, Boxes::default());
                 }
                 session::Effect::Unfollow { data_info_id, .. } => {
-                    there.client.unregister(now, &subscriber(data_info_id));
+                    remote.client.unregister(now, &subscriber(data_info_id));
                 }
                 session::Effect::ToCore { core, message } => {
-                    self.hear_elsewhere(Event::FromCore { core, message });
+                    self.handle_at_remote(Event::FromCore { core, message });
                 }
                 session::Effect::Push {
                     connect_id,
                     request_id,
                 } => {
-                    let place = there.subscriber;
+                    let position = remote.subscriber;
                     if let Some((bytes, events)) =
-                        written(&mut there.session, connect_id, request_id)
+                        write_push(&mut remote.session, connect_id, request_id)
                     {
-                        if let Err(what) = self.show(place, &bytes) {
-                            self.broken.get_or_insert(format!("elsewhere: {what}"));
+                        if let Err(what) = self.check_push(position, &bytes) {
+                            self.violation.get_or_insert(format!("elsewhere: {what}"));
                         }
                         events
                             .into_iter()
-                            .for_each(|event| self.hear_elsewhere(event));
+                            .for_each(|event| self.handle_at_remote(event));
                     }
                 }
                 // The remote center has no publishers, so its session needs no shard.
                 _ => {}
             }
-            self.say_from_elsewhere();
+            self.send_from_remote();
         }
     }
 }

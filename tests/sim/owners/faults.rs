@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use rollcall_core::machine::Instant;
 
-use super::clients::Subscriber;
-use super::nodes::{SERVICES, World, publisher};
-use super::processes::{CORES, Process};
-use super::rules::Versions;
+use super::clients::ClusterSubscriber;
+use super::nodes::{ClusterWorld, SERVICES, publisher};
+use super::processes::{CORES, SimProcess};
+use super::rules::ListsByVersion;
 use crate::world::{node_id, node_index};
 
-impl World {
-    pub(super) fn follow_fates(&mut self) {
+impl ClusterWorld {
+    pub(super) fn run_scheduled_faults(&mut self) {
         let now = self.now.monotonic;
         let due = |fates: &BTreeMap<usize, Instant>| -> Vec<usize> {
             let due = fates.iter().filter(|(_, at)| **at <= now);
@@ -23,17 +23,17 @@ impl World {
         if self.storm_at.take_if(|at| *at <= now).is_some() {
             self.crash_all();
         }
-        for node in due(&self.missing) {
-            self.missing.remove(&node);
-            self.tell(|| format!("n{} is missed", node + 1));
+        for node in due(&self.detected_at) {
+            self.detected_at.remove(&node);
+            self.log(|| format!("n{} is missed", node + 1));
             for process in self.processes.iter_mut().flatten() {
                 process.member.suspect(node_id(node));
             }
         }
-        for node in due(&self.back) {
+        for node in due(&self.restarts_at) {
             // A node may return before its absence is detected.
-            self.back.remove(&node);
-            self.missing.remove(&node);
+            self.restarts_at.remove(&node);
+            self.detected_at.remove(&node);
             self.start(node);
         }
     }
@@ -41,8 +41,8 @@ impl World {
     fn note_silence(&mut self) {
         let now = self.now.monotonic;
         for node in 0..self.processes.len() {
-            let is_held = self.holds.iter().any(|hold| hold.from == node);
-            let is_listed = self.meta.life(node_id(node)).is_some();
+            let is_held = self.partitions.iter().any(|hold| hold.from == node);
+            let is_listed = self.meta.incarnation(node_id(node)).is_some();
             if !is_listed || self.is_running(node) && !is_held {
                 self.seen_at[node] = now;
             }
@@ -62,11 +62,11 @@ impl World {
 
     /// Whether a node is down with its disk intact while others take over its slots.
     fn is_taking_over(&self) -> bool {
-        let mut away = self.back.keys();
+        let mut away = self.restarts_at.keys();
         let has_disks = away.all(|node| self.journals[*node].is_some());
         let table = self.meta.table();
         let is_changing = table.is_some_and(|it| it.rows().any(|(_, row)| !row.is_complete));
-        !self.back.is_empty() && has_disks && is_changing
+        !self.restarts_at.is_empty() && has_disks && is_changing
     }
 
     /// Whether an owner report sent at this time is lost, because all nodes crash before meta
@@ -81,10 +81,10 @@ impl World {
 
     /// Whether every subscriber has been connected long enough for its session to hold every list
     /// that it has seen.
-    pub(super) fn are_lists_shown(&self) -> bool {
+    pub(super) fn are_lists_cached(&self) -> bool {
         let now = self.now.monotonic;
-        let is_shown = |one: &Subscriber| {
-            one.wire.is_some() && now.since(one.reconnects_at) > Duration::from_secs(2)
+        let is_shown = |one: &ClusterSubscriber| {
+            one.connection.is_some() && now.since(one.reconnects_at) > Duration::from_secs(2)
         };
         self.subscribers.iter().all(is_shown)
     }
@@ -96,17 +96,19 @@ impl World {
         let table = self.meta.table()?;
         let mut clients = self.clients.iter();
         clients.find_map(|client| {
-            let here = client.wire?.node;
+            let here = client.connection?.node;
             let mut closing = self.closing.iter();
-            let (_, half_open) = closing.find(|(_, wire)| wire.number == client.void)?;
+            let (_, half_open) = closing.find(|(_, wire)| wire.number == client.closed_through)?;
             let gone = client.publishers.iter();
-            let mut gone = gone.filter(|one| !one.wanted && one.is_answered);
+            let mut gone = gone.filter(|one| !one.is_registered && one.is_answered);
             gone.find_map(|one| {
                 let row = table.row(table.slot_of(&self.ids[one.service]));
                 let holders: Vec<_> = row.holders().map(node_index).collect();
                 let know_it_alone = holders.contains(&here) && !holders.contains(&half_open.node);
-                let has_seen = |it: &Subscriber| {
-                    let is_there = it.wire.is_some_and(|wire| wire.node == half_open.node);
+                let has_seen = |it: &ClusterSubscriber| {
+                    let is_there = it
+                        .connection
+                        .is_some_and(|wire| wire.node == half_open.node);
                     let seen = it.seen.get(&one.service);
                     is_there && seen.is_some_and(|seen| !seen.list.contains_key(&one.id))
                 };
@@ -121,15 +123,15 @@ impl World {
     /// Crashes two nodes and erases their disks. Their subscribers may have seen lists and versions
     /// that no node remembers.
     fn lose_two(&mut self, one: usize, other: usize) {
-        self.tell(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
-        self.versions = Versions::default();
+        self.log(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
+        self.versions = ListsByVersion::default();
         let clients = self.clients.iter_mut();
         for publisher in clients.flat_map(|client| &mut client.publishers) {
             publisher.confirmed = None;
         }
         for node in [one, other] {
             for subscriber in &mut self.subscribers {
-                if subscriber.wire.is_some_and(|wire| wire.node == node) {
+                if subscriber.connection.is_some_and(|wire| wire.node == node) {
                     subscriber.seen.clear();
                 }
             }
@@ -141,17 +143,17 @@ impl World {
     /// Crashes a process and closes its connections. Only its journal survives.
     pub(super) fn crash(&mut self, node: usize) {
         let now = self.now.monotonic;
-        self.tell(|| format!("n{} ends", node + 1));
+        self.log(|| format!("n{} ends", node + 1));
         self.crashes += 1;
-        self.seen_to_go = None;
+        self.witnessed_removal = None;
         self.journals[node] = self.kill(node);
         let noticed = self.later(1_500);
         let back = now + Duration::from_millis(100 + self.random.below(6_000));
-        self.missing.insert(node, noticed);
-        self.back.insert(node, back);
+        self.detected_at.insert(node, noticed);
+        self.restarts_at.insert(node, back);
         self.closing.retain(|(_, wire)| wire.node != node);
         self.end_links(node);
-        self.lose_elsewhere(node);
+        self.disconnect_remote(node);
         // Some clients take long to find another server.
         let away_ms = if self.random.chance(300) {
             10_000
@@ -160,12 +162,20 @@ impl World {
         };
         let away = now + Duration::from_millis(self.random.below(away_ms));
         for client in &mut self.clients {
-            if client.wire.take_if(|wire| wire.node == node).is_some() {
+            if client
+                .connection
+                .take_if(|wire| wire.node == node)
+                .is_some()
+            {
                 client.reconnects_at = away;
             }
         }
         for subscriber in &mut self.subscribers {
-            if subscriber.wire.take_if(|wire| wire.node == node).is_some() {
+            if subscriber
+                .connection
+                .take_if(|wire| wire.node == node)
+                .is_some()
+            {
                 subscriber.reconnects_at = away;
             }
         }
@@ -183,21 +193,21 @@ impl World {
                 self.cut_link(node, core, next);
             }
             // Too short for the node to be declared dead.
-            15..20 if self.is_safe_to_lose() => self.hold(node, next, 800),
+            15..20 if self.is_safe_to_lose() => self.partition(node, next, 800),
             20..22 => self.set_clock(node),
             _ => {}
         }
         if self.random.chance(4) && nodes > 1 && self.is_safe_to_lose() {
             match self.random.below(8) {
-                6 | 7 => self.hold(node, next, 6_000),
-                4 | 5 if nodes > 2 && self.are_lists_shown() => self.lose_two(node, next),
+                6 | 7 => self.partition(node, next, 6_000),
+                4 | 5 if nodes > 2 && self.are_lists_cached() => self.lose_two(node, next),
                 3..=5 => self.crash_all(),
                 // Possibly long enough for the node to be declared dead.
                 0 | 1 => self.freeze(node, 6_000),
                 _ => {
                     self.crash(node);
                     if self.random.chance(300) {
-                        self.tell(|| format!("n{} loses its disk", node + 1));
+                        self.log(|| format!("n{} loses its disk", node + 1));
                         self.journals[node] = None;
                     }
                 }
@@ -209,10 +219,10 @@ impl World {
         if let Some(([one, other], id)) = self.only_witnesses()
             && self.random.chance(50)
             && self.is_safe_to_lose()
-            && self.are_lists_shown()
+            && self.are_lists_cached()
         {
             self.lose_two(one, other);
-            self.seen_to_go = Some(id);
+            self.witnessed_removal = Some(id);
         }
         if self.has_operators {
             self.operate();
@@ -227,50 +237,54 @@ impl World {
     /// Whether another failure is allowed: every slot is replicated, and no node is about to be
     /// declared dead.
     pub(super) fn is_safe_to_lose(&self) -> bool {
-        let is_well = |process: &Process| {
-            let life = process.life();
-            let follows = process.follows.as_ref().map(|(_, life)| *life);
-            self.meta.life(process.member.me.id) == Some(life) && follows == Some(life)
+        let is_well = |process: &SimProcess| {
+            let incarnation = process.incarnation();
+            let follows = process
+                .installed
+                .as_ref()
+                .map(|(_, incarnation)| *incarnation);
+            self.meta.incarnation(process.member.me.id) == Some(incarnation)
+                && follows == Some(incarnation)
         };
         let mut processes = self.processes.iter();
         let all = processes.all(|process| process.as_ref().is_some_and(is_well));
-        all && self.now.monotonic >= self.troubled_until && self.meta.is_settled()
+        all && self.now.monotonic >= self.unstable_until && self.meta.is_settled()
     }
 
     fn freeze(&mut self, node: usize, up_to_ms: u64) {
         let until = self.later(up_to_ms);
-        self.tell(|| format!("n{} is frozen until {} ms", node + 1, until.0 / 1_000_000));
-        self.trouble(until);
+        self.log(|| format!("n{} is frozen until {} ms", node + 1, until.0 / 1_000_000));
+        self.mark_unstable(until);
         if let Some(process) = &mut self.processes[node] {
             process.frozen_until = until;
         }
     }
 
     /// Notes that a node is silent until this time. It may be declared dead up to a second later.
-    pub(super) fn trouble(&mut self, until: Instant) {
-        self.troubled_until = self.troubled_until.max(until + Duration::from_secs(1));
+    pub(super) fn mark_unstable(&mut self, until: Instant) {
+        self.unstable_until = self.unstable_until.max(until + Duration::from_secs(1));
     }
 
     pub(super) fn act_as(&mut self, number: usize) {
-        let place = self.random.index(2);
+        let index = self.random.index(2);
         let service = self.random.index(SERVICES);
-        let fresh = self.draw();
+        let fresh = self.next_number();
         let leaves = self.random.below(100);
         let client = &mut self.clients[number];
         match leaves {
             0..40 => {
-                let one = &mut client.publishers[place];
-                if one.wanted {
+                let one = &mut client.publishers[index];
+                if one.is_registered {
                     one.version += 1;
-                    one.say_again();
+                    one.resend();
                 }
             }
             40..55 => {
-                let one = &mut client.publishers[place];
-                if one.wanted {
+                let one = &mut client.publishers[index];
+                if one.is_registered {
                     one.version += 1;
-                    one.wanted = false;
-                    one.say_again();
+                    one.is_registered = false;
+                    one.resend();
                 } else if one.is_answered {
                     *one = publisher(service, format!("p{number}-{fresh}"));
                 }
@@ -286,8 +300,8 @@ impl World {
         let noticed = self.later(up_to_ms.max(1));
         let away = self.later(300);
         let client = &mut self.clients[number];
-        if let Some(wire) = client.wire.take() {
-            client.void = wire.number;
+        if let Some(wire) = client.connection.take() {
+            client.closed_through = wire.number;
             client.reconnects_at = away;
             self.closing.push((noticed, wire));
         }

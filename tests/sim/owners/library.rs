@@ -6,136 +6,141 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::client::{Client, Heard, Identity, Registration};
+use rollcall_core::client::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
 use rollcall_core::protocol::bolt::{self, Decoded, Kind};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::answer::{Answer, ReplyTo};
-use rollcall_core::session::request::Request;
+use rollcall_core::session::answer::{ClientResponse, ReplyTo};
+use rollcall_core::session::request::ClientRequest;
 use rollcall_core::support::tables::Seed;
 
-use super::clients::Publisher;
+use super::clients::ClusterPublisher;
 
-pub(super) struct Library {
-    client: Client,
+pub(super) struct SimRustClient {
+    client: ClientMachine,
     names: Interner,
     /// The world's id and the desired version of each registration.
-    told: BTreeMap<Registration, (String, i64)>,
+    desired: BTreeMap<RegistrationKey, (String, i64)>,
     /// The world's id for each registration id on the wire.
     ids: BTreeMap<RegisterId, String>,
 }
 
 /// A request from the Rust client.
-pub(super) struct Said {
+pub(super) struct RustClientRequest {
     pub(super) number: u32,
     /// The world's id of the registration.
     pub(super) id: String,
-    pub(super) request: Request,
+    pub(super) request: ClientRequest,
 }
 
-impl Library {
+impl SimRustClient {
     pub(super) fn new(id: u64, tables: Seed) -> Self {
-        let who = Identity {
+        let identity = ClientIdentity {
             id,
             app: "app".into(),
             zone: "zone".into(),
             key: None,
         };
         Self {
-            client: Client::new(who, limits::CENTER_SILENCE_MAX),
+            client: ClientMachine::new(identity, limits::CENTER_HEARTBEAT_INTERVAL),
             names: Interner::new(tables),
-            told: BTreeMap::new(),
+            desired: BTreeMap::new(),
             ids: BTreeMap::new(),
         }
     }
 
     pub(super) fn connected(&mut self, now: Instant) {
-        self.client.connected(now);
+        self.client.on_connected(now);
     }
 
     pub(super) fn disconnected(&mut self) {
-        self.client.disconnected();
+        self.client.on_disconnected();
     }
 
     /// Applies the desired state of a publisher. Returns true if no request is needed to reach it.
-    pub(super) fn follow(&mut self, now: Instant, one: &Publisher, ids: &[DataInfoId]) -> bool {
+    pub(super) fn apply(
+        &mut self,
+        now: Instant,
+        one: &ClusterPublisher,
+        ids: &[DataInfoId],
+    ) -> bool {
         let (_, number) = one.id.split_once('-').expect("a client and a number");
         let number = number.parse().expect("a number");
-        let registration = Registration::Publisher(ids[one.service].clone(), number);
-        let told = (one.id.clone(), one.version);
-        if self.told.get(&registration) == Some(&told) {
+        let registration = RegistrationKey::Publisher(ids[one.service].clone(), number);
+        let desired = (one.id.clone(), one.version);
+        if self.desired.get(&registration) == Some(&desired) {
             return false;
         }
-        self.told.insert(registration.clone(), told);
-        if one.wanted {
+        self.desired.insert(registration.clone(), desired);
+        if one.is_registered {
             let text = format!("{} {}", one.id, one.version);
             let boxes = [text.as_str()].into_iter().collect();
             self.client.register(now, registration, boxes);
             return false;
         }
         self.client.unregister(now, &registration);
-        !self.client.takes_back(&registration)
+        !self.client.is_unregistering(&registration)
     }
 
     /// Returns the requests to send on this connection.
-    pub(super) fn says(&mut self, now: Now, connection: u64) -> Vec<Said> {
+    pub(super) fn requests(&mut self, now: Now, connection: u64) -> Vec<RustClientRequest> {
         let mut bytes = Vec::new();
-        let lives = self.client.go_on(now, &mut bytes);
-        lives.expect("signs of life are answered at once");
-        let (mut bytes, mut said) = (&bytes[..], Vec::new());
+        let progress = self.client.poll_transmit(now, &mut bytes);
+        progress.expect("signs of life are answered at once");
+        let (mut bytes, mut requests) = (&bytes[..], Vec::new());
         while let Ok(Decoded::Frame { frame, len }) = bolt::decode(bytes) {
             bytes = &bytes[len..];
             if matches!(frame.kind, Kind::Heartbeat { .. }) {
                 let mut answer = Vec::new();
                 bolt::write_heartbeat_ack(&mut answer, &frame);
-                self.hear(now.monotonic, &answer);
+                self.receive(now.monotonic, &answer);
                 continue;
             }
-            let request = Request::of(&frame, &mut self.names, "zone");
-            let Ok(Request::Publisher { declared, boxes }) = request else {
+            let request = ClientRequest::decode(&frame, &mut self.names, "zone");
+            let Ok(ClientRequest::Publisher { info, boxes }) = request else {
                 panic!("it has something listed and says {request:?}");
             };
             let boxes = boxes.map(|boxes| -> Boxes {
                 let text = boxes.texts().flatten().next().expect("one text");
                 let text = text.to_str().expect("plain");
                 let (id, _) = text.split_once(' ').expect("two parts");
-                self.ids.insert(declared.register_id.clone(), id.to_owned());
+                self.ids.insert(info.register_id.clone(), id.to_owned());
                 let text = format!("{text} {connection}");
                 [text.as_str()].into_iter().collect()
             });
-            let id = self.ids.get(&declared.register_id);
+            let id = self.ids.get(&info.register_id);
             let id = id.expect("it was to be listed before").clone();
-            said.push(Said {
+            requests.push(RustClientRequest {
                 number: frame.request_id,
                 id,
-                request: Request::Publisher { declared, boxes },
+                request: ClientRequest::Publisher { info, boxes },
             });
         }
-        said
+        requests
     }
 
     /// Handles a response. Returns the id and version of the registration that it confirms.
-    pub(super) fn take(
+    pub(super) fn on_response(
         &mut self,
         now: Instant,
         reply_to: ReplyTo,
-        answer: &Answer,
+        answer: &ClientResponse,
     ) -> Option<(String, i64)> {
         let mut bytes = Vec::new();
         answer.encode(reply_to, &mut bytes);
-        match self.hear(now, &bytes)? {
-            Heard::Taken(registration) => self.told.get(&registration).cloned(),
+        match self.receive(now, &bytes)? {
+            ServerEvent::Accepted(registration) => self.desired.get(&registration).cloned(),
             _ => None,
         }
     }
 
-    fn hear(&mut self, now: Instant, bytes: &[u8]) -> Option<Heard> {
+    fn receive(&mut self, now: Instant, bytes: &[u8]) -> Option<ServerEvent> {
         let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
             panic!("an answer is a frame");
         };
-        let heard = self.client.hear(now, &frame, &mut Vec::new());
-        heard.expect("sense")
+        let received = self.client.on_frame(now, &frame, &mut Vec::new());
+        received.expect("sense")
     }
 }

@@ -5,15 +5,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::{Change, Epoch, Table};
+use rollcall_core::cluster::slots::{SlotTable, TableChange, TableVersion};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterRefusal, ClusterState, Node, Outcome};
-use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Proposal, Told};
+use rollcall_core::meta::cluster::{
+    ClusterCommand, ClusterRefusal, ClusterState, CommandResult, NodeRecord,
+};
+use rollcall_core::meta::consensus::{
+    Consensus, ConsensusEvent, Leadership, NotCommitted, ProposalId,
+};
 use rollcall_core::meta::drained;
-use rollcall_core::meta::leases::Leases;
+use rollcall_core::meta::leases::NodeLeases;
 use rollcall_core::meta::planner::Planner;
-use rollcall_core::meta::reports::Reports;
+use rollcall_core::meta::reports::PendingReports;
 use rollcall_core::model::names::NodeId;
 
 use crate::model_log::ModelConsensus;
@@ -21,7 +25,7 @@ use crate::model_log::ModelConsensus;
 /// The reason for a proposal. Commands of one purpose are proposed one at a time; different
 /// purposes run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Purpose {
+enum ProposalPurpose {
     Join,
     Judge,
     Report,
@@ -29,83 +33,85 @@ enum Purpose {
 }
 
 /// The membership state of one process.
-pub(super) struct Member {
+pub(super) struct ModelMember {
     consensus: ModelConsensus,
     /// The entry that this node wants in the member list.
-    pub(super) me: Node,
+    pub(super) me: NodeRecord,
     pub(super) state: ClusterState,
     leadership: Leadership,
-    pub(super) leases: Leases,
+    pub(super) leases: NodeLeases,
     planner: Planner,
-    pub(super) reports: Reports,
+    pub(super) reports: PendingReports,
     /// The replication factor.
     copies: usize,
     /// The last slot table that was examined. `installed` is the last one given to the cores.
-    seen: Epoch,
-    told: Epoch,
-    looks_at: Instant,
+    seen: TableVersion,
+    installed: TableVersion,
+    leases_due_at: Instant,
     /// The queued commands of each purpose. The first one is in flight.
-    under_way: BTreeMap<Purpose, (Proposal, VecDeque<ClusterCommand>)>,
+    in_flight: BTreeMap<ProposalPurpose, (ProposalId, VecDeque<ClusterCommand>)>,
     proposed: u64,
 }
 
-impl Member {
-    pub(super) fn new(consensus: ModelConsensus, me: Node, copies: usize) -> Self {
+impl ModelMember {
+    pub(super) fn new(consensus: ModelConsensus, me: NodeRecord, copies: usize) -> Self {
         Self {
             consensus,
             me,
             state: ClusterState::default(),
-            leadership: Leadership::Nobody,
-            leases: Leases::default(),
+            leadership: Leadership::NoLeader,
+            leases: NodeLeases::default(),
             planner: Planner::default(),
-            reports: Reports::default(),
+            reports: PendingReports::default(),
             copies,
-            seen: Epoch::default(),
-            told: Epoch::default(),
-            looks_at: Instant::default(),
-            under_way: BTreeMap::new(),
+            seen: TableVersion::default(),
+            installed: TableVersion::default(),
+            leases_due_at: Instant::default(),
+            in_flight: BTreeMap::new(),
             proposed: 0,
         }
     }
 
     /// Applies what was committed and does what follows from it. Returns true if the cluster
     /// entered a new generation.
-    pub(super) fn listen(&mut self, now: Instant) -> bool {
-        let (is_new, former) = (self.state.founding().is_none(), self.state.generation());
-        while let Some(told) = self.consensus.next() {
-            match told {
-                Told::Committed(_, command) => drop(self.state.apply(command)),
-                Told::Jumped(_, state) => self.state = *state,
-                Told::Leadership(leadership) => {
+    pub(super) fn poll(&mut self, now: Instant) -> bool {
+        let (is_new, former) = (self.state.parameters().is_none(), self.state.generation());
+        while let Some(event) = self.consensus.next() {
+            match event {
+                ConsensusEvent::Committed(_, command) => drop(self.state.apply(command)),
+                ConsensusEvent::Snapshot(_, state) => self.state = *state,
+                ConsensusEvent::Leadership(leadership) => {
                     self.leadership = leadership;
-                    if !matches!(leadership, Leadership::Leads { .. }) {
-                        self.leases.follow();
+                    if !matches!(leadership, Leadership::Leader { .. }) {
+                        self.leases.step_down();
                     }
                 }
-                Told::Answered(proposal, outcome) => self.on_answered(proposal, &outcome),
+                ConsensusEvent::ProposalResult(proposal, outcome) => {
+                    self.on_answered(proposal, &outcome)
+                }
             }
         }
-        self.tend(now);
+        self.propose_due(now);
         !is_new && former < self.state.generation()
     }
 
     /// As leader, declares nodes with expired leases dead. As follower, returns the leader with
     /// which to renew the lease.
-    pub(super) fn look_after(&mut self, now: Instant) -> Option<NodeId> {
-        if now < self.looks_at {
+    pub(super) fn check_leases(&mut self, now: Instant) -> Option<NodeId> {
+        if now < self.leases_due_at {
             return None;
         }
-        self.looks_at = now + limits::LEASE_RENEW_EVERY;
+        self.leases_due_at = now + limits::LEASE_RENEW_INTERVAL;
         match self.leadership {
-            Leadership::Nobody => None,
-            Leadership::Follows(leader) => Some(leader),
-            Leadership::Leads { term } => {
-                if !self.under_way.contains_key(&Purpose::Judge) {
+            Leadership::NoLeader => None,
+            Leadership::Follower(leader) => Some(leader),
+            Leadership::Leader { term } => {
+                if !self.in_flight.contains_key(&ProposalPurpose::Judge) {
                     let others = self.state.nodes().filter(|node| node.id != self.me.id);
-                    let gone = self.leases.judge(now, term, others).into_iter();
+                    let gone = self.leases.expired(now, term, others).into_iter();
                     let left =
                         gone.map(|(id, incarnation)| ClusterCommand::NodeLeft { id, incarnation });
-                    self.propose(Purpose::Judge, left.collect());
+                    self.propose(ProposalPurpose::Judge, left.collect());
                 }
                 None
             }
@@ -121,13 +127,13 @@ impl Member {
 
     /// Returns a slot table that the cores do not have yet. Their first table must list this
     /// incarnation of the node.
-    pub(super) fn news(&mut self) -> Option<Arc<Table>> {
+    pub(super) fn take_new_table(&mut self) -> Option<Arc<SlotTable>> {
         let table = self.state.slots()?;
-        let is_first = self.told == Epoch::default();
-        if table.epoch() <= self.told || is_first && !self.is_listed() {
+        let is_first = self.installed == TableVersion::default();
+        if table.version() <= self.installed || is_first && !self.is_listed() {
             return None;
         }
-        self.told = table.epoch();
+        self.installed = table.version();
         Some(Arc::new(table.clone()))
     }
 
@@ -136,71 +142,73 @@ impl Member {
     }
 
     /// Proposes what is due: joining, owner reports and, as leader, slot changes.
-    fn tend(&mut self, now: Instant) {
-        if self.leadership != Leadership::Nobody && !self.is_listed() {
+    fn propose_due(&mut self, now: Instant) {
+        if self.leadership != Leadership::NoLeader && !self.is_listed() {
             let joined = ClusterCommand::NodeJoined(self.me.clone());
-            self.propose(Purpose::Join, [joined].into());
+            self.propose(ProposalPurpose::Join, [joined].into());
         }
         let Some(table) = self.state.slots() else {
             return;
         };
-        if table.epoch() > self.seen {
-            self.seen = table.epoch();
-            self.planner.follow(now, table);
-            self.reports.follow(table, self.me.id);
+        if table.version() > self.seen {
+            self.seen = table.version();
+            self.planner.on_table(now, table);
+            self.reports.on_table(table, self.me.id);
         }
-        if !self.under_way.contains_key(&Purpose::Report) {
+        if !self.in_flight.contains_key(&ProposalPurpose::Report) {
             let due = self.reports.due(now);
-            self.propose_all(Purpose::Report, due);
+            self.propose_all(ProposalPurpose::Report, due);
         }
-        let leads = matches!(self.leadership, Leadership::Leads { .. });
-        if leads && !self.under_way.contains_key(&Purpose::Plan) {
+        let leads = matches!(self.leadership, Leadership::Leader { .. });
+        if leads && !self.in_flight.contains_key(&ProposalPurpose::Plan) {
             let table = self.state.slots().expect("there was one");
-            let operators = self.state.operators();
-            let copies = operators.copies().map_or(self.copies, usize::from);
-            let is_kept = operators.are_slots_kept();
-            let mut planned = drained::returned(operators, table);
+            let operators = self.state.settings();
+            let copies = operators.replicas().map_or(self.copies, usize::from);
+            let is_kept = operators.is_rebalancing_paused();
+            let mut planned = drained::redrain_changes(operators, table);
             if planned.is_empty() {
                 planned = self.planner.next(now, table, copies, is_kept);
             }
-            self.propose_all(Purpose::Plan, planned);
+            self.propose_all(ProposalPurpose::Plan, planned);
         }
     }
 
-    fn propose_all(&mut self, purpose: Purpose, changes: Vec<Change>) {
+    fn propose_all(&mut self, purpose: ProposalPurpose, changes: Vec<TableChange>) {
         let commands = changes.into_iter().map(ClusterCommand::Slots);
         self.propose(purpose, commands.collect());
     }
 
     /// Proposes the first command, unless one is in flight for this purpose. Each further command
     /// follows the result of the previous one.
-    fn propose(&mut self, purpose: Purpose, commands: VecDeque<ClusterCommand>) {
+    fn propose(&mut self, purpose: ProposalPurpose, commands: VecDeque<ClusterCommand>) {
         let Some(first) = commands.front().cloned() else {
             return;
         };
-        if self.under_way.contains_key(&purpose) {
+        if self.in_flight.contains_key(&purpose) {
             return;
         }
         self.proposed += 1;
-        let proposal = Proposal(self.proposed);
-        self.under_way.insert(purpose, (proposal, commands));
+        let proposal = ProposalId(self.proposed);
+        self.in_flight.insert(purpose, (proposal, commands));
         self.consensus.propose(proposal, first);
     }
 
-    fn on_answered(&mut self, proposal: Proposal, outcome: &Result<Outcome, NotCommitted>) {
-        let mut under_way = self.under_way.iter();
-        let found = under_way.find(|(_, (it, _))| *it == proposal);
+    fn on_answered(&mut self, proposal: ProposalId, outcome: &Result<CommandResult, NotCommitted>) {
+        let mut in_flight = self.in_flight.iter();
+        let found = in_flight.find(|(_, (it, _))| *it == proposal);
         let Some(purpose) = found.map(|(purpose, _)| *purpose) else {
             return;
         };
-        let (_, mut commands) = self.under_way.remove(&purpose).expect("it was found");
+        let (_, mut commands) = self.in_flight.remove(&purpose).expect("it was found");
         commands.pop_front();
         self.propose(purpose, commands);
-        if purpose == Purpose::Join && matches!(outcome, Ok(Err(ClusterRefusal::Ended { .. }))) {
+        if purpose == ProposalPurpose::Join
+            && matches!(outcome, Ok(Err(ClusterRefusal::Ended { .. })))
+        {
             // The node was declared dead and rejoins as a new incarnation. A real node picks a
             // random number.
             self.me.incarnation += 1 << 32;
-            self.me.remembers = true;
+            self.me.has_previous_data = true;
         }
     }
 }

@@ -4,36 +4,36 @@
 use std::cell::Ref;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{SlotCount, Table};
+use rollcall_core::cluster::slots::{SlotCount, SlotTable};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState};
-use rollcall_core::meta::consensus::{Consensus, Proposal};
+use rollcall_core::meta::consensus::{Consensus, ProposalId};
 use rollcall_core::model::names::{Incarnation, NodeId};
 
-use super::nodes::World;
+use super::nodes::ClusterWorld;
 use crate::model_log::ModelLog;
 use crate::world::node_id;
 
 pub(super) const SLOTS: SlotCount = SlotCount::new(8);
 
 /// The model log and its current leader.
-pub(super) struct Meta {
+pub(super) struct SimMeta {
     pub(super) log: ModelLog,
     pub(super) leader: Option<usize>,
     /// When the next leader is elected.
     elects_at: Instant,
 }
 
-impl Meta {
+impl SimMeta {
     /// Founds the cluster.
     pub(super) fn founded() -> Self {
         let log = ModelLog::default();
         log.lead(NodeId(0));
-        let founded = ClusterCommand::Founded {
+        let founded = ClusterCommand::Bootstrap {
             cluster: ClusterId(1),
             slots: SLOTS,
         };
-        log.start(NodeId(0)).propose(Proposal(0), founded);
+        log.start(NodeId(0)).propose(ProposalId(0), founded);
         log.commit();
         log.depose();
         Self {
@@ -49,12 +49,12 @@ impl Meta {
     }
 
     /// The committed slot table. `None` until a node has joined.
-    pub(super) fn table(&self) -> Option<Ref<'_, Table>> {
+    pub(super) fn table(&self) -> Option<Ref<'_, SlotTable>> {
         Ref::filter_map(self.state(), ClusterState::slots).ok()
     }
 
     /// The incarnation under which a node is listed.
-    pub(super) fn life(&self, node: NodeId) -> Option<Incarnation> {
+    pub(super) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         let state = self.state();
         state.node(node).map(|node| Incarnation(node.incarnation))
     }
@@ -67,7 +67,7 @@ impl Meta {
     }
 }
 
-impl World {
+impl ClusterWorld {
     /// Commits commands, delivers them to the nodes, and changes leaders.
     pub(super) fn run_meta(&mut self) {
         self.elect();
@@ -77,23 +77,24 @@ impl World {
             match self.random.below(100) {
                 0..50 => drop(self.meta.log.commit()),
                 50 => drop(self.meta.log.commit_unanswered()),
-                51 => drop(self.meta.log.commit_stray()),
+                51 => drop(self.meta.log.commit_orphan()),
                 52 if self.random.chance(300) => self.meta.log.compact(),
                 _ => {}
             }
         }
         for node in 0..self.processes.len() {
             let leader = self.meta.leader.filter(|leader| *leader != node);
-            let is_cut = leader.is_some_and(|it| self.is_held(it, node) || self.is_held(node, it));
+            let is_cut = leader
+                .is_some_and(|it| self.is_partitioned(it, node) || self.is_partitioned(node, it));
             self.meta.log.cut(node_id(node), is_cut);
-            let hears_at_once = self.calm || self.meta.leader == Some(node);
-            if hears_at_once || self.random.chance(100) {
-                let places = if hears_at_once {
+            let is_current = self.calm || self.meta.leader == Some(node);
+            if is_current || self.random.chance(100) {
+                let entries = if is_current {
                     u64::MAX / 2
                 } else {
                     1 + self.random.below(20)
                 };
-                self.meta.log.inform(node_id(node), places);
+                self.meta.log.inform(node_id(node), entries);
             }
         }
     }

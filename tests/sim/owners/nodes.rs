@@ -5,30 +5,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rollcall_core::cluster::slots::plan::{self, Refill};
-use rollcall_core::cluster::slots::{Counter, Slot};
+use rollcall_core::cluster::slots::{Epoch, Slot};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
-use super::clients::{Client, Publisher, Subscriber, Wire};
-use super::elsewhere::Elsewhere;
-use super::journals::Left;
-use super::library::Library;
-use super::links::{Hold, Link};
-use super::meta::Meta;
-use super::omissions::Omitted;
-use super::processes::Process;
-use super::rules::{List, Versions};
+use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
+use super::elsewhere::SimRemoteCenter;
+use super::journals::SavedJournals;
+use super::library::SimRustClient;
+use super::links::{ClusterLink, OneWayPartition};
+use super::meta::SimMeta;
+use super::omissions::OmittedRule;
+use super::processes::SimProcess;
+use super::rules::{ListsByVersion, PushedList};
 use crate::random::Random;
 use crate::world::node_index;
 
 pub(super) const SERVICES: usize = 6;
 pub(super) const CLIENTS: usize = 8;
 
-pub(super) struct World {
+pub(super) struct ClusterWorld {
     pub(super) seed: u64,
     /// The hash seed, which must not affect the result.
-    pub(super) tables: Seed,
+    pub(super) hash_seed: Seed,
     pub(super) now: Now,
     pub(super) trace: u64,
     /// `ROLLCALL_SIM_TRACE` is set.
@@ -36,17 +36,17 @@ pub(super) struct World {
     pub(super) random: Random,
     pub(super) calm: bool,
     pub(super) ids: Vec<DataInfoId>,
-    pub(super) processes: Vec<Option<Process>>,
+    pub(super) processes: Vec<Option<SimProcess>>,
     /// When the others detect that each crashed node is down. `restarts_at` has the time at which
     /// it returns.
-    pub(super) missing: BTreeMap<usize, Instant>,
-    pub(super) back: BTreeMap<usize, Instant>,
+    pub(super) detected_at: BTreeMap<usize, Instant>,
+    pub(super) restarts_at: BTreeMap<usize, Instant>,
     /// The journals of the crashed nodes.
-    pub(super) journals: Vec<Option<Left>>,
+    pub(super) journals: Vec<Option<SavedJournals>>,
     /// The links, by sending node, sending core and receiving node.
-    pub(super) links: BTreeMap<(usize, CoreId, usize), Link>,
-    pub(super) holds: Vec<Hold>,
-    pub(super) meta: Meta,
+    pub(super) links: BTreeMap<(usize, CoreId, usize), ClusterLink>,
+    pub(super) partitions: Vec<OneWayPartition>,
+    pub(super) meta: SimMeta,
     /// The replication factor.
     pub(super) copies: usize,
     /// Whether all nodes may crash while one is already down.
@@ -59,54 +59,59 @@ pub(super) struct World {
     /// Whether operators change the cluster. Some nodes of such a world have only one role.
     pub(super) has_operators: bool,
     /// Until this time a live node may be declared dead.
-    pub(super) troubled_until: Instant,
-    pub(super) clients: Vec<Client>,
-    pub(super) subscribers: Vec<Subscriber>,
+    pub(super) unstable_until: Instant,
+    pub(super) clients: Vec<ClusterClient>,
+    pub(super) subscribers: Vec<ClusterSubscriber>,
     /// The second data center, in some worlds.
-    pub(super) elsewhere: Option<Elsewhere>,
+    pub(super) remote_center: Option<SimRemoteCenter>,
     /// Closed connections, and when their servers notice.
-    pub(super) closing: Vec<(Instant, Wire)>,
-    pub(super) versions: Versions,
-    pub(super) drawn: u64,
+    pub(super) closing: Vec<(Instant, ClusterConnection)>,
+    pub(super) versions: ListsByVersion,
+    pub(super) last_number: u64,
     /// When each node was last reachable.
     pub(super) seen_at: Vec<Instant>,
     /// Whether a listed node was silent so long that an owner may have taken over without its
     /// resync.
     pub(super) has_been_silent: bool,
     /// Whether a live process was declared dead.
-    pub(super) has_lived_anew: bool,
+    pub(super) has_rejoined: bool,
     /// The number of crashes so far.
     pub(super) crashes: usize,
     /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
     /// half-open connection has seen it leave the list.
-    pub(super) seen_to_go: Option<String>,
+    pub(super) witnessed_removal: Option<String>,
     skews_ms: Vec<u64>,
     /// Messages that arrive out of order: arrival time, sender, receiver and bytes.
-    pub(super) strays: Vec<(Instant, usize, usize, Vec<u8>)>,
-    pub(super) omitted: Option<Omitted>,
-    pub(super) asked: BTreeMap<(usize, u64, DataInfoId), u32>,
+    pub(super) reordered: Vec<(Instant, usize, usize, Vec<u8>)>,
+    pub(super) omitted: Option<OmittedRule>,
+    pub(super) interests_sent: BTreeMap<(usize, u64, DataInfoId), u32>,
     /// The slot epochs for which empty resyncs were forged.
-    pub(super) forged: BTreeSet<(Slot, Counter)>,
+    pub(super) forged: BTreeSet<(Slot, Epoch)>,
     /// Registrations whose connection ended, and when the protection that may have started with
     /// that expires.
-    pub(super) held: BTreeMap<(DataInfoId, RegisterId), Instant>,
-    pub(super) broken: Option<String>,
+    pub(super) protected: BTreeMap<(DataInfoId, RegisterId), Instant>,
+    pub(super) violation: Option<String>,
 }
 
 /// Whether half of the clients use the Rust client. This is so in some worlds of every kind.
-fn has_library(seed: u64) -> bool {
+fn has_rust_clients(seed: u64) -> bool {
     seed / 16 % 7 == 4
 }
 
-impl World {
-    pub(super) fn new(seed: u64, nodes: usize, omitted: Option<Omitted>, tables: Seed) -> Self {
+impl ClusterWorld {
+    pub(super) fn new(
+        seed: u64,
+        nodes: usize,
+        omitted: Option<OmittedRule>,
+        hash_seed: Seed,
+    ) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
         };
         let mut world = Self {
             seed,
-            tables,
+            hash_seed,
             now,
             trace: 0,
             is_traced: std::env::var_os("ROLLCALL_SIM_TRACE").is_some(),
@@ -116,42 +121,42 @@ impl World {
                 .map(|number| DataInfoId::new(&format!("service-{number}"), "", ""))
                 .collect(),
             processes: (0..nodes).map(|_| None).collect(),
-            missing: BTreeMap::new(),
-            back: BTreeMap::new(),
+            detected_at: BTreeMap::new(),
+            restarts_at: BTreeMap::new(),
             journals: (0..nodes).map(|_| None).collect(),
             links: BTreeMap::new(),
-            holds: Vec::new(),
-            meta: Meta::founded(),
+            partitions: Vec::new(),
+            meta: SimMeta::founded(),
             copies: 2 + (seed % 2) as usize,
             has_storms: seed % 4 == 1,
             has_late_storms: seed % 64 == 38,
             storm_at: None,
             has_operators: seed % 8 == 7,
-            troubled_until: now.monotonic,
+            unstable_until: now.monotonic,
             clients: Vec::new(),
             subscribers: Vec::new(),
-            elsewhere: None,
+            remote_center: None,
             closing: Vec::new(),
-            versions: Versions::default(),
-            drawn: nodes as u64,
+            versions: ListsByVersion::default(),
+            last_number: nodes as u64,
             seen_at: vec![now.monotonic; nodes],
             has_been_silent: false,
-            has_lived_anew: false,
+            has_rejoined: false,
             crashes: 0,
-            seen_to_go: None,
+            witnessed_removal: None,
             skews_ms: Vec::new(),
-            strays: Vec::new(),
+            reordered: Vec::new(),
             omitted,
-            asked: BTreeMap::new(),
+            interests_sent: BTreeMap::new(),
             forged: BTreeSet::new(),
-            held: BTreeMap::new(),
-            broken: None,
+            protected: BTreeMap::new(),
+            violation: None,
         };
         world.skews_ms = (0..nodes).map(|_| world.random.below(120_000)).collect();
         for node in 0..nodes {
             world.start(node);
-            world.subscribers.push(Subscriber {
-                wire: None,
+            world.subscribers.push(ClusterSubscriber {
+                connection: None,
                 reconnects_at: now.monotonic,
                 seen: BTreeMap::new(),
                 pushed: BTreeMap::new(),
@@ -161,25 +166,25 @@ impl World {
             world.add_client(number);
         }
         if seed % 16 == 11 {
-            world.begin_elsewhere();
+            world.start_remote_center();
         }
         world
     }
 
     fn add_client(&mut self, number: usize) {
-        let mut client = Client {
+        let mut client = ClusterClient {
             number,
-            wire: None,
+            connection: None,
             reconnects_at: self.now.monotonic,
             publishers: Vec::new(),
-            lives: true,
-            void: 0,
+            is_alive: true,
+            closed_through: 0,
             timestamp: self.random.chance(300).then_some(self.now.wall_ms),
-            library: None,
+            rust_client: None,
         };
-        if has_library(self.seed) && number.is_multiple_of(2) {
+        if has_rust_clients(self.seed) && number.is_multiple_of(2) {
             let id = self.seed ^ (number as u64) << 32;
-            client.library = Some(Library::new(id, self.tables));
+            client.rust_client = Some(SimRustClient::new(id, self.hash_seed));
         }
         for one in 0..2 {
             client.publishers.push(publisher(
@@ -191,15 +196,15 @@ impl World {
     }
 
     /// Prints a line for debugging if `ROLLCALL_SIM_TRACE` is set.
-    pub(super) fn tell(&self, what: impl FnOnce() -> String) {
+    pub(super) fn log(&self, what: impl FnOnce() -> String) {
         if self.is_traced {
             println!("{} ms  {}", self.now.monotonic.0 / 1_000_000, what());
         }
     }
 
-    pub(super) fn draw(&mut self) -> u64 {
-        self.drawn += 1;
-        self.drawn
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
     }
 
     /// The time on a node. The wall clocks of two nodes differ by up to two minutes.
@@ -229,8 +234,8 @@ impl World {
     pub(super) fn tick(&mut self, step: Duration) -> Result<(), String> {
         self.now.monotonic = self.now.monotonic + step;
         self.now.wall_ms += u64::try_from(step.as_millis()).expect("a short step");
-        self.follow_fates();
-        self.release();
+        self.run_scheduled_faults();
+        self.expire_partitions();
         self.run_meta();
         self.connect_all();
         self.send_requests();
@@ -238,8 +243,8 @@ impl World {
         for node in 0..self.processes.len() {
             self.run(node);
         }
-        if self.elsewhere.is_some() {
-            self.run_elsewhere();
+        if self.remote_center.is_some() {
+            self.run_remote_center();
         }
         self.verdict()
     }
@@ -248,7 +253,7 @@ impl World {
     pub(super) fn verdict(&mut self) -> Result<(), String> {
         let at = self.now.monotonic.0 / 1_000_000;
         let seed = self.seed;
-        self.broken.take().map_or(Ok(()), |what| {
+        self.violation.take().map_or(Ok(()), |what| {
             Err(format!("seed={seed} at {at} ms: {what}"))
         })
     }
@@ -262,7 +267,7 @@ impl World {
             for stats in process
                 .workers
                 .iter_mut()
-                .map(|it| it.engine.data_mut().gauge())
+                .map(|it| it.engine.data_mut().refresh_stats())
             {
                 let (repaired, missed) = (
                     stats.divergences_repaired,
@@ -281,7 +286,7 @@ impl World {
             }
         }
         let table = self.meta.table().expect("there is one").clone();
-        let copies = self.meta.state().operators().copies();
+        let copies = self.meta.state().settings().replicas();
         let copies = copies.map_or(self.copies, usize::from);
         let planned = plan::next(&table, copies, Refill::All);
         if !planned.is_empty() {
@@ -294,17 +299,17 @@ impl World {
                 .as_mut()
                 .expect("it is back");
             let core = slot.core(owner.member.me.weight);
-            if !owner.at(core).engine.data().is_complete(id) {
+            if !owner.worker(core).engine.data().is_complete(id) {
                 return Err(format!("seed={seed}: {row:?} of {id} is not complete"));
             }
             let clients = self.clients.iter();
-            let expected: List = clients.flat_map(|it| it.published(service)).collect();
-            for (place, subscriber) in self.subscribers.iter().enumerate() {
+            let expected: PushedList = clients.flat_map(|it| it.published(service)).collect();
+            for (index, subscriber) in self.subscribers.iter().enumerate() {
                 let list = subscriber.seen.get(&service).map(|seen| &seen.list);
                 let list = list.cloned().unwrap_or_default();
                 if list != expected {
                     return Err(format!(
-                        "seed={seed}: s{place} holds {list:?} of service {service}, not {expected:?}"
+                        "seed={seed}: s{index} holds {list:?} of service {service}, not {expected:?}"
                     ));
                 }
             }
@@ -313,12 +318,12 @@ impl World {
     }
 }
 
-pub(super) fn publisher(service: usize, id: String) -> Publisher {
-    Publisher {
+pub(super) fn publisher(service: usize, id: String) -> ClusterPublisher {
+    ClusterPublisher {
         service,
         id,
         version: 1,
-        wanted: true,
+        is_registered: true,
         sent_at: None,
         is_repeated: false,
         is_answered: false,
@@ -326,8 +331,8 @@ pub(super) fn publisher(service: usize, id: String) -> Publisher {
     }
 }
 
-impl Publisher {
-    pub(super) fn say_again(&mut self) {
+impl ClusterPublisher {
+    pub(super) fn resend(&mut self) {
         self.is_answered = false;
         self.sent_at = None;
     }

@@ -5,66 +5,66 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use rollcall_core::cluster::exchange::{Removal, ToData, ToSession};
-use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
-use rollcall_core::cluster::resync::Declare;
-use rollcall_core::cluster::slots::{Counter, Level, Row, Table};
+use rollcall_core::cluster::resync::Resync;
+use rollcall_core::cluster::slots::{Epoch, InSyncReport, SlotRow, SlotTable};
 use rollcall_core::data::{self, Data, OwnerReport};
 use rollcall_core::engine::Observer;
 use rollcall_core::limits;
 use rollcall_core::machine::Now;
-use rollcall_core::model::clients::Clients;
+use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_core::session::{self, Session};
 
-use super::nodes::World;
+use super::nodes::ClusterWorld;
 use super::sockets::CLIENTS_AT;
 use crate::world::{node_id, node_index};
 
 /// A disabled rule. Each variant describes the behavior without the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Omitted {
+pub(crate) enum OmittedRule {
     /// An owner sends changes that no replica has.
     ReplicaFirst,
     /// An owner becomes complete before the sessions have resynced.
-    DeclaredByAll,
+    ResyncedByAll,
     /// A session requests a list only once, even if the owner changes.
     InterestAgain,
     /// A session resyncs only once, even if the owner changes.
-    DeclareAgain,
+    ResyncAgain,
     /// A resync arrives after messages that were sent later.
     OneStream,
     /// A session drops messages sent under an older slot table, although the sender still owns the
     /// slot.
-    FencedByCounter,
+    FencedByEpoch,
     /// After a link breaks, neither replication data nor a seal is resent.
-    CopiedAgain,
+    ReplicatedAgain,
     /// After a link breaks, a session resends neither interests, resyncs nor lost changes.
-    ToldAgain,
+    ResentAfterLink,
     /// A learner becomes first replica before it is in sync.
-    LevelOnly,
+    InSyncOnly,
     /// A live session that was declared dead keeps its old incarnation.
-    DeclaredAnew,
+    SessionRejoins,
     /// Nodes that restart with their journals do not count as previous replicas.
-    KeepersFirst,
+    PreviousReplicasFirst,
     /// The data of previous replicas is ignored after all nodes were killed.
-    KeepersAsked,
+    PreviousReplicasQueried,
     /// Sessions do not send their cached lists to an owner that may lack data.
-    ShownDeclared,
+    CachedListsResynced,
     /// Sessions leave removals out of a resync.
-    RemovedDeclared,
+    RemovalsResynced,
     /// An owner accepts messages from a past incarnation of a session.
-    SessionsFencedByLife,
+    SessionsFencedByIncarnation,
     /// The previous owner of a slot keeps confirming registrations.
     FormerOwnerSilent,
     /// A restarted process reuses the incarnation of the crashed one.
-    NumberedAnew,
+    NewIncarnation,
     /// An owner that was not the first replica acts as if it had all data.
-    WholeAlone,
+    OnlyFirstReplicaIsWhole,
     /// The publishers of a dead session are removed without a grace period.
-    GraceOfTheDead,
+    GraceForDeadSessions,
     /// An unregistered publisher is protected as if only its connection had ended.
-    TakenBackAtOnce,
+    UnregisteredAtOnce,
     /// When a protection expires, it also removes the client's newer registration.
     ClaimsHeld,
     /// A remote data center does not subscribe again after a reconnect.
@@ -73,7 +73,7 @@ pub(crate) enum Omitted {
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
 pub(super) struct OmittingObserver {
-    pub(super) omitted: Option<Omitted>,
+    pub(super) omitted: Option<OmittedRule>,
     /// The incarnation in which the core joined the cluster.
     pub(super) first_incarnation: Option<Incarnation>,
     /// Names the core in the trace, if there is one.
@@ -83,23 +83,26 @@ pub(super) struct OmittingObserver {
 impl Observer for OmittingObserver {
     fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
         self.trace(now, "session receives", event);
-        if self.omitted == Some(Omitted::DeclaredAnew)
+        if self.omitted == Some(OmittedRule::SessionRejoins)
             && let session::Event::Table(_) = event
             && let Some(first) = self.first_incarnation
         {
-            session.live_anew(first);
+            session.set_incarnation(first);
         }
     }
 
     fn on_data_event(&mut self, now: Now, _data: &Data, event: &mut data::Event) -> bool {
         self.trace(now, "data receives", event);
         match event {
-            data::Event::Linked(_) => return self.omitted != Some(Omitted::CopiedAgain),
+            data::Event::Linked(_) => return self.omitted != Some(OmittedRule::ReplicatedAgain),
             data::Event::FromSession { message, .. } => self.omit_from_request(message),
-            data::Event::Declared { declare, .. } => self.omit_from_resync(declare),
-            data::Event::FromNode { parcel, .. } => match &mut parcel.content {
-                Content::ToData(message) => self.omit_from_request(message),
-                Content::Declare(declare) => self.omit_from_resync(declare),
+            data::Event::Resync { resync, .. } => self.omit_from_resync(resync),
+            data::Event::FromNode {
+                message: peer_message,
+                ..
+            } => match &mut peer_message.content {
+                PeerPayload::ToData(message) => self.omit_from_request(message),
+                PeerPayload::Resync(resync) => self.omit_from_resync(resync),
                 _ => {}
             },
             _ => {}
@@ -125,16 +128,16 @@ impl OmittingObserver {
         }
     }
 
-    fn omit_from_resync(&self, resync: &mut Declare) {
+    fn omit_from_resync(&self, resync: &mut Resync) {
         match self.omitted {
-            Some(Omitted::ShownDeclared) => resync.shown.clear(),
-            Some(Omitted::RemovedDeclared) => resync.removed.clear(),
+            Some(OmittedRule::CachedListsResynced) => resync.visible.clear(),
+            Some(OmittedRule::RemovalsResynced) => resync.removed.clear(),
             _ => {}
         }
     }
 
     fn omit_from_request(&self, message: &mut ToData) {
-        if let (Some(Omitted::TakenBackAtOnce), ToData::Remove { removal, .. }) =
+        if let (Some(OmittedRule::UnregisteredAtOnce), ToData::Remove { removal, .. }) =
             (self.omitted, message)
         {
             removal.may_return = true;
@@ -142,41 +145,57 @@ impl OmittingObserver {
     }
 }
 
-impl World {
+impl ClusterWorld {
     /// Whether the omitted rule drops or delays this message.
-    pub(super) fn is_omitted(&mut self, from: usize, to: usize, parcel: &Parcel) -> bool {
-        if let (Some(Omitted::ClaimsHeld), Content::ToData(said)) = (self.omitted, &parcel.content)
+    pub(super) fn is_omitted(
+        &mut self,
+        from: usize,
+        to: usize,
+        peer_message: &PeerMessage,
+    ) -> bool {
+        if let (Some(OmittedRule::ClaimsHeld), PeerPayload::ToData(request)) =
+            (self.omitted, &peer_message.content)
         {
-            self.end_with_hold(from, to, parcel, said);
+            self.end_with_hold(from, to, peer_message, request);
         }
-        let life = self.processes[from].as_ref().map_or(0, |it| it.number);
-        match (self.omitted, &parcel.content) {
+        let known_incarnation = self.processes[from].as_ref().map_or(0, |it| it.number);
+        match (self.omitted, &peer_message.content) {
             (
-                Some(Omitted::InterestAgain),
-                Content::ToData(ToData::Interest { data_info_id, .. }),
+                Some(OmittedRule::InterestAgain),
+                PeerPayload::ToData(ToData::Interest { data_info_id, .. }),
             ) => {
-                let key = (from, life, data_info_id.clone());
-                let asked = self.asked.entry(key).or_default();
+                let key = (from, known_incarnation, data_info_id.clone());
+                let asked = self.interests_sent.entry(key).or_default();
                 *asked += 1;
                 *asked > 1
             }
-            (Some(Omitted::OneStream), Content::Declare(_)) => {
+            (Some(OmittedRule::OneStream), PeerPayload::Resync(_)) => {
                 let at = self.later(1_000);
-                let bytes = bincode::serialize(parcel).expect("it encodes");
-                self.strays.push((at, from, to, bytes));
+                let bytes = bincode::serialize(peer_message).expect("it encodes");
+                self.reordered.push((at, from, to, bytes));
                 true
             }
-            (Some(Omitted::DeclareAgain), Content::Declare(_)) => parcel.counter > Counter::FIRST,
-            (Some(Omitted::KeepersAsked), Content::KeptWanted { .. }) => true,
+            (Some(OmittedRule::ResyncAgain), PeerPayload::Resync(_)) => {
+                peer_message.epoch > Epoch::FIRST
+            }
+            (Some(OmittedRule::PreviousReplicasQueried), PeerPayload::RecoveryRequest { .. }) => {
+                true
+            }
             _ => false,
         }
     }
 
     /// If a client registers again while its old registration is protected, schedules the removal
     /// of the new one for the end of the protection.
-    fn end_with_hold(&mut self, from: usize, to: usize, parcel: &Parcel, said: &ToData) {
+    fn end_with_hold(
+        &mut self,
+        from: usize,
+        to: usize,
+        peer_message: &PeerMessage,
+        request: &ToData,
+    ) {
         let now = self.now.monotonic;
-        match said {
+        match request {
             ToData::Remove {
                 data_info_id,
                 register_id,
@@ -184,7 +203,8 @@ impl World {
                 ..
             } if removal.may_return => {
                 let id = (data_info_id.clone(), register_id.clone());
-                self.held.insert(id, now + limits::PROTECT);
+                self.protected
+                    .insert(id, now + limits::LIST_PROTECTION_PERIOD);
             }
             ToData::Put {
                 data_info_id,
@@ -192,44 +212,49 @@ impl World {
                 token,
             } => {
                 let id = (data_info_id.clone(), publisher.register_id.clone());
-                let Some(at) = self.held.remove(&id).filter(|&at| at > now) else {
+                let Some(at) = self.protected.remove(&id).filter(|&at| at > now) else {
                     return;
                 };
                 let (data_info_id, register_id) = id;
                 let removal = Box::new(Removal {
                     holder: publisher.holder,
-                    order: publisher.order,
+                    precedence: publisher.precedence,
                     may_return: false,
                     successor: None,
                 });
-                let over = Parcel {
-                    content: Content::ToData(ToData::Remove {
+                let over = PeerMessage {
+                    content: PeerPayload::ToData(ToData::Remove {
                         data_info_id,
                         register_id,
                         removal,
                         token: *token,
                     }),
-                    ..parcel.clone()
+                    ..peer_message.clone()
                 };
                 let bytes = bincode::serialize(&over).expect("it encodes");
-                self.strays.push((at, from, to, bytes));
+                self.reordered.push((at, from, to, bytes));
             }
             _ => {}
         }
     }
 
     /// Relabels a session's message with the session's current incarnation.
-    pub(super) fn confuse_lives(&self, node: usize, from: NodeId, parcel: &mut Parcel) {
+    pub(super) fn relabel_incarnation(
+        &self,
+        node: usize,
+        from: NodeId,
+        peer_message: &mut PeerMessage,
+    ) {
         let process = self.processes[node].as_ref();
-        let Some((table, _)) = process.and_then(|process| process.follows.as_ref()) else {
+        let Some((table, _)) = process.and_then(|process| process.installed.as_ref()) else {
             return;
         };
         let is_of_session = matches!(
-            parcel.content,
-            Content::ToData(_) | Content::Declare(_) | Content::Digests(_)
+            peer_message.content,
+            PeerPayload::ToData(_) | PeerPayload::Resync(_) | PeerPayload::Digests(_)
         );
-        if self.omitted == Some(Omitted::SessionsFencedByLife) && is_of_session {
-            parcel.incarnation = table.session(from).unwrap_or(parcel.incarnation);
+        if self.omitted == Some(OmittedRule::SessionsFencedByIncarnation) && is_of_session {
+            peer_message.incarnation = table.session(from).unwrap_or(peer_message.incarnation);
         }
     }
 
@@ -239,126 +264,134 @@ impl World {
         &mut self,
         node: usize,
         from: NodeId,
-        said: &Parcel,
+        request: &PeerMessage,
     ) -> bool {
         let process = self.processes[node].as_ref();
-        let follows = process.and_then(|process| process.follows.as_ref());
-        let (Some(Omitted::FormerOwnerSilent), Some((table, _))) = (self.omitted, follows) else {
+        let follows = process.and_then(|process| process.installed.as_ref());
+        let (Some(OmittedRule::FormerOwnerSilent), Some((table, _))) = (self.omitted, follows)
+        else {
             return false;
         };
         let (is_over, cores) = (
-            said.counter < table.row(said.slot).counter,
+            request.epoch < table.row(request.slot).epoch,
             process.map_or(1, |it| it.member.me.weight),
         );
-        let Content::ToData(ToData::Put { token, .. }) = said.content else {
+        let PeerPayload::ToData(ToData::Put { token, .. }) = request.content else {
             return false;
         };
         if is_over {
             let refused = None;
-            let done = Parcel {
-                content: Content::ToSession(ToSession::Done { token, refused }),
-                ..said.clone()
+            let done = PeerMessage {
+                content: PeerPayload::ToSession(ToSession::Done { token, refused }),
+                ..request.clone()
             };
-            self.send(node, said.slot.core(cores), node_index(from), &done);
+            self.send(node, request.slot.core(cores), node_index(from), &done);
         }
         is_over
     }
 
     /// The incarnation of a starting process.
-    pub(super) fn numbered(&self, node: usize, fresh: u64) -> u64 {
-        let former = self.meta.life(node_id(node));
-        let former = former.filter(|_| self.omitted == Some(Omitted::NumberedAnew));
+    pub(super) fn starting_incarnation(&self, node: usize, fresh: u64) -> u64 {
+        let former = self.meta.incarnation(node_id(node));
+        let former = former.filter(|_| self.omitted == Some(OmittedRule::NewIncarnation));
         former.map_or(fresh, |former| former.0)
     }
 
     /// The slot table as the engines get it.
-    pub(super) fn as_told(&self, table: &Arc<Table>) -> Arc<Table> {
-        if self.omitted != Some(Omitted::WholeAlone) {
+    pub(super) fn table_for_engines(&self, table: &Arc<SlotTable>) -> Arc<SlotTable> {
+        if self.omitted != Some(OmittedRule::OnlyFirstReplicaIsWhole) {
             return Arc::clone(table);
         }
-        let rows = table.rows().map(|(_, row)| Row {
-            is_whole: true,
+        let rows = table.rows().map(|(_, row)| SlotRow {
+            is_clean_takeover: true,
             ..row.clone()
         });
         let (nodes, sessions) = (table.nodes().to_vec(), table.sessions().to_vec());
-        Arc::new(Table::new(table.epoch(), nodes, sessions, rows.collect()))
+        Arc::new(SlotTable::new(
+            table.version(),
+            nodes,
+            sessions,
+            rows.collect(),
+        ))
     }
 
     /// Ends the grace period for the clients of dead sessions.
     pub(super) fn end_graces(&mut self, node: usize, core: CoreId) {
-        if self.omitted == Some(Omitted::GraceOfTheDead) {
-            let all = Clients::at([CLIENTS_AT.ip()]);
+        if self.omitted == Some(OmittedRule::GraceForDeadSessions) {
+            let all = ClientSelector::by_addresses([CLIENTS_AT.ip()]);
             self.inject(node, core, data::Event::Expel(all));
         }
     }
 
     /// The forged reply to this message, if the omitted rule needs one.
-    pub(super) fn forged(&mut self, to: NodeId, parcel: &Parcel) -> Option<data::Event> {
-        let content = match (self.omitted?, &parcel.content) {
+    pub(super) fn forged(&mut self, to: NodeId, peer_message: &PeerMessage) -> Option<data::Event> {
+        let content = match (self.omitted?, &peer_message.content) {
             (
-                Omitted::ReplicaFirst,
-                Content::ToReplica(
-                    ToReplica::Part {
+                OmittedRule::ReplicaFirst,
+                PeerPayload::ToReplica(
+                    ToReplica::SnapshotPart {
                         attempt,
                         through: Some(position),
                         ..
                     }
-                    | ToReplica::Steps {
+                    | ToReplica::Entries {
                         attempt,
                         to: position,
                         ..
                     },
                 ),
-            ) => Content::Has {
+            ) => PeerPayload::ReplicaAck {
                 attempt: *attempt,
                 position: *position,
             },
-            (Omitted::KeepersAsked, Content::KeptWanted { .. }) => Content::Kept(Vec::new()),
+            (OmittedRule::PreviousReplicasQueried, PeerPayload::RecoveryRequest { .. }) => {
+                PeerPayload::RecoveryResponse(Vec::new())
+            }
             _ => return None,
         };
-        let incarnation = self.meta.life(to)?;
-        let parcel = Parcel {
+        let incarnation = self.meta.incarnation(to)?;
+        let peer_message = PeerMessage {
             incarnation,
             content,
-            ..parcel.clone()
+            ..peer_message.clone()
         };
         Some(data::Event::FromNode {
             node: to,
-            parcel: Box::new(parcel),
+            message: Box::new(peer_message),
         })
     }
 
     /// Whether a session drops this message only because it has a newer slot table.
-    pub(super) fn is_fenced_by_epoch(&self, node: usize, parcel: &Parcel) -> bool {
+    pub(super) fn is_fenced_by_epoch(&self, node: usize, peer_message: &PeerMessage) -> bool {
         let process = self.processes[node].as_ref();
-        let follows = process.and_then(|process| process.follows.as_ref());
-        self.omitted == Some(Omitted::FencedByCounter)
-            && matches!(parcel.content, Content::ToSession(_))
-            && follows.is_some_and(|(table, _)| table.epoch() > parcel.epoch)
+        let follows = process.and_then(|process| process.installed.as_ref());
+        self.omitted == Some(OmittedRule::FencedByEpoch)
+            && matches!(peer_message.content, PeerPayload::ToSession(_))
+            && follows.is_some_and(|(table, _)| table.version() > peer_message.table_version)
     }
 
     /// Gives a new owner an empty resync from every session.
-    pub(super) fn declare_for_all(&mut self, node: usize, core: CoreId, table: &Table) {
+    pub(super) fn forge_resyncs(&mut self, node: usize, core: CoreId, table: &SlotTable) {
         let process = self.processes[node].as_ref().expect("it runs");
         let cores = process.member.me.weight;
-        if self.omitted != Some(Omitted::DeclaredByAll) {
+        if self.omitted != Some(OmittedRule::ResyncedByAll) {
             return;
         }
         for (slot, row) in table.rows().filter(|(slot, _)| slot.core(cores) == core) {
-            if row.owner != node_id(node) || !self.forged.insert((slot, row.counter)) {
+            if row.owner != node_id(node) || !self.forged.insert((slot, row.epoch)) {
                 continue;
             }
             for session in table.sessions() {
-                let parcel = Parcel {
+                let peer_message = PeerMessage {
                     slot,
-                    counter: row.counter,
+                    epoch: row.epoch,
                     incarnation: session.incarnation,
-                    epoch: table.epoch(),
-                    content: Content::Declare(Declare::default()),
+                    table_version: table.version(),
+                    content: PeerPayload::Resync(Resync::default()),
                 };
                 let declared = data::Event::FromNode {
                     node: session.node,
-                    parcel: Box::new(parcel),
+                    message: Box::new(peer_message),
                 };
                 self.inject(node, core, declared);
             }
@@ -366,24 +399,27 @@ impl World {
     }
 
     /// Reports every learner as in sync at once.
-    pub(super) fn level_early(&mut self, node: usize, table: &Table) {
+    pub(super) fn report_in_sync_early(&mut self, node: usize, table: &SlotTable) {
         let Some(process) = &mut self.processes[node] else {
             return;
         };
-        if self.omitted != Some(Omitted::LevelOnly) {
+        if self.omitted != Some(OmittedRule::InSyncOnly) {
             return;
         }
         for (slot, row) in table.rows().filter(|(_, row)| row.owner == node_id(node)) {
             let learner = row.learner().filter(|_| row.is_complete);
-            let life = learner.and_then(|learner| table.node(learner.node));
-            if let (Some(learner), Some(life)) = (learner, life) {
-                process.member.reports.add(OwnerReport::Level(Level {
-                    slot,
-                    counter: row.counter,
-                    learner: learner.node,
-                    incarnation: life.incarnation,
-                    since: learner.since,
-                }));
+            let known_incarnation = learner.and_then(|learner| table.node(learner.node));
+            if let (Some(learner), Some(known_incarnation)) = (learner, known_incarnation) {
+                process
+                    .member
+                    .reports
+                    .add(OwnerReport::InSync(InSyncReport {
+                        slot,
+                        epoch: row.epoch,
+                        learner: learner.node,
+                        incarnation: known_incarnation.incarnation,
+                        since: learner.since,
+                    }));
             }
         }
     }

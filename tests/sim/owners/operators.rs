@@ -3,20 +3,20 @@
 
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::{Change, NodeState};
+use rollcall_core::cluster::slots::{NodeState, TableChange};
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch};
 
-use super::nodes::World;
+use super::nodes::ClusterWorld;
 use crate::world::node_id;
 
 const COPIES_MAX: u64 = 3;
 
-impl World {
+impl ClusterWorld {
     /// Takes an operator action now and then.
     pub(super) fn operate(&mut self) {
-        if self.random.chance(1) && self.is_safe_to_lose() && self.are_lists_shown() {
-            self.begin_anew();
+        if self.random.chance(1) && self.is_safe_to_lose() && self.are_lists_cached() {
+            self.restore_cluster();
         }
         if !self.random.chance(4) {
             return;
@@ -41,15 +41,15 @@ impl World {
     }
 
     /// Loses the meta nodes for good and restarts the cluster from the state of one node.
-    fn begin_anew(&mut self) {
+    fn restore_cluster(&mut self) {
         let node = self.random.index(self.processes.len());
         if !self.is_running(node) {
             return;
         }
-        self.tell(|| format!("the cluster begins anew from what n{} knows", node + 1));
-        self.meta.log.begin_anew(node_id(node));
+        self.log(|| format!("the cluster begins anew from what n{} knows", node + 1));
+        self.meta.log.start_generation(node_id(node));
         self.meta.leader = None;
-        self.trouble(self.now.monotonic + Duration::from_secs(5));
+        self.mark_unstable(self.now.monotonic + Duration::from_secs(5));
     }
 
     /// Whether another data node remains.
@@ -64,29 +64,29 @@ impl World {
 
     fn set_state(&mut self, node: usize, state: NodeState) {
         let node = node_id(node);
-        self.order(ClusterCommand::Slots(Change::State { node, state }));
+        self.commit_command(ClusterCommand::Slots(TableChange::State { node, state }));
     }
 
     fn set_copies(&mut self, copies: u64) {
         let copies = u8::try_from(copies).expect("a few");
-        let version = self.draw().cast_signed();
-        self.order(ClusterCommand::Operators(MetaCommand::Copies {
+        let version = self.next_number().cast_signed();
+        self.commit_command(ClusterCommand::Admin(MetaCommand::SetReplicas {
             copies,
             version,
         }));
     }
 
     fn set_moves(&mut self, on: bool) {
-        let version = self.draw().cast_signed();
-        self.order(ClusterCommand::Operators(MetaCommand::Turn {
+        let version = self.next_number().cast_signed();
+        self.commit_command(ClusterCommand::Admin(MetaCommand::SetSwitch {
             switch: Switch::SlotMoves,
             on,
             version,
         }));
     }
 
-    fn order(&mut self, command: ClusterCommand) {
-        self.tell(|| format!("an operator wants {command:?}"));
-        self.meta.log.order(command);
+    fn commit_command(&mut self, command: ClusterCommand) {
+        self.log(|| format!("an operator wants {command:?}"));
+        self.meta.log.commit_admin_command(command);
     }
 }

@@ -4,32 +4,32 @@
 use std::sync::Arc;
 
 use rollcall_core::cluster::link::{Advertised, Roles};
-use rollcall_core::cluster::peer_message::Parcel;
-use rollcall_core::cluster::slots::Table;
+use rollcall_core::cluster::peer_message::PeerMessage;
+use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data;
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions};
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::Node;
+use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::{self, CoreId, Incarnation, NodeId};
 use rollcall_core::session::{self, Session};
 
-use super::journals::Left;
-use super::members::Member;
-use super::nodes::World;
-use super::omissions::{Omitted, OmittingObserver};
-use crate::disk::{Disk, Done};
+use super::journals::SavedJournals;
+use super::members::ModelMember;
+use super::nodes::ClusterWorld;
+use super::omissions::{OmittedRule, OmittingObserver};
+use crate::disk::{DiskResult, SimDisk};
 use crate::world::{node_id, node_index};
 
 /// The cores that a process may have. It starts with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
 
 /// One incarnation of a node.
-pub(super) struct Process {
-    pub(super) member: Member,
+pub(super) struct SimProcess {
+    pub(super) member: ModelMember,
     pub(super) workers: Vec<SimWorker>,
     pub(super) number: u64,
     /// The last slot table installed on the cores, and the incarnation it was installed under.
-    pub(super) follows: Option<(Arc<Table>, Incarnation)>,
+    pub(super) installed: Option<(Arc<SlotTable>, Incarnation)>,
     pub(super) frozen_until: Instant,
     /// The last stamp given to a connection.
     stamp: u64,
@@ -38,9 +38,9 @@ pub(super) struct Process {
 /// One data core of a process.
 pub(super) struct SimWorker {
     pub(super) engine: Engine<OmittingObserver>,
-    pub(super) disk: Disk,
+    pub(super) disk: SimDisk,
     /// Results of disk operations, which the engine gets in the next turn.
-    completed: Vec<Done>,
+    completed: Vec<DiskResult>,
     /// How many connections the core has accepted.
     pub(super) connections: u32,
 }
@@ -67,21 +67,21 @@ impl SimWorker {
     /// The disk completes every operation at once.
     pub(super) fn submit_to_disk(&mut self) {
         for (lane, operation) in self.engine.output.disk.drain(..) {
-            self.disk.ask(0, Instant::default(), lane, operation);
+            self.disk.submit(0, Instant::default(), lane, operation);
             self.completed.push(self.disk.finish(0));
         }
     }
 }
 
-impl Process {
+impl SimProcess {
     /// The incarnation under which the process talks to peers.
-    pub(super) fn life(&self) -> Incarnation {
+    pub(super) fn incarnation(&self) -> Incarnation {
         Incarnation(self.member.me.incarnation)
     }
 
     /// The incarnation under which the cores accept links. `None` until they have a slot table.
-    pub(super) fn answers_as(&self) -> Option<Incarnation> {
-        self.follows.is_some().then(|| self.life())
+    pub(super) fn listening_incarnation(&self) -> Option<Incarnation> {
+        self.installed.is_some().then(|| self.incarnation())
     }
 
     /// The stamp of a new connection. Stamps increase even if the clock goes back.
@@ -91,18 +91,24 @@ impl Process {
     }
 
     /// The core that accepts the connection with this number.
-    pub(super) fn some_core(&self, number: u64) -> CoreId {
+    pub(super) fn accepting_core(&self, number: u64) -> CoreId {
         let cores = u64::from(self.member.me.weight);
         CoreId(u16::try_from(number % cores).expect("few cores"))
     }
 
-    pub(super) fn at(&mut self, core: CoreId) -> &mut SimWorker {
+    pub(super) fn worker(&mut self, core: CoreId) -> &mut SimWorker {
         &mut self.workers[core.index()]
     }
 }
 
-fn listed(id: NodeId, roles: Roles, incarnation: u64, cores: u16, remembers: bool) -> Node {
-    Node {
+fn listed(
+    id: NodeId,
+    roles: Roles,
+    incarnation: u64,
+    cores: u16,
+    has_previous_data: bool,
+) -> NodeRecord {
+    NodeRecord {
         id,
         incarnation,
         name: format!("n{}", id.0).into(),
@@ -111,28 +117,31 @@ fn listed(id: NodeId, roles: Roles, incarnation: u64, cores: u16, remembers: boo
         zone: "zone".into(),
         weight: cores,
         version: "1".into(),
-        remembers,
+        has_previous_data,
     }
 }
 
-impl World {
+impl ClusterWorld {
     pub(super) fn start(&mut self, node: usize) {
-        let (fresh, cores) = (self.draw(), 1 + CORES[self.random.index(CORES.len())].0);
-        let incarnation = self.numbered(node, fresh);
-        let left = self.journals[node].take();
-        let remembers = left.is_some() && self.omitted != Some(Omitted::KeepersFirst);
+        let (fresh, cores) = (
+            self.next_number(),
+            1 + CORES[self.random.index(CORES.len())].0,
+        );
+        let incarnation = self.starting_incarnation(node, fresh);
+        let saved = self.journals[node].take();
+        let remembers = saved.is_some() && self.omitted != Some(OmittedRule::PreviousReplicasFirst);
         let roles = self.roles_of(node);
         let me = listed(node_id(node), roles, incarnation, cores, remembers);
         let consensus = self.meta.log.start(me.id);
-        let mut left = left.unwrap_or_default();
-        let workers = (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut left));
+        let mut saved = saved.unwrap_or_default();
+        let workers = (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut saved));
         let workers = workers.collect();
-        self.tell(|| format!("n{} starts as {incarnation} with {cores} cores", node + 1));
-        self.processes[node] = Some(Process {
-            member: Member::new(consensus, me, self.copies),
+        self.log(|| format!("n{} starts as {incarnation} with {cores} cores", node + 1));
+        self.processes[node] = Some(SimProcess {
+            member: ModelMember::new(consensus, me, self.copies),
             workers,
             number: incarnation,
-            follows: None,
+            installed: None,
             frozen_until: Instant::default(),
             stamp: 0,
         });
@@ -149,15 +158,23 @@ impl World {
     }
 
     /// Starts one core from its part of the journal.
-    fn start_worker(&self, node: &Node, core: CoreId, left: &mut Left) -> SimWorker {
+    fn start_worker(
+        &self,
+        node: &NodeRecord,
+        core: CoreId,
+        saved: &mut SavedJournals,
+    ) -> SimWorker {
         let index = node_index(node.id);
-        let (cores, seed) = (node.weight, self.tables);
-        let me = names::Member {
+        let (cores, seed) = (node.weight, self.hash_seed);
+        let me = names::NodeCore {
             node: node.id,
             core,
         };
-        let (data, disk) = self.recover(index, core, cores, left);
-        let session = Session::new(session::Place::alone(me, node.incarnation, cores), seed);
+        let (data, disk) = self.recover(index, core, cores, saved);
+        let session = Session::new(
+            session::SessionIdentity::new(me, node.incarnation, cores),
+            seed,
+        );
         let observer = OmittingObserver {
             omitted: self.omitted,
             first_incarnation: None,
@@ -181,7 +198,7 @@ impl World {
         core: CoreId,
     ) -> Option<&mut Engine<OmittingObserver>> {
         let now = self.now_at(node);
-        let engine = &mut self.processes[node].as_mut()?.at(core).engine;
+        let engine = &mut self.processes[node].as_mut()?.worker(core).engine;
         engine.set_time(now);
         Some(engine)
     }
@@ -189,7 +206,7 @@ impl World {
     /// One turn of every core of a process that is not frozen, in the order of the production worker: disk, clients, slot table and peers, what
     /// is due, then the output.
     pub(super) fn run(&mut self, node: usize) {
-        self.hear_strays(node);
+        self.receive_reordered(node);
         if !self.is_running(node) {
             return;
         }
@@ -199,13 +216,13 @@ impl World {
             worker.receive_from_disk();
             worker.engine.handle_queued();
         }
-        self.attend(node);
+        self.run_control(node);
         self.dial(node);
         for from in 0..self.processes.len() {
-            self.hear_node(from, node);
+            self.receive_from_node(from, node);
         }
         for core in self.cores_of(node) {
-            let worker = self.processes[node].as_mut().expect("it runs").at(core);
+            let worker = self.processes[node].as_mut().expect("it runs").worker(core);
             worker.engine.settle();
             worker.engine.handle_due();
             worker.submit_to_disk();
@@ -221,63 +238,70 @@ impl World {
     }
 
     /// Runs the control executor: follows the log and installs the latest slot table on the cores.
-    fn attend(&mut self, node: usize) {
+    fn run_control(&mut self, node: usize) {
         let now = self.now.monotonic;
         let process = self.processes[node].as_mut().expect("it runs");
-        if process.member.listen(now) {
+        if process.member.poll(now) {
             // Peers that are still in the old generation are refused.
             (0..self.processes.len()).for_each(|other| self.cut(node, other));
         }
         let process = self.processes[node].as_mut().expect("it runs");
-        let renewed = process.member.look_after(now).map(node_index);
-        let (id, incarnation) = (process.member.me.id, process.life().0);
-        let news = process.member.news();
-        if let Some(leader) = renewed.filter(|&leader| !self.is_held(node, leader))
+        let renewed = process.member.check_leases(now).map(node_index);
+        let (id, incarnation) = (process.member.me.id, process.incarnation().0);
+        let new_table = process.member.take_new_table();
+        if let Some(leader) = renewed.filter(|&leader| !self.is_partitioned(node, leader))
             && let Some(leader) = &mut self.processes[leader]
         {
             leader.member.leases.renew(now, id, incarnation);
         }
-        if let Some(table) = news {
-            self.follow(node, &table);
+        if let Some(table) = new_table {
+            self.install_table(node, &table);
         }
     }
 
     /// Installs a slot table on all cores.
-    fn follow(&mut self, node: usize, table: &Arc<Table>) {
-        self.tell(|| format!("n{} learns table {}", node + 1, table.epoch().number));
-        self.keep_links(node, table);
-        self.level_early(node, table);
-        let told = self.as_told(table);
+    fn install_table(&mut self, node: usize, table: &Arc<SlotTable>) {
+        self.log(|| format!("n{} learns table {}", node + 1, table.version().number));
+        self.update_links(node, table);
+        self.report_in_sync_early(node, table);
+        let installed = self.table_for_engines(table);
         let process = self.processes[node].as_mut().expect("it runs");
-        let life = process.life();
-        let former = process.follows.replace((Arc::clone(table), life));
-        self.has_lived_anew |= former.as_ref().is_some_and(|(_, former)| *former != life);
+        let incarnation = process.incarnation();
+        let former = process.installed.replace((Arc::clone(table), incarnation));
+        self.has_rejoined |= former
+            .as_ref()
+            .is_some_and(|(_, former)| *former != incarnation);
         for core in self.cores_of(node) {
             let engine = self.engine(node, core).expect("it runs");
-            engine.observer.first_incarnation.get_or_insert(life);
-            engine.install_table(life, &told);
+            engine.observer.first_incarnation.get_or_insert(incarnation);
+            engine.install_table(incarnation, &installed);
             if former.is_some() {
-                self.declare_for_all(node, core, table);
+                self.forge_resyncs(node, core, table);
                 self.end_graces(node, core);
             }
         }
     }
 
     /// Passes a peer's message to the core of its slot.
-    pub(super) fn hear_parcel(&mut self, node: usize, from: NodeId, mut parcel: Box<Parcel>) {
-        self.confuse_lives(node, from, &mut parcel);
-        if self.is_answered_by_former(node, from, &parcel) {
+    pub(super) fn on_peer_message(
+        &mut self,
+        node: usize,
+        from: NodeId,
+        mut message: Box<PeerMessage>,
+    ) {
+        self.relabel_incarnation(node, from, &mut message);
+        if self.is_answered_by_former(node, from, &message) {
             return;
         }
         let Some(process) = &self.processes[node] else {
             return;
         };
-        if self.is_fenced_by_epoch(node, &parcel) {
+        if self.is_fenced_by_epoch(node, &message) {
             return;
         }
-        let core = parcel.slot.core(process.member.me.weight);
+        let core = message.slot.core(process.member.me.weight);
         if let Some(engine) = self.engine(node, core) {
-            engine.on_peer_message(from, parcel);
+            engine.on_peer_message(from, message);
         }
     }
 

@@ -2,31 +2,31 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use rollcall_core::cluster::slots::Counter;
+use rollcall_core::cluster::slots::Epoch;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::ReceivedData;
-use rollcall_core::session::answer::{Answer, ReplyTo};
-use rollcall_core::session::request::Request;
-use rollcall_core::session::{self, EndedBy, Session};
+use rollcall_core::session::answer::{ClientResponse, ReplyTo};
+use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::{self, ClosedBy, Session};
 
-use super::clients::{Wire, subscription, word_of};
+use super::clients::{ClusterConnection, parse_entry, subscription};
 use super::meta::SLOTS;
-use super::nodes::{SERVICES, World};
-use super::processes::Process;
-use super::rules::List;
+use super::nodes::{ClusterWorld, SERVICES};
+use super::processes::SimProcess;
+use super::rules::PushedList;
 use crate::world::{node_id, node_index};
 
 /// The address of all clients.
 pub(super) const CLIENTS_AT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 4000);
 
-impl World {
+impl ClusterWorld {
     pub(super) fn connect_all(&mut self) {
         let now = self.now.monotonic;
         for client in 0..self.clients.len() {
             let one = &self.clients[client];
-            if one.wire.is_none()
+            if one.connection.is_none()
                 && one.reconnects_at <= now
                 && let Some(wire) = self.open()
             {
@@ -35,43 +35,43 @@ impl World {
         }
         for subscriber in 0..self.subscribers.len() {
             let one = &self.subscribers[subscriber];
-            if one.wire.is_none()
+            if one.connection.is_none()
                 && one.reconnects_at <= now
                 && let Some(wire) = self.open()
             {
                 let one = &mut self.subscribers[subscriber];
-                (one.wire, one.reconnects_at) = (Some(wire), now);
+                (one.connection, one.reconnects_at) = (Some(wire), now);
                 one.pushed.clear();
                 for service in 0..SERVICES {
                     let request = subscription(service, &self.ids);
-                    self.ask(wire, 1, request);
+                    self.send_request(wire, 1, request);
                 }
             }
         }
     }
 
-    pub(super) fn open(&mut self) -> Option<Wire> {
+    pub(super) fn open(&mut self) -> Option<ClusterConnection> {
         let node = self.random.index(self.processes.len());
-        let number = self.draw();
+        let number = self.next_number();
         self.open_at(node, number)
     }
 
     /// Opens the connection with this number to a node, if the node accepts clients.
-    pub(super) fn open_at(&mut self, node: usize, number: u64) -> Option<Wire> {
+    pub(super) fn open_at(&mut self, node: usize, number: u64) -> Option<ClusterConnection> {
         let wall_ms = self.now_at(node).wall_ms;
         // A node serves clients once its cores have a slot table.
         let process = self.processes[node].as_mut();
-        let process = process.filter(|it| it.follows.is_some() && it.member.me.roles.session)?;
-        let core = process.some_core(number);
+        let process = process.filter(|it| it.installed.is_some() && it.member.me.roles.session)?;
+        let core = process.accepting_core(number);
         let stamp = process.stamp(wall_ms);
-        let worker = process.at(core);
+        let worker = process.worker(core);
         worker.connections += 1;
         let connect_id = ConnectId {
             core,
             slot: worker.connections,
             generation: 1,
         };
-        let wire = Wire {
+        let wire = ClusterConnection {
             node,
             connect_id,
             number,
@@ -86,19 +86,24 @@ impl World {
         Some(wire)
     }
 
-    pub(super) fn ask(&mut self, wire: Wire, request_id: u32, request: Request) {
-        let asked = asked(wire.connect_id, request_id, request);
-        self.enqueue(wire.node, wire.connect_id.core, asked);
+    pub(super) fn send_request(
+        &mut self,
+        wire: ClusterConnection,
+        request_id: u32,
+        request: ClientRequest,
+    ) {
+        let event = request_event(wire.connect_id, request_id, request);
+        self.enqueue(wire.node, wire.connect_id.core, event);
     }
 
     pub(super) fn send_requests(&mut self) {
         for client in 0..self.clients.len() {
             let requests = self.clients[client].requests(self.now, &self.ids);
-            let Some(wire) = self.clients[client].wire else {
+            let Some(wire) = self.clients[client].connection else {
                 continue;
             };
             for (number, request) in requests {
-                self.ask(wire, number, request);
+                self.send_request(wire, number, request);
             }
         }
     }
@@ -111,7 +116,7 @@ impl World {
         for (_, wire) in due {
             let closed = session::Event::Closed {
                 connect_id: wire.connect_id,
-                ended_by: EndedBy::Peer,
+                closed_by: ClosedBy::Client,
             };
             self.enqueue(wire.node, wire.connect_id.core, closed);
         }
@@ -122,25 +127,25 @@ impl World {
         node: usize,
         connect_id: ConnectId,
         reply_to: ReplyTo,
-        answer: &Answer,
+        answer: &ClientResponse,
     ) {
         // Some responses are lost; the client resends, as it does after a rejection.
         let is_late = !self.calm && self.random.chance(50);
-        let is_here = |wire: Wire| (wire.node, wire.connect_id) == (node, connect_id);
-        if let Some(there) = &mut self.elsewhere
-            && there.wire.is_some_and(is_here)
+        let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);
+        if let Some(remote) = &mut self.remote_center
+            && remote.connection.is_some_and(is_here)
             && !is_late
         {
             let mut bytes = Vec::new();
             answer.encode(reply_to, &mut bytes);
-            there.arrived.push(bytes);
+            remote.arrived.push(bytes);
         }
         if is_late {
             return;
         }
         let newest: Vec<_> = self.ids.iter().map(|id| self.newest(id, node)).collect();
         for client in &mut self.clients {
-            if client.wire.is_some_and(is_here) {
+            if client.connection.is_some_and(is_here) {
                 let now = self.now.monotonic;
                 client.on_answer(now, reply_to, answer, &newest);
             }
@@ -150,7 +155,7 @@ impl World {
     /// The highest version of a service on any node, and the epoch of its slot. `None` while the
     /// owner is down, if this node has the only copy, or if it was declared dead: then its clients
     /// count as dead too, whatever it confirms.
-    fn newest(&self, id: &DataInfoId, node: usize) -> Option<(i64, Counter)> {
+    fn newest(&self, id: &DataInfoId, node: usize) -> Option<(i64, Epoch)> {
         let table = self.meta.table()?;
         table.session(node_id(node))?;
         let row = table.row(SLOTS.slot_of(id.ring_hash()));
@@ -158,7 +163,7 @@ impl World {
             return None;
         }
         let owner = self.processes[node_index(row.owner)].as_ref()?;
-        let has_it = |process: &Process| {
+        let has_it = |process: &SimProcess| {
             let mut cores = process.workers.iter();
             cores.any(|core| core.engine.data().datum(id).is_some())
         };
@@ -167,7 +172,7 @@ impl World {
         let versions =
             cores.filter_map(|core| Some(core.engine.data().datum(id)?.version().wire()));
         let newest = versions.max().filter(|_| has_it(owner))?;
-        Some((newest, row.counter))
+        Some((newest, row.epoch))
     }
 
     /// Writes a push and checks it. Returns the events that the session gets in response.
@@ -178,28 +183,28 @@ impl World {
         request_id: u32,
     ) -> Option<[session::Event; 2]> {
         let process = self.processes[node].as_mut().expect("it pushes");
-        let session = process.at(connect_id.core).engine.session();
-        let (bytes, heard) = written(session, connect_id, request_id)?;
-        let is_here = |wire: Wire| (wire.node, wire.connect_id) == (node, connect_id);
-        if let Some(there) = &mut self.elsewhere
-            && there.wire.is_some_and(is_here)
+        let session = process.worker(connect_id.core).engine.session();
+        let (bytes, events) = write_push(session, connect_id, request_id)?;
+        let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);
+        if let Some(remote) = &mut self.remote_center
+            && remote.connection.is_some_and(is_here)
         {
-            there.arrived.push(bytes);
-            return Some(heard);
+            remote.arrived.push(bytes);
+            return Some(events);
         }
-        let place = self
+        let index = self
             .subscribers
             .iter()
-            .position(|one| one.wire.is_some_and(is_here));
-        if let Some(place) = place
-            && let Err(what) = self.show(place, &bytes)
+            .position(|one| one.connection.is_some_and(is_here));
+        if let Some(index) = index
+            && let Err(what) = self.check_push(index, &bytes)
         {
-            self.broken.get_or_insert(what);
+            self.violation.get_or_insert(what);
         }
-        Some(heard)
+        Some(events)
     }
 
-    pub(super) fn show(&mut self, subscriber: usize, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn check_push(&mut self, subscriber: usize, bytes: &[u8]) -> Result<(), String> {
         let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
             panic!("seed={}: a push is not a frame", self.seed);
         };
@@ -211,12 +216,12 @@ impl World {
             .data
             .iter()
             .flat_map(|(_, boxes)| boxes.texts().flatten());
-        let list: List = texts
-            .map(|text| word_of(&text.to_str().expect("plain")))
+        let list: PushedList = texts
+            .map(|text| parse_entry(&text.to_str().expect("plain")))
             .collect();
         self.trace = (self.trace ^ version.cast_unsigned() ^ list.len() as u64)
             .wrapping_mul(0x0100_0000_01b3);
-        self.tell(|| format!("s{subscriber} service {service} version {version} {list:?}"));
+        self.log(|| format!("s{subscriber} service {service} version {version} {list:?}"));
         if version > 1 {
             self.versions.check(service, version, &list)?;
         }
@@ -229,16 +234,16 @@ impl World {
         }
         // Every node that knew of the removal may have crashed.
         let is_forgotten = |id: &str| {
-            let is_known = self.seen_to_go.as_deref() == Some(id);
-            self.has_lived_anew || self.crashes > 1 && !is_known
+            let is_known = self.witnessed_removal.as_deref() == Some(id);
+            self.has_rejoined || self.crashes > 1 && !is_known
         };
         let table = self.meta.table().expect("somebody owns it");
-        let counter = table.row(table.slot_of(&self.ids[service])).counter;
+        let epoch = table.row(table.slot_of(&self.ids[service])).epoch;
         drop(table);
         let clients = &self.clients;
         for (id, confirmed) in clients.iter().flat_map(|client| client.confirmed(service)) {
-            if confirmed.word.is_some() || !is_forgotten(id) {
-                let checked = confirmed.check(id, version, counter, &list);
+            if confirmed.entry.is_some() || !is_forgotten(id) {
+                let checked = confirmed.check(id, version, epoch, &list);
                 checked.map_err(|what| format!("service {service} version {version}: {what}"))?;
             }
         }
@@ -251,7 +256,7 @@ impl World {
             .entry(service)
             .or_default();
         if version > seen.version {
-            seen.take(version, list, of)
+            seen.update(version, list, of)
                 .map_err(|what| format!("service {service} version {version}: {what}"))
         } else {
             Ok(())
@@ -260,14 +265,18 @@ impl World {
 }
 
 /// The event for a client's request.
-pub(super) fn asked(connect_id: ConnectId, request_id: u32, request: Request) -> session::Event {
+pub(super) fn request_event(
+    connect_id: ConnectId,
+    request_id: u32,
+    request: ClientRequest,
+) -> session::Event {
     let reply_to = ReplyTo {
         protocol: bolt::Protocol::V1,
         codec: 1,
         request_id,
         one_way: false,
     };
-    session::Event::Asked {
+    session::Event::Request {
         connect_id,
         reply_to,
         request,
@@ -275,7 +284,7 @@ pub(super) fn asked(connect_id: ConnectId, request_id: u32, request: Request) ->
 }
 
 /// Returns the bytes of a push, and the events of a client that acknowledges it at once.
-pub(super) fn written(
+pub(super) fn write_push(
     session: &mut Session,
     connect_id: ConnectId,
     request_id: u32,
@@ -283,7 +292,7 @@ pub(super) fn written(
     let mut bytes = Vec::new();
     let written = session.write_push(connect_id, request_id, &mut bytes)?;
     bytes.extend_from_slice(&written.body);
-    bytes.extend(written.tail.into_iter().flatten());
+    bytes.extend(written.checksum.into_iter().flatten());
     let sent = session::Event::Sent {
         connect_id,
         request_id,
@@ -291,7 +300,7 @@ pub(super) fn written(
     let acknowledged = session::Event::Acknowledged {
         connect_id,
         request_id,
-        delivered: true,
+        is_delivered: true,
     };
     Some((bytes, [sent, acknowledged]))
 }

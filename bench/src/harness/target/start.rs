@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 
-use super::START_MAX;
+use super::START_TIMEOUT;
 use crate::harness::clients::Address;
 
 /// What the log reports about a server's startup.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Start {
+pub(crate) struct Startup {
     bolt: Option<SocketAddr>,
     /// The Nacos listeners: HTTP first, then gRPC.
     nacos: Vec<SocketAddr>,
@@ -37,19 +37,19 @@ pub(crate) struct Replayed {
 /// A server log being read in the background. Reading continues after startup, so the server never
 /// blocks on a full pipe.
 #[derive(Debug)]
-pub(super) struct Heard(Receiver<io::Result<Start>>);
+pub(super) struct StartupLog(Receiver<io::Result<Startup>>);
 
 /// Starts a thread that reads a server's log.
-pub(super) fn hear(lines: impl BufRead + Send + 'static, executed: Instant) -> Heard {
-    let (tell, heard) = mpsc::channel();
+pub(super) fn read_log(lines: impl BufRead + Send + 'static, executed: Instant) -> StartupLog {
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || {
-        let mut start = Start::default();
+        let mut start = Startup::default();
         let mut last = String::new();
         for line in lines.lines().map_while(Result::ok) {
-            start.take(&line);
+            start.parse_line(&line);
             if line.contains("\"ready\"") {
                 start.took = executed.elapsed();
-                let _ = tell.send(Ok(start.clone()));
+                let _ = sender.send(Ok(start.clone()));
             }
             if line.contains("\"ERROR\"") {
                 eprintln!("server: {line}");
@@ -57,20 +57,20 @@ pub(super) fn hear(lines: impl BufRead + Send + 'static, executed: Instant) -> H
             last = line;
         }
         // The receiver is gone if the server became ready earlier.
-        let _ = tell.send(Err(io::Error::other(last)));
+        let _ = sender.send(Err(io::Error::other(last)));
     });
-    Heard(heard)
+    StartupLog(receiver)
 }
 
-impl Heard {
+impl StartupLog {
     /// Waits until the server is ready.
-    pub(super) fn ready(self) -> io::Result<Start> {
-        let late = |_| io::Error::other(format!("not ready within {START_MAX:?}"));
-        self.0.recv_timeout(START_MAX).map_err(late)?
+    pub(super) fn ready(self) -> io::Result<Startup> {
+        let late = |_| io::Error::other(format!("not ready within {START_TIMEOUT:?}"));
+        self.0.recv_timeout(START_TIMEOUT).map_err(late)?
     }
 }
 
-impl Start {
+impl Startup {
     /// Returns the Bolt address.
     pub(super) fn address(&self) -> io::Result<Address> {
         let bolt = self.bolt.map(Address::from);
@@ -84,7 +84,7 @@ impl Start {
     }
 
     /// Returns the address of the client HTTP API.
-    pub(super) fn plain_address(&self) -> io::Result<Address> {
+    pub(super) fn http_api_address(&self) -> io::Result<Address> {
         let http = self.nacos.first().copied().map(Address::from);
         http.ok_or_else(|| io::Error::other("no address for plain HTTP in its log"))
     }
@@ -100,7 +100,7 @@ impl Start {
         Some(self.nacos.first()?.port())
     }
 
-    fn take(&mut self, line: &str) {
+    fn parse_line(&mut self, line: &str) {
         let Ok(line) = serde_json::from_str::<Json>(line) else {
             return;
         };
@@ -135,13 +135,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_of_a_start_tells_where_it_listens_and_what_it_found() {
+    fn the_startup_log_gives_addresses_and_replay_results() {
         let log = br#"{"level":"INFO","message":"replayed the journal; waiting for publishers to reconnect","core":0,"publishers":7,"ms":"3"}
 {"level":"INFO","message":"listening","protocol":"bolt","address":"127.0.0.1:9600"}
 {"level":"INFO","message":"ready"}
 "#;
 
-        let start = hear(&log[..], Instant::now()).ready().expect("it is ready");
+        let start = read_log(&log[..], Instant::now())
+            .ready()
+            .expect("it is ready");
 
         let found = Replayed {
             publishers: 7,
@@ -154,9 +156,9 @@ mod tests {
 
     #[test]
     fn a_server_that_ends_before_it_is_ready_is_quoted() {
-        let heard = hear(&b"no such file\n"[..], Instant::now());
+        let log = read_log(&b"no such file\n"[..], Instant::now());
 
-        let error = heard.ready().expect_err("never ready");
+        let error = log.ready().expect_err("never ready");
 
         assert_eq!(error.to_string(), "no such file");
     }

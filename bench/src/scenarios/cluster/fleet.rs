@@ -7,26 +7,26 @@ use std::time::{Duration, Instant};
 use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{Boxes, received_data};
 
-use crate::harness::clients::{Address, Clients, Hears};
-use crate::harness::crowd::is_taken;
+use crate::harness::clients::{Address, Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
 use crate::harness::interrupt;
 use crate::harness::timeline::Timeline;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report};
-use crate::scenarios::storm::list::{List, data_id};
+use crate::scenarios::storm::list::{ListChecker, data_id};
 
 /// The time limit for all clients to receive all their lists.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// The delay before a client tries the next node after a failed connect.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Publishers per service.
 const PUBLISHERS: usize = 20;
 /// The heartbeat interval of idle clients.
-const BEAT_EVERY: Duration = Duration::from_secs(20);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 const SUBSCRIPTIONS: usize = 2;
 
 /// Selects the server that a client connects to.
-pub(super) trait Servers {
+pub(super) trait ServerChooser {
     /// Returns the server for a client's next connection attempt.
     fn choose(&mut self, client: usize) -> Address;
 }
@@ -34,15 +34,15 @@ pub(super) trait Servers {
 /// All clients and their connections.
 pub(super) struct Fleet {
     clients: Clients,
-    crew: Crew,
+    state: FleetState,
     /// Pending connection attempts: due time, client index and number of earlier attempts.
     due: Vec<(Instant, usize, usize)>,
     beat_at: Instant,
 }
 
-struct Crew {
+struct FleetState {
     services: Vec<Service>,
-    members: Vec<Member>,
+    members: Vec<FleetClient>,
     /// The client index of each current or past connection.
     of_connection: Vec<usize>,
     /// Clients that have lost their connection.
@@ -62,19 +62,19 @@ pub(super) struct Faults {
     pub(super) shorter: usize,
     /// Pushes with a version below the client's last one, or below the highest seen before the
     /// nodes were killed.
-    pub(super) back: usize,
+    pub(super) version_regressions: usize,
     /// Refused registrations and misaddressed pushes.
     pub(super) wrong: usize,
 }
 
 struct Service {
-    list: List,
+    list: ListChecker,
     newest: i64,
     /// The lowest version that any client may receive.
-    floor: i64,
+    min_version: i64,
 }
 
-struct Member {
+struct FleetClient {
     publishes: bool,
     /// The registration ids of its subscriptions.
     register_ids: [String; SUBSCRIPTIONS],
@@ -84,13 +84,13 @@ struct Member {
     /// When it had received all responses and lists since its last connect.
     served: Option<Instant>,
     /// The number of times it has lost its connection.
-    moves: usize,
+    disconnects: usize,
     connection: Option<usize>,
 }
 
 /// The timing of a mass reconnect.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Return {
+pub(super) struct ReconnectTimes {
     /// When the last client connected.
     pub(super) connected: Instant,
     /// When the last client had received its lists.
@@ -99,18 +99,20 @@ pub(super) struct Return {
 
 impl Fleet {
     /// Connects `count` clients to the nodes round-robin and waits until every list is complete.
-    pub(super) fn gather(count: usize, nodes: &[Address]) -> io::Result<Self> {
+    pub(super) fn connect(count: usize, nodes: &[Address]) -> io::Result<Self> {
         let services = (count / PUBLISHERS).max(1);
         let service = |service| Service {
-            list: List::new(service, (count - service).div_ceil(services), &boxes(0)),
+            list: ListChecker::new(service, (count - service).div_ceil(services), &boxes(0)),
             newest: 0,
-            floor: 0,
+            min_version: 0,
         };
         let mut fleet = Self {
             clients: Clients::new()?,
-            crew: Crew {
+            state: FleetState {
                 services: (0..services).map(service).collect(),
-                members: (0..count).map(|number| Member::new(number, true)).collect(),
+                members: (0..count)
+                    .map(|number| FleetClient::new(number, true))
+                    .collect(),
                 of_connection: Vec::new(),
                 lost: (0..count).collect(),
                 acknowledgement: wire::acknowledgement(),
@@ -122,32 +124,32 @@ impl Fleet {
             due: Vec::new(),
             beat_at: Instant::now(),
         };
-        fleet.return_to(nodes, Duration::ZERO, |_| Ok(true))?;
-        fleet.crew.is_complete = true;
-        fleet.crew.lists.begin();
-        fleet.crew.shorter.begin();
+        fleet.reconnect(nodes, Duration::ZERO, |_| Ok(true))?;
+        fleet.state.is_complete = true;
+        fleet.state.lists.begin();
+        fleet.state.shorter.begin();
         Ok(fleet)
     }
 
     /// Makes the highest version seen so far the minimum for all later pushes.
     pub(super) fn remember_versions(&mut self) {
-        let services = self.crew.services.iter_mut();
-        services.for_each(|service| service.floor = service.newest);
+        let services = self.state.services.iter_mut();
+        services.for_each(|service| service.min_version = service.newest);
     }
 
     /// Adds `count` subscribe-only clients, which connect like freshly started processes.
-    pub(super) fn visit(&mut self, count: usize) {
-        let members = &mut self.crew.members;
+    pub(super) fn add_subscribers(&mut self, count: usize) {
+        let members = &mut self.state.members;
         let first = members.len();
-        members.extend((first..first + count).map(|number| Member::new(number, false)));
-        self.crew.lost.extend(first..first + count);
+        members.extend((first..first + count).map(|number| FleetClient::new(number, false)));
+        self.state.lost.extend(first..first + count);
     }
 
     /// Waits until `count` clients have lost their connection.
-    pub(super) fn lose(&mut self, count: usize) -> io::Result<()> {
-        let crew = &mut self.crew;
-        let have_lost = |crew: &Crew| crew.lost.len() >= count;
-        if self.clients.poll_until(PATIENCE, crew, have_lost)? {
+    pub(super) fn await_disconnects(&mut self, count: usize) -> io::Result<()> {
+        let state = &mut self.state;
+        let have_lost = |state: &FleetState| state.lost.len() >= count;
+        if self.clients.poll_until(TIMEOUT, state, have_lost)? {
             Ok(())
         } else {
             Err(io::Error::other("connections outlive their node"))
@@ -157,37 +159,38 @@ impl Fleet {
     /// Reconnects all disconnected clients, spread over `within`, trying the nodes round-robin.
     /// Calls `meanwhile` on every iteration, and returns once that reports it is done and all
     /// clients have their lists.
-    pub(super) fn return_to(
+    pub(super) fn reconnect(
         &mut self,
         nodes: &[Address],
         within: Duration,
         mut meanwhile: impl FnMut(&mut Self) -> io::Result<bool>,
-    ) -> io::Result<Return> {
-        let end = Instant::now() + PATIENCE;
+    ) -> io::Result<ReconnectTimes> {
+        let end = Instant::now() + TIMEOUT;
         let mut connected = Instant::now();
         loop {
             let is_done = meanwhile(self)?;
             self.clients
-                .poll(Duration::from_millis(1), &mut self.crew)?;
+                .poll(Duration::from_millis(1), &mut self.state)?;
             let now = Instant::now();
-            for member in std::mem::take(&mut self.crew.lost) {
-                self.due.push((now + wait_of(member, within), member, 0));
+            for member in std::mem::take(&mut self.state.lost) {
+                self.due
+                    .push((now + reconnect_delay(member, within), member, 0));
             }
             if self.connect_due(now, |member, tries| nodes[(member + tries) % nodes.len()])? {
                 connected = Instant::now();
             }
-            let served = self.crew.members.iter().map(|member| member.served);
+            let served = self.state.members.iter().map(|member| member.served);
             if let (true, Some(served)) = (is_done, served.collect::<Option<Vec<_>>>()) {
                 let served = served.into_iter().max().unwrap_or(now);
-                return Ok(Return { connected, served });
+                return Ok(ReconnectTimes { connected, served });
             }
             if now > end {
-                let without = self.crew.members.iter().filter(|it| it.served.is_none());
+                let without = self.state.members.iter().filter(|it| it.served.is_none());
                 let without = without.count();
                 return Err(io::Error::other(format!(
-                    "{without} clients have not all their lists after {PATIENCE:?}, {} of them no connection; {:?}",
+                    "{without} clients have not all their lists after {TIMEOUT:?}, {} of them no connection; {:?}",
                     self.due.len(),
-                    self.crew.faults
+                    self.state.faults
                 )));
             }
         }
@@ -195,15 +198,15 @@ impl Fleet {
 
     /// Reconnects disconnected clients immediately to a server from `servers`, until `is_done`
     /// returns true.
-    pub(super) fn roam<S: Servers>(
+    pub(super) fn run_until<S: ServerChooser>(
         &mut self,
         servers: &mut S,
         mut is_done: impl FnMut(&mut S) -> io::Result<bool>,
     ) -> io::Result<()> {
         while !is_done(servers)? {
-            self.live(Duration::from_millis(1))?;
+            self.poll(Duration::from_millis(1))?;
             let now = Instant::now();
-            let lost = std::mem::take(&mut self.crew.lost);
+            let lost = std::mem::take(&mut self.state.lost);
             self.due.extend(lost.into_iter().map(|lost| (now, lost, 0)));
             self.connect_due(now, |member, _| servers.choose(member))?;
         }
@@ -211,20 +214,20 @@ impl Fleet {
     }
 
     /// Handles input, waiting up to `wait` if there is none, and sends heartbeats when due.
-    pub(super) fn live(&mut self, wait: Duration) -> io::Result<()> {
+    pub(super) fn poll(&mut self, wait: Duration) -> io::Result<()> {
         interrupt::check()?;
-        self.clients.poll(wait, &mut self.crew)?;
-        if self.beat_at.elapsed() >= BEAT_EVERY {
+        self.clients.poll(wait, &mut self.state)?;
+        if self.beat_at.elapsed() >= HEARTBEAT_INTERVAL {
             self.beat_at = Instant::now();
-            self.beat()?;
+            self.send_heartbeats()?;
         }
         Ok(())
     }
 
-    fn beat(&mut self) -> io::Result<()> {
+    fn send_heartbeats(&mut self) -> io::Result<()> {
         let mut heartbeat = Vec::new();
         wire::heartbeat(1, &mut heartbeat);
-        let connections = self.crew.members.iter().filter_map(|it| it.connection);
+        let connections = self.state.members.iter().filter_map(|it| it.connection);
         for connection in connections {
             self.clients.send(connection, &heartbeat)?;
         }
@@ -232,18 +235,18 @@ impl Fleet {
     }
 
     /// Returns the number of lost connections of each client.
-    pub(super) fn moves(&self) -> Vec<usize> {
-        self.crew
+    pub(super) fn disconnects(&self) -> Vec<usize> {
+        self.state
             .members
             .iter()
-            .map(|member| member.moves)
+            .map(|member| member.disconnects)
             .collect()
     }
 
     /// Plots the rate of received lists since setup, with `events` as markers.
     pub(super) fn draw(&self, title: &str, events: &[(Instant, String)], report: &mut Report) {
-        let lists = self.crew.lists.rates("lists shown");
-        let shorter = self.crew.shorter.rates("lists that lacked a publisher");
+        let lists = self.state.lists.rates("lists shown");
+        let shorter = self.state.shorter.rates("lists that lacked a publisher");
         let title_of_plot = "Lists that clients were shown".to_owned();
         let plot = Plot::over_time(title_of_plot, "a second", vec![lists, shorter]);
         report.plot(title, plot.with_events(events));
@@ -251,14 +254,14 @@ impl Fleet {
 
     /// Returns the fault counters and resets them.
     pub(super) fn take_faults(&mut self) -> Faults {
-        std::mem::take(&mut self.crew.faults)
+        std::mem::take(&mut self.state.faults)
     }
 
     /// Makes the connection attempts that are due. Returns whether any succeeded.
     fn connect_due(
         &mut self,
         now: Instant,
-        mut whereto: impl FnMut(usize, usize) -> Address,
+        mut choose_server: impl FnMut(usize, usize) -> Address,
     ) -> io::Result<bool> {
         let mut any = false;
         for (at, member, tries) in std::mem::take(&mut self.due) {
@@ -266,16 +269,18 @@ impl Fleet {
                 self.due.push((at, member, tries));
                 continue;
             }
-            match self.clients.connect(whereto(member, tries), 1) {
+            match self.clients.connect(choose_server(member, tries), 1) {
                 Ok(connection) => {
                     any = true;
-                    debug_assert_eq!(connection.start, self.crew.of_connection.len());
-                    self.crew.of_connection.push(member);
-                    self.crew.members[member].connection = Some(connection.start);
-                    let words = self.crew.words(member);
-                    self.clients.send(connection.start, &words)?;
+                    debug_assert_eq!(connection.start, self.state.of_connection.len());
+                    self.state.of_connection.push(member);
+                    self.state.members[member].connection = Some(connection.start);
+                    let frames = self.state.registrations(member);
+                    self.clients.send(connection.start, &frames)?;
                 }
-                Err(error) if is_away(&error) => self.due.push((now + AGAIN, member, tries + 1)),
+                Err(error) if is_unreachable(&error) => {
+                    self.due.push((now + RETRY_DELAY, member, tries + 1))
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -284,12 +289,12 @@ impl Fleet {
 }
 
 /// Returns a client's reconnect delay: evenly distributed, in scrambled order.
-fn wait_of(member: usize, within: Duration) -> Duration {
+fn reconnect_delay(member: usize, within: Duration) -> Duration {
     let share = member * 7_919 % 1_000;
     within * u32::try_from(share).expect("a share of a thousand") / 1_000
 }
 
-fn is_away(error: &io::Error) -> bool {
+fn is_unreachable(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset
@@ -302,7 +307,7 @@ fn boxes(client: usize) -> Boxes {
     [text.as_str()].into_iter().collect()
 }
 
-impl Member {
+impl FleetClient {
     fn new(number: usize, publishes: bool) -> Self {
         Self {
             publishes,
@@ -311,20 +316,20 @@ impl Member {
             answered: 0,
             complete: [false; SUBSCRIPTIONS],
             served: None,
-            moves: 0,
+            disconnects: 0,
             connection: None,
         }
     }
 
     fn is_served(&self) -> bool {
-        let said = SUBSCRIPTIONS + usize::from(self.publishes);
-        self.answered == said && self.complete.iter().all(|complete| *complete)
+        let sent = SUBSCRIPTIONS + usize::from(self.publishes);
+        self.answered == sent && self.complete.iter().all(|complete| *complete)
     }
 }
 
-impl Crew {
+impl FleetState {
     /// Encodes the registrations that a client sends after every connect.
-    fn words(&self, number: usize) -> Vec<u8> {
+    fn registrations(&self, number: usize) -> Vec<u8> {
         let member = &self.members[number];
         let registration = |service: usize, register_id: &str| Registration {
             data_id: data_id(service % self.services.len()),
@@ -336,36 +341,36 @@ impl Crew {
             let registration = registration(number, &wire::register_id(1, number));
             registration.publish(1, &boxes(number), &mut frames);
         }
-        for (place, register_id) in member.register_ids.iter().enumerate() {
-            registration(number + place, register_id).subscribe(2, &mut frames);
+        for (index, register_id) in member.register_ids.iter().enumerate() {
+            registration(number + index, register_id).subscribe(2, &mut frames);
         }
         frames
     }
 
     fn on_push(&mut self, number: usize, content: &[u8]) {
         let member = &mut self.members[number];
-        for (place, register_id) in member.register_ids.iter().enumerate() {
-            let of = (number + place) % self.services.len();
+        for (index, register_id) in member.register_ids.iter().enumerate() {
+            let of = (number + index) % self.services.len();
             let service = &mut self.services[of];
-            let Some(shown) = service.list.shown(content, register_id) else {
+            let Some(push) = service.list.check(content, register_id) else {
                 continue;
             };
-            let least = service.floor.max(member.versions[place]);
-            self.faults.back += usize::from(shown.version < least);
+            let least = service.min_version.max(member.versions[index]);
+            self.faults.version_regressions += usize::from(push.version < least);
             self.lists.record(Instant::now(), 0);
-            if self.is_complete && !shown.is_complete {
+            if self.is_complete && !push.is_complete {
                 self.faults.shorter += 1;
                 self.shorter.record(Instant::now(), 0);
             }
-            service.newest = service.newest.max(shown.version);
-            member.versions[place] = shown.version.max(least);
-            member.complete[place] = shown.is_complete;
+            service.newest = service.newest.max(push.version);
+            member.versions[index] = push.version.max(least);
+            member.complete[index] = push.is_complete;
             return;
         }
         self.faults.wrong += 1;
     }
 
-    fn look_at(&mut self, number: usize) {
+    fn update_served(&mut self, number: usize) {
         let member = &mut self.members[number];
         if member.served.is_none() && member.is_served() {
             member.served = Some(Instant::now());
@@ -373,8 +378,8 @@ impl Crew {
     }
 }
 
-impl Hears for Crew {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for FleetState {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         let number = self.of_connection[connection];
         match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
@@ -382,19 +387,19 @@ impl Hears for Crew {
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
             FrameKind::HeartbeatAck { .. } => {}
-            FrameKind::Response { .. } if is_taken(frame) => self.members[number].answered += 1,
+            FrameKind::Response { .. } if is_accepted(frame) => self.members[number].answered += 1,
             _ => self.faults.wrong += 1,
         }
-        self.look_at(number);
+        self.update_served(number);
     }
 
-    fn closed(&mut self, connection: usize) {
+    fn on_close(&mut self, connection: usize) {
         let number = self.of_connection[connection];
         let member = &mut self.members[number];
         member.answered = 0;
         member.complete = [false; SUBSCRIPTIONS];
         member.served = None;
-        member.moves += 1;
+        member.disconnects += 1;
         member.connection = None;
         self.lost.push(number);
     }

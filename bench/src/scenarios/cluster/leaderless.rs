@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::nodes::Nodes;
-use super::paths::Path;
-use crate::harness::host::Seats;
+use super::paths::LatencyProbe;
+use crate::harness::host::CpuLayout;
 use crate::report::{Report, quantile_ms, rounded};
 
 /// The title of this step's table.
@@ -24,16 +24,16 @@ const ROLES: [&str; 6] = [
 
 /// Starts nodes with separate roles and publishes changes for `length` without meta nodes, after a
 /// baseline of a fifth of that time.
-pub(super) fn run(seats: Seats, length: Duration, report: &mut Report) -> io::Result<()> {
-    let mut nodes = Nodes::start(&ROLES, seats)?;
-    let mut path = Path::open(&nodes, &[3, 4, 5], "Leaderless")?;
+pub(super) fn run(layout: CpuLayout, length: Duration, report: &mut Report) -> io::Result<()> {
+    let mut nodes = Nodes::start(&ROLES, layout)?;
+    let mut probe = LatencyProbe::open(&nodes, &[3, 4, 5], "Leaderless")?;
     let mut p50_before = None;
     for (what, length) in [("three meta nodes", length / 5), (WITHOUT, length)] {
         if what == WITHOUT {
             nodes.kill(&[0, 1, 2]);
         }
-        path.follow(|_, elapsed| Ok(elapsed >= length))?;
-        let times = path.take_shown();
+        probe.run_until(|_, elapsed| Ok(elapsed >= length))?;
+        let times = probe.take_push_latencies();
         let p50 = quantile_ms(&times, 0.5);
         report.row(
             TITLE,

@@ -11,16 +11,16 @@ use super::load::sent_bytes;
 use super::nodes::Nodes;
 use super::paths::data_ids;
 use crate::harness::clients::Clients;
-use crate::harness::crowd::Crowd;
+use crate::harness::crowd::PassiveClients;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, rounded};
 
 /// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: one change in a list of so many publishers";
 /// The node indexes of the publishers, the service's owner and the subscriber.
-const HERE: usize = 0;
-const OWNER: usize = 1;
-const ELSEWHERE: usize = 2;
+const PUBLISHER_NODE: usize = 0;
+const OWNER_NODE: usize = 1;
+const SUBSCRIBER_NODE: usize = 2;
 /// Enough services that the intended node owns at least one.
 const CANDIDATES: usize = 64;
 /// Registrations sent before the responses are awaited.
@@ -36,7 +36,7 @@ pub(super) fn run(
 ) -> io::Result<()> {
     let mut shortest = None;
     for &publishers in lengths {
-        let mut list = List::publish(nodes, publishers)?;
+        let mut list = PublishedList::publish(nodes, publishers)?;
         let (bytes, cpu) = (sent_bytes(nodes)?, cpu_time(nodes));
         for change in 0..changes {
             let version = 2 + i64::try_from(change / publishers).expect("few rounds");
@@ -56,7 +56,7 @@ pub(super) fn run(
                 "cpu_by_shortest": rounded(cpu_us / least_cpu_us),
             }),
         );
-        let problem = list.crowd.problem();
+        let problem = list.passive.problem();
         problem
             .into_iter()
             .for_each(|problem| report.problem(problem));
@@ -66,40 +66,40 @@ pub(super) fn run(
 
 /// Returns the CPU time of the nodes that only publish, own and replicate.
 fn cpu_time(nodes: &Nodes) -> Duration {
-    let working = [HERE, OWNER].map(|number| nodes.up(number));
+    let working = [PUBLISHER_NODE, OWNER_NODE].map(|number| nodes.up(number));
     let times = working.into_iter().flatten();
     times.filter_map(|node| node.cpu_time()).sum()
 }
 
 /// A service with its publishers and one subscriber.
-struct List {
+struct PublishedList {
     data_id: String,
     clients: Clients,
-    crowd: Crowd,
+    passive: PassiveClients,
     connection: usize,
 }
 
-impl List {
+impl PublishedList {
     fn publish(nodes: &Nodes, publishers: usize) -> io::Result<Self> {
         let candidates = data_ids(&format!("Length{publishers}x"), CANDIDATES);
         let owners = nodes.owners(&candidates)?;
-        let mut owned = owners.into_iter().filter(|(_, owner)| *owner == OWNER);
+        let mut owned = owners.into_iter().filter(|(_, owner)| *owner == OWNER_NODE);
         let (data_id, _) = owned
             .next()
             .ok_or_else(|| io::Error::other("a node owns nothing"))?;
         let mut clients = Clients::new()?;
         let mut list = Self {
             data_id,
-            connection: clients.connect(nodes.address(HERE), 1)?.start,
-            crowd: Crowd::default(),
+            connection: clients.connect(nodes.address(PUBLISHER_NODE), 1)?.start,
+            passive: PassiveClients::default(),
             clients,
         };
         for first in (0..publishers).step_by(BATCH) {
             list.change(first..publishers.min(first + BATCH), 1)?;
         }
-        let subscriber = list.clients.connect(nodes.address(ELSEWHERE), 1)?;
+        let subscriber = list.clients.connect(nodes.address(SUBSCRIBER_NODE), 1)?;
         let registration = list.registration(2, 0, 1);
-        list.crowd
+        list.passive
             .register(&mut list.clients, subscriber, 1, |_, out| {
                 registration.subscribe(1, out);
                 1
@@ -118,7 +118,7 @@ impl List {
                 .publish(request_id, &boxes, &mut frames);
         }
         let at = self.connection..self.connection + 1;
-        self.crowd.register(&mut self.clients, at, 0, |_, out| {
+        self.passive.register(&mut self.clients, at, 0, |_, out| {
             out.append(&mut frames);
             publishers.len()
         })

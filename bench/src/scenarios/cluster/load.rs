@@ -8,59 +8,59 @@ use serde_json::json;
 
 use super::nodes::Nodes;
 use crate::args::Publish;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::meter::{self, Window};
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
-use crate::scenarios::publish::{Generator, Round};
+use crate::scenarios::publish::{Generator, PublishRound};
 
 /// The table title for the cost of registrations.
 pub(super) const TITLE: &str = "cluster: registrations, 32 outstanding";
-pub(super) const TOGETHER: &str = "three nodes";
-const ALONE: &str = "a node without --meta";
+pub(super) const CLUSTER: &str = "three nodes";
+const STANDALONE: &str = "a node without --meta";
 /// The table title for the sustained load.
 pub(super) const LONG_TITLE: &str = "cluster: full load";
 const OUTSTANDING: usize = 32;
 /// The size of each published value.
 const TEXT_BYTES: usize = 200;
 /// How long one node receives the load before it moves to the next.
-const TURN: Duration = Duration::from_secs(5);
+const ROUND_LENGTH: Duration = Duration::from_secs(5);
 
 /// Measures the cluster and a standalone node in alternating rounds.
 pub(super) fn registrations(
     nodes: &Nodes,
-    common: &Common,
+    common: &CommonOptions,
     options: &Publish,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let alone = Target::start(common.spawn, seats, 1)?;
+    let alone = Target::start(common.spawn, layout, 1)?;
     let mut at_alone = Generator::connect(&alone, options, OUTSTANDING, 0)?;
     let mut at_nodes = generators(nodes, options, 0)?;
     let length = Duration::from_millis(options.round_ms);
-    let (mut together, mut beside) = (Vec::new(), Vec::new());
+    let (mut cluster, mut standalone) = (Vec::new(), Vec::new());
     let sent = sent_bytes(nodes)?;
     for round in 0..common.rounds {
-        let place = round % at_nodes.len();
-        together.push(turn(nodes, &mut at_nodes, place, length)?);
-        beside.push(at_alone.round(&[&alone], length)?);
+        let index = round % at_nodes.len();
+        cluster.push(run_round(nodes, &mut at_nodes, index, length)?);
+        standalone.push(at_alone.round(&[&alone], length)?);
     }
     let answered: usize = at_nodes.iter().map(Generator::answered).sum();
     let bytes_each = (sent_bytes(nodes)? - sent) as f64 / answered as f64;
-    let us = |round: &Round| round.server_us().unwrap_or(f64::NAN);
-    let ratios = together
+    let us = |round: &PublishRound| round.server_us().unwrap_or(f64::NAN);
+    let ratios = cluster
         .iter()
-        .zip(&beside)
+        .zip(&standalone)
         .map(|(ours, one)| us(ours) / us(one));
     let ratio = rounded(median(ratios));
-    for (server, rounds) in [(TOGETHER, &together), (ALONE, &beside)] {
-        let is_cluster = server == TOGETHER;
+    for (server, rounds) in [(CLUSTER, &cluster), (STANDALONE, &standalone)] {
+        let is_cluster = server == CLUSTER;
         report.row(
             TITLE,
             json!({
                 "server": server,
-                "per_second": median(rounds.iter().map(Round::per_second)).round(),
+                "per_second": median(rounds.iter().map(PublishRound::per_second)).round(),
                 "server_us": rounded(median(rounds.iter().map(us))),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
                 "cpu_by_alone": is_cluster.then_some(ratio),
@@ -68,9 +68,9 @@ pub(super) fn registrations(
             }),
         );
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
-        meter::judge("registrations", server, &windows, report);
+        meter::check_bottleneck("registrations", server, &windows, report);
     }
-    tell_problems(nodes, &at_nodes, report);
+    report_problems(nodes, &at_nodes, report);
     let problem = at_alone.problem(&alone);
     problem
         .into_iter()
@@ -79,7 +79,7 @@ pub(super) fn registrations(
 }
 
 /// Keeps the nodes at full load for `length` and counts elections.
-pub(super) fn long(
+pub(super) fn sustained(
     nodes: &Nodes,
     options: &Publish,
     length: Duration,
@@ -90,20 +90,25 @@ pub(super) fn long(
     let (start, term) = (Instant::now(), nodes.term()?);
     let mut rounds = Vec::new();
     while let Some(left) = length.checked_sub(start.elapsed()) {
-        let place = rounds.len() % generators.len();
-        rounds.push(turn(nodes, &mut generators, place, left.min(TURN))?);
+        let index = rounds.len() % generators.len();
+        rounds.push(run_round(
+            nodes,
+            &mut generators,
+            index,
+            left.min(ROUND_LENGTH),
+        )?);
     }
     let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
     report.row(
         LONG_TITLE,
         json!({
             "seconds": rounded(start.elapsed().as_secs_f64()),
-            "per_second": median(rounds.iter().map(Round::per_second)).round(),
-            "server_busy": Window::whole(&windows).server_busy().map(rounded),
+            "per_second": median(rounds.iter().map(PublishRound::per_second)).round(),
+            "server_busy": Window::sum(&windows).server_busy().map(rounded),
             "elections": nodes.term()? - term,
         }),
     );
-    tell_problems(nodes, &generators, report);
+    report_problems(nodes, &generators, report);
     Ok(())
 }
 
@@ -130,15 +135,15 @@ fn generators(nodes: &Nodes, options: &Publish, behind: usize) -> io::Result<Vec
 }
 
 /// Sends the load to one node and measures the CPU time of all nodes.
-fn turn(
+fn run_round(
     nodes: &Nodes,
     generators: &mut [Generator],
-    place: usize,
+    index: usize,
     length: Duration,
-) -> io::Result<Round> {
+) -> io::Result<PublishRound> {
     let mut targets: Vec<_> = nodes.running().map(|(_, node)| node).collect();
-    targets.rotate_left(place);
-    generators[place].round(&targets, length)
+    targets.rotate_left(index);
+    generators[index].round(&targets, length)
 }
 
 /// Returns the total bytes sent on peer links.
@@ -147,7 +152,7 @@ pub(super) fn sent_bytes(nodes: &Nodes) -> io::Result<u64> {
     nodes.running().map(|(_, node)| node.metric(name)).sum()
 }
 
-fn tell_problems(nodes: &Nodes, generators: &[Generator], report: &mut Report) {
+fn report_problems(nodes: &Nodes, generators: &[Generator], report: &mut Report) {
     let at = nodes.running().zip(generators);
     let problems = at.filter_map(|((_, node), generator)| generator.problem(node));
     problems.for_each(|problem| report.problem(problem));

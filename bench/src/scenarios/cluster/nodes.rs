@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::harness::clients::{Address, loopback};
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::target::{self, Starting, Target};
@@ -24,16 +24,16 @@ const BOLT_PORT: u16 = 9600;
 /// The default port for session server discovery.
 const DISCOVERY_PORT: u16 = 9603;
 /// The last octet of the first node's address. Clients use the low ones.
-const FIRST: u8 = 200;
+const FIRST_OCTET: u8 = 200;
 /// The time limit for slot assignment to finish.
-const SETTLE_MAX: Duration = Duration::from_secs(180);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The nodes of a cluster. They are killed on drop.
 pub(super) struct Nodes {
     /// The build used for nodes that start from here on.
     pub(super) kind: Kind,
-    seats: Seats,
+    layout: CpuLayout,
     nodes: Vec<Node>,
     /// The `--meta` value: the addresses of the Raft members.
     meta: String,
@@ -45,37 +45,37 @@ struct Node {
     name: String,
     settings: Vec<String>,
     address: Ipv4Addr,
-    life: Life,
+    state: ProcessState,
 }
 
-enum Life {
-    Ended,
+enum ProcessState {
+    Stopped,
     Starting(Starting),
     Up(Target),
 }
 
 impl Nodes {
     /// Starts one node per entry of `roles` and waits until all slots are balanced.
-    pub(super) fn start(roles: &[&str], seats: Seats) -> io::Result<Self> {
-        Self::start_as(Kind::Rollcall, roles, seats)
+    pub(super) fn start(roles: &[&str], layout: CpuLayout) -> io::Result<Self> {
+        Self::start_as(Kind::Rollcall, roles, layout)
     }
 
     /// Like [`Self::start`], with the given build.
-    pub(super) fn start_as(kind: Kind, roles: &[&str], seats: Seats) -> io::Result<Self> {
+    pub(super) fn start_as(kind: Kind, roles: &[&str], layout: CpuLayout) -> io::Result<Self> {
         let folder = target::data_directory()?;
-        let addresses: Vec<_> = (FIRST..).take(roles.len()).map(loopback).collect();
+        let addresses: Vec<_> = (FIRST_OCTET..).take(roles.len()).map(loopback).collect();
         let all = || addresses.iter().zip(roles);
         let meta = all().filter(|(_, roles)| roles.contains("meta"));
         let meta: Vec<_> = meta.map(|(address, _)| address.to_string()).collect();
         let mut nodes = Self {
             kind,
-            seats: seats.shared(),
+            layout: layout.shared(),
             nodes: Vec::new(),
             meta: meta.join(","),
             folder,
         };
-        roles.iter().for_each(|roles| nodes.list(roles));
-        (0..roles.len()).try_for_each(|number| nodes.execute(number))?;
+        roles.iter().for_each(|roles| nodes.configure(roles));
+        (0..roles.len()).try_for_each(|number| nodes.spawn(number))?;
         nodes.settle()?;
         Ok(nodes)
     }
@@ -83,15 +83,18 @@ impl Nodes {
     /// Adds a node, waits until it is ready and returns its index.
     pub(super) fn add(&mut self, roles: &str) -> io::Result<usize> {
         let number = self.nodes.len();
-        self.list(roles);
-        self.execute(number)?;
+        self.configure(roles);
+        self.spawn(number)?;
         self.all_ready()?;
         Ok(number)
     }
 
-    fn list(&mut self, roles: &str) {
+    fn configure(&mut self, roles: &str) {
         let number = u8::try_from(self.nodes.len()).expect("few nodes");
-        let (name, address) = (format!("node{}", number + 1), loopback(FIRST + number));
+        let (name, address) = (
+            format!("node{}", number + 1),
+            loopback(FIRST_OCTET + number),
+        );
         let data_dir = self.folder.path().join(&name);
         let settings = [
             ("--bind", address.to_string()),
@@ -105,17 +108,17 @@ impl Nodes {
         self.nodes.push(Node {
             settings: settings.into(),
             address,
-            life: Life::Ended,
+            state: ProcessState::Stopped,
             name,
         });
     }
 
     /// Starts a stopped node on its existing data directory, without waiting.
-    pub(super) fn execute(&mut self, number: usize) -> io::Result<()> {
+    pub(super) fn spawn(&mut self, number: usize) -> io::Result<()> {
         let node = &mut self.nodes[number];
         let address = SocketAddr::from((node.address, BOLT_PORT)).into();
-        let starting = Target::launch(self.kind, &node.name, address, &node.settings, self.seats)?;
-        node.life = Life::Starting(starting);
+        let starting = Target::launch(self.kind, &node.name, address, &node.settings, self.layout)?;
+        node.state = ProcessState::Starting(starting);
         Ok(())
     }
 
@@ -124,7 +127,7 @@ impl Nodes {
         let up = numbers.iter().filter_map(|&number| self.up(number));
         up.for_each(Target::kill);
         for &number in numbers {
-            self.nodes[number].life = Life::Ended;
+            self.nodes[number].state = ProcessState::Stopped;
         }
     }
 
@@ -136,7 +139,7 @@ impl Nodes {
     }
 
     /// Returns a predicate for whether a node's process has exited.
-    pub(super) fn has_ended(number: usize) -> impl Fn(&Self) -> io::Result<bool> {
+    pub(super) fn has_exited(number: usize) -> impl Fn(&Self) -> io::Result<bool> {
         move |nodes| {
             let resident = nodes.up(number).and_then(Target::resident_kib);
             Ok(resident.is_none_or(|kib| kib == 0))
@@ -152,11 +155,11 @@ impl Nodes {
     pub(super) fn servers(&self) -> io::Result<Vec<Address>> {
         let mut running = self.running();
         // A node that is shutting down does not respond.
-        let told = running.find_map(|(number, _)| {
+        let response = running.find_map(|(number, _)| {
             let port = SocketAddr::from((self.nodes[number].address, DISCOVERY_PORT));
             target::get(port, "/api/servers/query").ok()
         });
-        let addresses = told.unwrap_or_default();
+        let addresses = response.unwrap_or_default();
         let addresses = addresses.split(';').filter_map(|it| it.parse().ok());
         Ok(addresses.map(|it: SocketAddr| it.into()).collect())
     }
@@ -164,8 +167,8 @@ impl Nodes {
     /// Waits until all started nodes are ready.
     pub(super) fn all_ready(&mut self) -> io::Result<()> {
         for node in &mut self.nodes {
-            node.life = match std::mem::replace(&mut node.life, Life::Ended) {
-                Life::Starting(starting) => Life::Up(starting.ready()?),
+            node.state = match std::mem::replace(&mut node.state, ProcessState::Stopped) {
+                ProcessState::Starting(starting) => ProcessState::Up(starting.ready()?),
                 other => other,
             };
         }
@@ -179,29 +182,29 @@ impl Nodes {
         self.all_ready()?;
         while let Some(node) = self.unsettled()? {
             interrupt::check()?;
-            if start.elapsed() > SETTLE_MAX {
-                let told = node.get("/api/cluster")?;
+            if start.elapsed() > SETTLE_TIMEOUT {
+                let response = node.get("/api/cluster")?;
                 let name = &node.name;
                 return Err(io::Error::other(format!(
-                    "{name} has not its slots after {SETTLE_MAX:?}: {told}"
+                    "{name} has not its slots after {SETTLE_TIMEOUT:?}: {response}"
                 )));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(start.elapsed())
     }
 
     /// Waits until no publishers are left, so that they do not affect the next step.
-    pub(super) fn empty(&self) -> io::Result<()> {
+    pub(super) fn wait_until_empty(&self) -> io::Result<()> {
         let start = Instant::now();
-        while start.elapsed() < SETTLE_MAX {
+        while start.elapsed() < SETTLE_TIMEOUT {
             interrupt::check()?;
             let stored = self.running();
             let stored = stored.map(|(_, node)| node.metric("rollcall_stored_publishers"));
             if stored.sum::<io::Result<u64>>()? == 0 {
                 return Ok(());
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         Err(io::Error::other("publishers outlive their clients"))
     }
@@ -210,11 +213,11 @@ impl Nodes {
     fn unsettled(&self) -> io::Result<Option<&Target>> {
         let count = self.running().count();
         for (_, node) in self.running() {
-            let told = json(node, "/api/cluster")?;
-            let rests = ["moving", "incomplete", "notLevel", "short"];
-            let rests = rests.iter().all(|what| told["slots"][what] == 0);
-            let listed = told["nodes"].as_array().map(Vec::len);
-            if !(rests && told["inStep"] == true && listed == Some(count)) {
+            let response = json(node, "/api/cluster")?;
+            let is_done = ["moving", "incomplete", "notLevel", "short"];
+            let is_done = is_done.iter().all(|what| response["slots"][what] == 0);
+            let listed = response["nodes"].as_array().map(Vec::len);
+            if !(is_done && response["inStep"] == true && listed == Some(count)) {
                 return Ok(Some(node));
             }
         }
@@ -222,10 +225,10 @@ impl Nodes {
     }
 
     /// Whether a node owns any slots.
-    pub(super) fn owns_some(&self, number: usize) -> io::Result<bool> {
+    pub(super) fn owns_slots(&self, number: usize) -> io::Result<bool> {
         let node = self.up(number).map(|node| json(node, "/api/cluster"));
-        let told = node.transpose()?.unwrap_or_default();
-        let mut listed = told["nodes"].as_array().into_iter().flatten();
+        let response = node.transpose()?.unwrap_or_default();
+        let mut listed = response["nodes"].as_array().into_iter().flatten();
         let it = listed.find(|node| node["name"] == *self.nodes[number].name);
         Ok(it.is_some_and(|node| node["slots"]["owned"].as_u64() > Some(0)))
     }
@@ -242,8 +245,8 @@ impl Nodes {
 
     /// Returns a node if it is running.
     pub(super) fn up(&self, number: usize) -> Option<&Target> {
-        match &self.nodes[number].life {
-            Life::Up(target) => Some(target),
+        match &self.nodes[number].state {
+            ProcessState::Up(target) => Some(target),
             _ => None,
         }
     }
@@ -263,7 +266,7 @@ impl Nodes {
     /// Returns the index of the Raft leader.
     pub(super) fn leader(&self) -> io::Result<usize> {
         let mut running = self.running();
-        let leads = |(_, node): &(usize, &Target)| leads(node);
+        let leads = |(_, node): &(usize, &Target)| is_leader(node);
         let leader = running.find(leads).map(|(number, _)| number);
         leader.ok_or_else(|| io::Error::other("no node leads"))
     }
@@ -285,9 +288,9 @@ impl Nodes {
         let owner = |data_id: &String| {
             let id = DataInfoId::new(data_id, "", GROUP).to_string();
             let path = format!("/api/servers/slot?dataInfoId={}", id.replace('#', "%23"));
-            let told = json(node, &path)?;
-            let is_it = |it: &Node| told["owner"]["name"] == *it.name;
-            let unowned = || io::Error::other(format!("nobody owns {data_id}: {told}"));
+            let response = json(node, &path)?;
+            let is_it = |it: &Node| response["owner"]["name"] == *it.name;
+            let unowned = || io::Error::other(format!("nobody owns {data_id}: {response}"));
             let number = self.nodes.iter().position(is_it).ok_or_else(unowned)?;
             Ok((data_id.clone(), number))
         };
@@ -296,7 +299,7 @@ impl Nodes {
 }
 
 /// Whether a node reports that it is the Raft leader.
-pub(super) fn leads(node: &Target) -> bool {
+pub(super) fn is_leader(node: &Target) -> bool {
     node.metric("rollcall_raft_leads")
         .is_ok_and(|leads| leads == 1)
 }

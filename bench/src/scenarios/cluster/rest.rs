@@ -10,7 +10,7 @@ use serde_json::json;
 use super::nodes::Nodes;
 use super::paths::data_ids;
 use crate::harness::clients::Clients;
-use crate::harness::crowd::Crowd;
+use crate::harness::crowd::PassiveClients;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, rounded};
 
@@ -19,7 +19,7 @@ pub(super) const IDLE_TITLE: &str = "cluster: nodes that have nothing to do";
 /// The table title for publisher memory.
 pub(super) const MEMORY_TITLE: &str = "cluster: memory of publishers, all owned by one node";
 /// The label of the node that has only replicas: no clients and no owned services.
-pub(super) const COPY: &str = "has copies only";
+pub(super) const REPLICA_ONLY: &str = "has copies only";
 /// The number of services, of which one node owns a part.
 const SERVICES: usize = 300;
 /// The published value.
@@ -28,17 +28,17 @@ const TEXT: &str = "10.0.0.1:12200";
 const BATCH: usize = 1_000;
 
 /// Measures CPU usage while the nodes are idle for the given time.
-pub(super) fn idle(nodes: &Nodes, rest: Duration, report: &mut Report) -> io::Result<()> {
+pub(super) fn idle(nodes: &Nodes, idle_time: Duration, report: &mut Report) -> io::Result<()> {
     let leader = nodes.leader()?;
     let cpu_time = |nodes: &Nodes| -> Vec<_> {
         let times = nodes.running().map(|(_, node)| node.cpu_time());
         times.map(Option::unwrap_or_default).collect()
     };
     let before = cpu_time(nodes);
-    thread::sleep(rest);
+    thread::sleep(idle_time);
     let after = cpu_time(nodes);
     for ((number, node), (before, after)) in nodes.running().zip(before.iter().zip(after)) {
-        let share = (after - *before).as_secs_f64() / rest.as_secs_f64();
+        let share = (after - *before).as_secs_f64() / idle_time.as_secs_f64();
         report.row(
             IDLE_TITLE,
             json!({
@@ -57,16 +57,16 @@ pub(super) fn idle(nodes: &Nodes, rest: Duration, report: &mut Report) -> io::Re
 pub(super) fn memory(
     nodes: &Nodes,
     publishers: usize,
-    rest: Duration,
+    idle_time: Duration,
     report: &mut Report,
 ) -> io::Result<()> {
     let mut clients = Clients::new()?;
-    let mut crowd = Crowd::default();
+    let mut passive = PassiveClients::default();
     let at = clients.connect(nodes.address(0), 1)?.start;
     let data_ids = data_ids("Memory", SERVICES);
     let mut publish = |from: usize, to: usize, services: &[String]| {
         for first in (from..to).step_by(BATCH) {
-            crowd.register(&mut clients, at..at + 1, 0, |_, out| {
+            passive.register(&mut clients, at..at + 1, 0, |_, out| {
                 let last = to.min(first + BATCH);
                 (first..last).for_each(|number| publication(number, services, out));
                 last - first
@@ -79,14 +79,14 @@ pub(super) fn memory(
     let is_owned = |data_id: &String| owners.get(data_id) == Some(&1);
     let owned: Vec<_> = data_ids.into_iter().filter(is_owned).collect();
     let memory = |nodes: &Nodes| -> Vec<_> {
-        thread::sleep(rest);
+        thread::sleep(idle_time);
         let nodes = nodes.running().map(|(_, node)| node.resident_kib());
         nodes.map(Option::unwrap_or_default).collect()
     };
     let before = memory(nodes);
     publish(SERVICES, publishers, &owned)?;
     let after = memory(nodes);
-    let parts = ["has the clients and copies", "owns them", COPY];
+    let parts = ["has the clients and copies", "owns them", REPLICA_ONLY];
     for (part, (before, after)) in parts.iter().zip(before.iter().zip(after)) {
         let each = after.saturating_sub(*before) as f64 * 1024.0 / (publishers - SERVICES) as f64;
         report.row(
@@ -99,7 +99,7 @@ pub(super) fn memory(
             }),
         );
     }
-    crowd
+    passive
         .problem()
         .into_iter()
         .for_each(|problem| report.problem(problem));

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::fleet::{Fleet, Servers};
+use super::fleet::{Fleet, ServerChooser};
 use super::nodes::{ALL_ROLES, Nodes};
 use crate::harness::clients::Address;
-use crate::harness::host::Seats;
+use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::target::{self};
 use crate::report::{Report, ms, rounded};
@@ -21,13 +21,13 @@ pub(super) const TITLE: &str = "cluster: nodes are restarted one after the other
 pub(super) const UPGRADE_TITLE: &str = "cluster: nodes are upgraded one after the other, and back";
 /// The number of cached server lists. Each is refreshed every 30 s, a few every second. With fewer
 /// lists, chance would spread clients less evenly than real clients, which each have their own.
-const LISTS: usize = 30 * ASK_TOGETHER;
-const ASK_TOGETHER: usize = 20;
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const LISTS: usize = 30 * LISTS_PER_REFRESH;
+const LISTS_PER_REFRESH: usize = 20;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks of the nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The largest relative deviation of a node's client count from the average that counts as even.
-const EVEN: f64 = 0.1;
+const EVEN_SPREAD_MAX: f64 = 0.1;
 
 /// Gracefully restarts each node, then waits up to `even_within` for the clients to spread evenly.
 pub(super) fn run(
@@ -36,30 +36,30 @@ pub(super) fn run(
     even_within: Duration,
     report: &mut Report,
 ) -> io::Result<()> {
-    let (mut fleet, mut known) = gather(nodes, clients)?;
+    let (mut fleet, mut server_lists) = connect_clients(nodes, clients)?;
     let mut events = Vec::new();
     for number in 0..nodes.count() {
-        restart(nodes, number, &mut fleet, &mut known, &mut events)?;
+        restart(nodes, number, &mut fleet, &mut server_lists, &mut events)?;
     }
     let restarted = Instant::now();
-    fleet.roam(&mut known, |known| {
+    fleet.run_until(&mut server_lists, |server_lists| {
         let is_over = restarted.elapsed() >= even_within;
-        Ok(is_over || known.look(nodes, |nodes| Ok(spread(nodes)? <= EVEN))?)
+        Ok(is_over || server_lists.poll(nodes, |nodes| Ok(spread(nodes)? <= EVEN_SPREAD_MAX))?)
     })?;
     let even = restarted.elapsed();
     fleet.draw(TITLE, &events, report);
     let faults = fleet.take_faults();
-    let moves = fleet.moves();
+    let disconnects = fleet.disconnects();
     report.row(
         TITLE,
         json!({
             "clients": clients,
             "even_after_ms": ms(even),
             "spread_percent": (spread(nodes)? * 100.0).round(),
-            "most_reconnects_of_a_client": moves.iter().max(),
-            "reconnects_each": moves.iter().sum::<usize>() as f64 / clients as f64,
+            "most_reconnects_of_a_client": disconnects.iter().max(),
+            "reconnects_each": disconnects.iter().sum::<usize>() as f64 / clients as f64,
             "shorter": faults.shorter,
-            "versions_back": faults.back,
+            "versions_back": faults.version_regressions,
             "wrong": faults.wrong,
         }),
     );
@@ -68,17 +68,23 @@ pub(super) fn run(
 
 /// Upgrades a cluster node by node from the `ROLLCALL_OTHER` build to this one and back, with
 /// clients connected.
-pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::Result<()> {
+pub(super) fn upgrade(layout: CpuLayout, clients: usize, report: &mut Report) -> io::Result<()> {
     // Build first: clients would time out during a build.
     target::binary()?;
-    let mut nodes = Nodes::start_as(Kind::Other, &[ALL_ROLES; 3], seats)?;
-    let (mut fleet, mut known) = gather(&nodes, clients)?;
+    let mut nodes = Nodes::start_as(Kind::Other, &[ALL_ROLES; 3], layout)?;
+    let (mut fleet, mut server_lists) = connect_clients(&nodes, clients)?;
     let mut events = Vec::new();
     for kind in [Kind::Rollcall, Kind::Other] {
         nodes.kind = kind;
         let started = Instant::now();
         for number in 0..nodes.count() {
-            restart(&mut nodes, number, &mut fleet, &mut known, &mut events)?;
+            restart(
+                &mut nodes,
+                number,
+                &mut fleet,
+                &mut server_lists,
+                &mut events,
+            )?;
         }
         let faults = fleet.take_faults();
         report.row(
@@ -88,7 +94,7 @@ pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::
                 "clients": clients,
                 "seconds": rounded(started.elapsed().as_secs_f64()),
                 "shorter": faults.shorter,
-                "versions_back": faults.back,
+                "versions_back": faults.version_regressions,
                 "wrong": faults.wrong,
             }),
         );
@@ -98,18 +104,18 @@ pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::
 }
 
 /// Connects the clients, which initially know all nodes.
-fn gather(nodes: &Nodes, clients: usize) -> io::Result<(Fleet, Known)> {
+fn connect_clients(nodes: &Nodes, clients: usize) -> io::Result<(Fleet, ServerLists)> {
     let all = nodes.addresses();
-    Ok((Fleet::gather(clients, &all)?, Known::new(all)))
+    Ok((Fleet::connect(clients, &all)?, ServerLists::new(all)))
 }
 
 /// Keeps the clients running for `time`. A client that is asked to move reconnects to a node from
 /// its list.
-pub(super) fn live_on(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::Result<()> {
+pub(super) fn keep_running(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::Result<()> {
     let end = Instant::now() + time;
-    let mut known = Known::new(nodes.addresses());
-    fleet.roam(&mut known, |known| {
-        known.look(nodes, |_| Ok(Instant::now() >= end))
+    let mut server_lists = ServerLists::new(nodes.addresses());
+    fleet.run_until(&mut server_lists, |server_lists| {
+        server_lists.poll(nodes, |_| Ok(Instant::now() >= end))
     })
 }
 
@@ -119,17 +125,21 @@ fn restart(
     nodes: &mut Nodes,
     number: usize,
     fleet: &mut Fleet,
-    known: &mut Known,
+    server_lists: &mut ServerLists,
     events: &mut Vec<(Instant, String)>,
 ) -> io::Result<()> {
     let mut note = |what: &str| events.push((Instant::now(), format!("node{} {what}", number + 1)));
     note("is to end");
     nodes.terminate(number);
-    fleet.roam(known, |known| known.look(nodes, Nodes::has_ended(number)))?;
-    nodes.execute(number)?;
+    fleet.run_until(server_lists, |server_lists| {
+        server_lists.poll(nodes, Nodes::has_exited(number))
+    })?;
+    nodes.spawn(number)?;
     nodes.all_ready()?;
     note("serves");
-    fleet.roam(known, |known| known.look(nodes, Nodes::is_settled))
+    fleet.run_until(server_lists, |server_lists| {
+        server_lists.poll(nodes, Nodes::is_settled)
+    })
 }
 
 /// Returns the largest relative deviation of a node's client count from the average.
@@ -138,63 +148,63 @@ fn spread(nodes: &Nodes) -> io::Result<f64> {
     let counts = counts.map(|(_, node)| node.metric("rollcall_connections"));
     let counts = counts.collect::<io::Result<Vec<_>>>()?;
     let average = counts.iter().sum::<u64>() as f64 / counts.len() as f64;
-    let apart = counts.iter().map(|it| (*it as f64 - average).abs());
-    Ok(apart.fold(0.0, f64::max) / average.max(1.0))
+    let deviations = counts.iter().map(|it| (*it as f64 - average).abs());
+    Ok(deviations.fold(0.0, f64::max) / average.max(1.0))
 }
 
 /// The server lists cached by groups of clients, refreshed at different times.
-struct Known {
+struct ServerLists {
     lists: Vec<Vec<Address>>,
     next: usize,
     /// Has fixed keys, so that every run makes the same choices.
-    chance: BuildHasherDefault<DefaultHasher>,
+    hasher: BuildHasherDefault<DefaultHasher>,
     choices: u64,
-    asked_at: Instant,
-    looked_at: Instant,
+    refreshed_at: Instant,
+    polled_at: Instant,
 }
 
-impl Known {
+impl ServerLists {
     fn new(all: Vec<Address>) -> Self {
         Self {
             lists: vec![all; LISTS],
             next: 0,
-            chance: BuildHasherDefault::new(),
+            hasher: BuildHasherDefault::new(),
             choices: 0,
-            asked_at: Instant::now(),
-            looked_at: Instant::now(),
+            refreshed_at: Instant::now(),
+            polled_at: Instant::now(),
         }
     }
 
     /// Evaluates a condition at most once per poll interval, and refreshes the server lists that
     /// are due.
-    fn look(
+    fn poll(
         &mut self,
         nodes: &Nodes,
-        is_so: impl Fn(&Nodes) -> io::Result<bool>,
+        condition: impl Fn(&Nodes) -> io::Result<bool>,
     ) -> io::Result<bool> {
-        if self.looked_at.elapsed() < LOOK_EVERY {
+        if self.polled_at.elapsed() < POLL_INTERVAL {
             return Ok(false);
         }
-        self.looked_at = Instant::now();
-        if self.asked_at.elapsed() >= ASK_EVERY {
-            self.asked_at += ASK_EVERY;
-            for _ in 0..ASK_TOGETHER {
+        self.polled_at = Instant::now();
+        if self.refreshed_at.elapsed() >= REFRESH_INTERVAL {
+            self.refreshed_at += REFRESH_INTERVAL;
+            for _ in 0..LISTS_PER_REFRESH {
                 self.next = (self.next + 1) % LISTS;
-                let told = nodes.servers()?;
+                let servers = nodes.servers()?;
                 // Clients ignore an empty list.
-                if !told.is_empty() {
-                    self.lists[self.next] = told;
+                if !servers.is_empty() {
+                    self.lists[self.next] = servers;
                 }
             }
         }
-        is_so(nodes)
+        condition(nodes)
     }
 }
 
-impl Servers for Known {
+impl ServerChooser for ServerLists {
     fn choose(&mut self, client: usize) -> Address {
         self.choices += 1;
         let list = &self.lists[client % LISTS];
-        list[self.chance.hash_one(self.choices) as usize % list.len()]
+        list[self.hasher.hash_one(self.choices) as usize % list.len()]
     }
 }

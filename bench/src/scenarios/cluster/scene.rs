@@ -10,26 +10,26 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{ReceivedData, received_data};
 
-use crate::harness::clients::{Address, Clients, Hears};
-use crate::harness::crowd::is_taken;
+use crate::harness::clients::{Address, Clients, FrameHandler};
+use crate::harness::crowd::is_accepted;
 use crate::harness::wire::{self, Registration};
 
 /// The time limit for a change, even right after a node was killed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The index of the publisher's connection. Subscribers follow.
 const PUBLISHER: usize = 0;
 const TEXT_BYTES: usize = 200;
 
 /// The publisher and the subscribers.
-pub(super) struct Scene {
+pub(super) struct ChangeProbe {
     clients: Clients,
-    watch: Watch,
+    state: ProbeState,
     /// The number of changes so far.
     version: i64,
 }
 
 /// What the clients have received.
-struct Watch {
+struct ProbeState {
     /// The index of each service.
     services: BTreeMap<String, usize>,
     /// The value of the latest change.
@@ -37,20 +37,20 @@ struct Watch {
     /// When the latest change of each service was acknowledged.
     answered: Vec<Option<Instant>>,
     /// What each subscriber has received for each service.
-    subscribers: Vec<Vec<Shown>>,
+    subscribers: Vec<Vec<Delivery>>,
     acknowledgement: Vec<u8>,
     /// Descriptions of server misbehavior.
     faults: Vec<String>,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Shown {
+struct Delivery {
     version: i64,
     /// When the latest change arrived, if it has.
     changed: Option<Instant>,
 }
 
-impl Scene {
+impl ChangeProbe {
     /// Publishes the services at `publisher`, then subscribes to them at each of `subscribers`.
     pub(super) fn open(
         services: Vec<String>,
@@ -60,45 +60,45 @@ impl Scene {
         let mut clients = Clients::new()?;
         clients.connect(publisher, 1)?;
         let count = services.len();
-        let mut scene = Self {
+        let mut probe = Self {
             clients,
-            watch: Watch {
+            state: ProbeState {
                 services: services.into_iter().zip(0..).collect(),
                 text: String::new(),
                 answered: vec![None; count],
-                subscribers: vec![vec![Shown::default(); count]; subscribers.len()],
+                subscribers: vec![vec![Delivery::default(); count]; subscribers.len()],
                 acknowledgement: wire::acknowledgement(),
                 faults: Vec::new(),
             },
             version: 0,
         };
-        scene.change(|_| true)?;
-        scene.wait(Watch::is_answered)?;
+        probe.change(|_| true)?;
+        probe.wait(ProbeState::is_answered)?;
         for (number, &subscriber) in subscribers.iter().enumerate() {
-            let connection = scene.clients.connect(subscriber, 1)?.start;
+            let connection = probe.clients.connect(subscriber, 1)?.start;
             let mut frames = Vec::new();
-            for (data_id, service) in &scene.watch.services {
+            for (data_id, service) in &probe.state.services {
                 let kind = u16::try_from(2 + number).expect("a few subscribers");
                 let registration = registration(data_id, kind, *service, 1);
                 registration.subscribe_in(Scope::Global, request_id(*service), &mut frames);
             }
-            scene.clients.send(connection, &frames)?;
+            probe.clients.send(connection, &frames)?;
         }
-        scene.wait(Watch::is_shown)?;
-        Ok(scene)
+        probe.wait(ProbeState::is_delivered)?;
+        Ok(probe)
     }
 
     /// Publishes a new value for the services selected by `of`, without waiting.
     pub(super) fn change(&mut self, of: impl Fn(&str) -> bool) -> io::Result<()> {
         self.version += 1;
-        let watch = &mut self.watch;
-        watch.text = wire::text(self.version.cast_unsigned(), TEXT_BYTES);
-        let boxes = [watch.text.as_str()].into_iter().collect();
+        let state = &mut self.state;
+        state.text = wire::text(self.version.cast_unsigned(), TEXT_BYTES);
+        let boxes = [state.text.as_str()].into_iter().collect();
         let mut frames = Vec::new();
-        for (data_id, &service) in watch.services.iter().filter(|(data_id, _)| of(data_id)) {
-            watch.answered[service] = None;
-            let subscribers = watch.subscribers.iter_mut();
-            subscribers.for_each(|shown| shown[service].changed = None);
+        for (data_id, &service) in state.services.iter().filter(|(data_id, _)| of(data_id)) {
+            state.answered[service] = None;
+            let subscribers = state.subscribers.iter_mut();
+            subscribers.for_each(|delivery| delivery[service].changed = None);
             let registration = registration(data_id, 1, service, self.version);
             registration.publish(request_id(service), &boxes, &mut frames);
         }
@@ -107,37 +107,37 @@ impl Scene {
 
     /// Waits until the latest change is acknowledged and has reached all subscribers.
     pub(super) fn await_delivery(&mut self) -> io::Result<()> {
-        self.wait(|watch| watch.is_answered() && watch.is_shown())
+        self.wait(|state| state.is_answered() && state.is_delivered())
     }
 
-    fn wait(&mut self, done: impl Fn(&Watch) -> bool) -> io::Result<()> {
-        let is_done = self
-            .clients
-            .poll_until(PATIENCE, &mut self.watch, |watch| {
-                !watch.faults.is_empty() || done(watch)
-            })?;
-        if let Some(fault) = self.watch.faults.pop() {
+    fn wait(&mut self, done: impl Fn(&ProbeState) -> bool) -> io::Result<()> {
+        let is_done = self.clients.poll_until(TIMEOUT, &mut self.state, |state| {
+            !state.faults.is_empty() || done(state)
+        })?;
+        if let Some(fault) = self.state.faults.pop() {
             return Err(io::Error::other(fault));
         }
         if is_done {
             return Ok(());
         }
-        let missing = self.watch.answered.iter().filter(|at| at.is_none()).count();
+        let missing = self.state.answered.iter().filter(|at| at.is_none()).count();
         Err(io::Error::other(format!(
-            "a change was not shown to everybody within {PATIENCE:?}; {missing} registrations are not answered"
+            "a change was not shown to everybody within {TIMEOUT:?}; {missing} registrations are not answered"
         )))
     }
 
     /// Returns when the latest change of a service was acknowledged.
-    pub(super) fn answered(&self, data_id: &str) -> Option<Instant> {
-        self.watch.answered[self.watch.services[data_id]]
+    pub(super) fn acknowledged_at(&self, data_id: &str) -> Option<Instant> {
+        self.state.answered[self.state.services[data_id]]
     }
 
     /// Returns when each subscriber received the latest change of a service.
-    pub(super) fn shown(&self, data_id: &str) -> Vec<Option<Instant>> {
-        let service = self.watch.services[data_id];
-        let subscribers = self.watch.subscribers.iter();
-        subscribers.map(|shown| shown[service].changed).collect()
+    pub(super) fn delivered_at(&self, data_id: &str) -> Vec<Option<Instant>> {
+        let service = self.state.services[data_id];
+        let subscribers = self.state.subscribers.iter();
+        subscribers
+            .map(|delivery| delivery[service].changed)
+            .collect()
     }
 }
 
@@ -153,14 +153,14 @@ fn request_id(service: usize) -> u32 {
     u32::try_from(service).expect("fewer than request ids")
 }
 
-impl Watch {
+impl ProbeState {
     fn is_answered(&self) -> bool {
         self.answered.iter().all(Option::is_some)
     }
 
-    fn is_shown(&self) -> bool {
+    fn is_delivered(&self) -> bool {
         let mut all = self.subscribers.iter().flatten();
-        all.all(|shown| shown.changed.is_some())
+        all.all(|delivery| delivery.changed.is_some())
     }
 
     fn on_push(&mut self, subscriber: usize, push: &ReceivedData<'_>) {
@@ -168,7 +168,7 @@ impl Watch {
         let Some(&service) = self.services.get(&*push.data_id) else {
             return self.faults.push(format!("a push of {}", push.data_id));
         };
-        let shown = &mut self.subscribers[subscriber][service];
+        let delivery = &mut self.subscribers[subscriber][service];
         let version = push.version.unwrap_or(0);
         let mut texts = push
             .data
@@ -177,27 +177,27 @@ impl Watch {
             .flatten();
         match texts.next() {
             // The service is published only in another data center.
-            None if version == DatumVersion::NOTHING_KNOWN.wire() => {}
+            None if version == DatumVersion::UNKNOWN.wire() => {}
             None => self
                 .faults
                 .push(format!("{} was shown empty", push.data_id)),
-            Some(_) if version < shown.version => {
-                let (from, data_id) = (shown.version, &push.data_id);
+            Some(_) if version < delivery.version => {
+                let (from, data_id) = (delivery.version, &push.data_id);
                 let fault = format!("{data_id} went back from version {from} to {version}");
                 self.faults.push(fault);
             }
             Some(text) => {
-                shown.version = version;
+                delivery.version = version;
                 if text.to_string_lossy() == self.text {
-                    shown.changed.get_or_insert(now);
+                    delivery.changed.get_or_insert(now);
                 }
             }
         }
     }
 }
 
-impl Hears for Watch {
-    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+impl FrameHandler for ProbeState {
+    fn on_frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         match frame.kind {
             FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
@@ -206,7 +206,7 @@ impl Hears for Watch {
                     Err(error) => self.faults.push(error.to_string()),
                 }
             }
-            FrameKind::Response { .. } if is_taken(frame) => {
+            FrameKind::Response { .. } if is_accepted(frame) => {
                 if connection == PUBLISHER {
                     self.answered[frame.request_id as usize] = Some(Instant::now());
                 }
@@ -215,7 +215,7 @@ impl Hears for Watch {
         }
     }
 
-    fn closed(&mut self, connection: usize) {
+    fn on_close(&mut self, connection: usize) {
         self.faults
             .push(format!("connection {connection} was ended"));
     }

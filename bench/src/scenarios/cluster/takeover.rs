@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::nodes::{self, Nodes};
 use super::paths::data_ids;
-use super::scene::Scene;
+use super::scene::ChangeProbe;
 use crate::harness::target::Target;
 use crate::report::{Report, median, ms};
 
@@ -18,47 +18,51 @@ pub(super) const TITLE: &str = "cluster: the owner of a third of the slots is ki
 /// Enough services that every node owns some.
 const SERVICES: usize = 96;
 /// The interval between leader checks on the surviving nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time limit for the election.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Kills the Raft leader or a follower, measures the failover and restarts the node.
 pub(super) fn run(
     nodes: &mut Nodes,
     round: usize,
-    leads: bool,
+    kills_leader: bool,
     report: &mut Report,
 ) -> io::Result<()> {
     let leader = nodes.leader()?;
-    let victim = if leads { leader } else { (leader + 1) % 3 };
+    let victim = if kills_leader {
+        leader
+    } else {
+        (leader + 1) % 3
+    };
     let others = [(victim + 1) % 3, (victim + 2) % 3];
     let addresses = others.map(|number| nodes.address(number));
-    let data_ids = data_ids(&format!("Takeover{round}{leads}"), SERVICES);
-    let mut scene = Scene::open(data_ids.clone(), addresses[0], &addresses)?;
+    let data_ids = data_ids(&format!("Takeover{round}{kills_leader}"), SERVICES);
+    let mut probe = ChangeProbe::open(data_ids.clone(), addresses[0], &addresses)?;
     let owners = nodes.owners(&data_ids)?;
     let is_owned = |data_id: &str| owners.get(data_id) == Some(&victim);
 
     let killed = Instant::now();
     nodes.kill(&[victim]);
     let left = others.map(|number| nodes.up(number).expect("it was not killed"));
-    let (shown, elected) = thread::scope(|scope| {
-        let elected = scope.spawn(|| leads.then(|| elected(&left)).transpose());
-        let shown = scene.change(is_owned).and_then(|()| scene.await_delivery());
-        (shown, elected.join().expect("it only asks"))
+    let (delivered, elected) = thread::scope(|scope| {
+        let elected = scope.spawn(|| kills_leader.then(|| await_election(&left)).transpose());
+        let delivered = probe.change(is_owned).and_then(|()| probe.await_delivery());
+        (delivered, elected.join().expect("it only asks"))
     });
-    shown?;
+    delivered?;
     let elected = elected?;
-    let first = |data_id: &String| scene.shown(data_id).into_iter().flatten().min();
+    let first = |data_id: &String| probe.delivered_at(data_id).into_iter().flatten().min();
     let owned = data_ids.iter().filter(|data_id| is_owned(data_id));
     let mut took: Vec<_> = owned.filter_map(first).map(|at| ms(at - killed)).collect();
     took.sort_by(f64::total_cmp);
 
-    nodes.execute(victim)?;
+    nodes.spawn(victim)?;
     let settled = nodes.settle()?;
     report.row(
         TITLE,
         json!({
-            "led": leads,
+            "led": kills_leader,
             "round": round + 1,
             "services": took.len(),
             "first_ms": took.first(),
@@ -72,13 +76,13 @@ pub(super) fn run(
 }
 
 /// Waits until one of the nodes is the leader and returns that time.
-fn elected(left: &[&Target]) -> io::Result<Instant> {
-    let end = Instant::now() + PATIENCE;
+fn await_election(left: &[&Target]) -> io::Result<Instant> {
+    let end = Instant::now() + TIMEOUT;
     while Instant::now() < end {
-        if left.iter().any(|node| nodes::leads(node)) {
+        if left.iter().any(|node| nodes::is_leader(node)) {
             return Ok(Instant::now());
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
-    Err(io::Error::other(format!("nobody leads after {PATIENCE:?}")))
+    Err(io::Error::other(format!("nobody leads after {TIMEOUT:?}")))
 }

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::Load;
+use super::FanoutLoad;
 use super::turns::OnFailure;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
-use crate::harness::options::Common;
+use crate::harness::options::CommonOptions;
 use crate::report::Report;
 
 /// All failures of a run.
@@ -17,48 +17,48 @@ pub(super) struct Failures(Vec<Failure>);
 #[derive(Debug)]
 pub(super) struct Failure {
     kind: Kind,
-    load: Load,
-    why: String,
+    load: FanoutLoad,
+    reason: String,
 }
 
 impl Failures {
     /// Returns the failure handler for a load. It records the failure of a third-party server and
     /// continues. Any other failure ends the run.
-    pub(super) fn at(&mut self, load: Load) -> Box<OnFailure<'_>> {
+    pub(super) fn handler_for(&mut self, load: FanoutLoad) -> Box<OnFailure<'_>> {
         Box::new(move |kind, error| {
             interrupt::check()?;
             if !kind.is_peer() {
                 return Err(error);
             }
             eprintln!("goes on without {}: {error}", kind.name());
-            let why = error.to_string();
-            self.0.push(Failure { kind, load, why });
+            let reason = error.to_string();
+            self.0.push(Failure { kind, load, reason });
             Ok(())
         })
     }
 
     /// Returns a server's failure under this load or a smaller one, if any.
-    pub(super) fn of(&self, kind: Kind, load: Load) -> Option<&Failure> {
+    pub(super) fn find(&self, kind: Kind, load: FanoutLoad) -> Option<&Failure> {
         let is_it = |failure: &&Failure| failure.kind == kind && failure.load.is_within(load);
         self.0.iter().find(is_it)
     }
 
     /// Returns the options without the servers that failed under this load or a smaller one.
-    pub(super) fn able(&self, common: &Common, load: Load) -> Common {
+    pub(super) fn without_failed(&self, common: &CommonOptions, load: FanoutLoad) -> CommonOptions {
         let others = common.vs.iter().copied();
-        Common {
+        CommonOptions {
             vs: others
-                .filter(|&kind| self.of(kind, load).is_none())
+                .filter(|&kind| self.find(kind, load).is_none())
                 .collect(),
             ..common.clone()
         }
     }
 
     /// Reports the servers that have no results for this load.
-    pub(super) fn tell(&self, common: &Common, load: Load, report: &mut Report) {
-        for failure in common.vs.iter().filter_map(|&kind| self.of(kind, load)) {
-            let why = if load.is_within(failure.load) {
-                failure.why.clone()
+    pub(super) fn write_rows(&self, common: &CommonOptions, load: FanoutLoad, report: &mut Report) {
+        for failure in common.vs.iter().filter_map(|&kind| self.find(kind, load)) {
+            let reason = if load.is_within(failure.load) {
+                failure.reason.clone()
             } else {
                 format!("not tried: it failed with {}", failure.load)
             };
@@ -68,7 +68,7 @@ impl Failures {
                     "subscribers": load.subscribers,
                     "bytes": load.payload,
                     "server": failure.kind.name(),
-                    "why": why,
+                    "why": reason,
                 }),
             );
         }
@@ -79,24 +79,25 @@ impl Failures {
 mod tests {
     use std::io;
 
-    use super::super::Length;
+    use super::super::RoundLength;
     use super::*;
 
-    fn load(subscribers: usize, payload: usize) -> Load {
-        Load {
+    fn load(subscribers: usize, payload: usize) -> FanoutLoad {
+        FanoutLoad {
             subscribers,
             payload,
-            length: Length::exactly(1),
+            length: RoundLength::exactly(1),
         }
     }
 
     #[test]
-    fn a_server_that_failed_is_spared_what_is_no_smaller() {
+    fn a_failed_server_skips_equal_and_larger_loads() {
         let mut failures = Failures::default();
 
-        failures.at(load(100, 1_000))(Kind::Redis, io::Error::other("full")).expect("it goes on");
+        failures.handler_for(load(100, 1_000))(Kind::Redis, io::Error::other("full"))
+            .expect("it goes on");
 
-        let fails = |kind, load| failures.of(kind, load).is_some();
+        let fails = |kind, load| failures.find(kind, load).is_some();
         assert!(fails(Kind::Redis, load(100, 1_000)));
         assert!(fails(Kind::Redis, load(200, 1_000)));
         assert!(!fails(Kind::Redis, load(200, 500)));
@@ -105,10 +106,11 @@ mod tests {
     }
 
     #[test]
-    fn a_server_of_ours_must_not_fail() {
+    fn a_rollcall_failure_ends_the_run() {
         let mut failures = Failures::default();
 
-        let ended = failures.at(load(1, 1))(Kind::Rollcall, io::Error::other("a push was lost"));
+        let ended =
+            failures.handler_for(load(1, 1))(Kind::Rollcall, io::Error::other("a push was lost"));
 
         assert_eq!(
             ended.map_err(|error| error.to_string()),

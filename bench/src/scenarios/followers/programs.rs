@@ -16,18 +16,18 @@ use crate::harness::meter::{Meter, Window};
 use crate::harness::target::Target;
 use crate::harness::wire;
 use crate::report::{Report, median, ms, rounded};
-use crate::scenarios::fanout::{Load, Round};
+use crate::scenarios::fanout::{FanoutLoad, FanoutRound};
 
 const SERVICE: &str = "com.example.Fanout";
 /// The time limit for a change.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runtime yields, plus one per subscriber, after which all clients have sent their
 /// acknowledgement.
-const TURNS_TO_SETTLE: usize = 500;
+const YIELDS_TO_SETTLE: usize = 500;
 
 /// A publisher and its subscribers, on one thread.
-pub(super) struct Programs {
+pub(super) struct RustClients {
     target: Target,
     runtime: Runtime,
     publisher: Publisher,
@@ -39,9 +39,9 @@ pub(super) struct Programs {
     rounds: Vec<(f64, Window)>,
 }
 
-impl Programs {
+impl RustClients {
     /// Connects the clients, each with its own connection.
-    pub(super) fn come(target: Target, count: usize) -> io::Result<Self> {
+    pub(super) fn connect(target: Target, count: usize) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let server = target.address.socket.to_string();
         let (publisher, subscribers) = runtime.block_on(async {
@@ -53,7 +53,7 @@ impl Programs {
             for _ in 0..count {
                 let subscriber = connect().and_then(|client| client.subscribe(SERVICE));
                 let mut subscriber = subscriber.map_err(io::Error::other)?;
-                timeout(PATIENCE, subscriber.next()).await?;
+                timeout(TIMEOUT, subscriber.next()).await?;
                 subscribers.push(subscriber);
             }
             Ok::<_, io::Error>((publisher, subscribers))
@@ -70,7 +70,7 @@ impl Programs {
     }
 
     /// Measures one round with as many changes as the raw clients get.
-    pub(super) fn round(&mut self, load: &Load) -> io::Result<()> {
+    pub(super) fn round(&mut self, load: &FanoutLoad) -> io::Result<()> {
         // Warm up the caches and wake the CPU.
         self.change(load.payload)?;
         let meter = Meter::start(&self.target);
@@ -91,7 +91,7 @@ impl Programs {
             ..
         } = self;
         publisher.announce([&text]).map_err(io::Error::other)?;
-        let told = async {
+        let delivered = async {
             for subscriber in subscribers {
                 while let Some(change) = subscriber.next().await
                     && !change.came.iter().any(|it| **it == *text)
@@ -99,36 +99,36 @@ impl Programs {
             }
         };
         self.runtime
-            .block_on(async { timeout(PATIENCE, told).await })?;
-        let whole = published_at.elapsed();
+            .block_on(async { timeout(TIMEOUT, delivered).await })?;
+        let latency = published_at.elapsed();
         self.settle()?;
-        Ok(whole)
+        Ok(latency)
     }
 
     fn settle(&mut self) -> io::Result<()> {
         // Clients send their acknowledgements after all subscribers are notified.
         self.runtime.block_on(async {
-            for _ in 0..TURNS_TO_SETTLE + self.subscribers.len() {
+            for _ in 0..YIELDS_TO_SETTLE + self.subscribers.len() {
                 yield_now().await;
             }
         });
         let mut ping = Vec::new();
         wire::heartbeat(0, &mut ping);
         self.pings.write_all(&ping)?;
-        let (mut answer, mut piece) = (Vec::new(), [0; 256]);
-        while first_frame(&answer)?.is_none() {
-            let len = self.pings.read(&mut piece)?;
+        let (mut response, mut buffer) = (Vec::new(), [0; 256]);
+        while first_frame(&response)?.is_none() {
+            let len = self.pings.read(&mut buffer)?;
             if len == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            answer.extend_from_slice(&piece[..len]);
+            response.extend_from_slice(&buffer[..len]);
         }
         Ok(())
     }
 
     /// Reports both kinds of client and their ratio. The clients are what is measured here, so a
     /// client bottleneck is not a doubt.
-    pub(super) fn tell(&self, raw: &[&Round], title: &str, report: &mut Report) {
+    pub(super) fn write_row(&self, raw: &[&FanoutRound], title: &str, report: &mut Report) {
         let pairs = self.rounds.iter().zip(raw);
         let ratios = pairs.map(|((p50_ms, _), raw)| p50_ms / raw.p50_ms());
         let windows: Vec<_> = self.rounds.iter().map(|(_, window)| *window).collect();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rollcall_core::protocol::sofa::Boxes;
 
 use crate::harness::clients::Clients;
-use crate::harness::crowd::Crowd;
+use crate::harness::crowd::PassiveClients;
 use crate::harness::host;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
@@ -27,11 +27,11 @@ const SOCKETS_MAX: usize = 16_000;
 /// File descriptors reserved for the clients that measure the loaded server.
 const SPARE_DESCRIPTORS: usize = 2_500;
 /// Registrations that a socket sends before it waits for the responses.
-const AT_ONCE: usize = 20;
+const BATCH: usize = 20;
 /// One in this many sockets and services is registered first, so that one-time allocations are not
 /// attributed to the others.
-const BY_FIRST: usize = 5;
-const PING_EVERY: Duration = Duration::from_secs(30);
+const FIRST_STEP_DIVISOR: usize = 5;
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A step of filling the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(super) struct Population {
     services: usize,
     clients: Clients,
     connected: usize,
-    crowd: Crowd,
+    passive: PassiveClients,
     pinged: Instant,
 }
 
@@ -94,14 +94,14 @@ impl Population {
             .saturating_sub(SPARE_DESCRIPTORS)
             .min(SOCKETS_MAX);
         // Round to whole applications, in the first step too.
-        let lot = BY_FIRST * SUBSCRIBERS;
+        let lot = FIRST_STEP_DIVISOR * SUBSCRIBERS;
         Ok(Self {
             part,
             sockets: ((CONNECTIONS / part).min(most) / lot).max(1) * lot,
             services: SERVICES / part,
             clients: Clients::new()?,
             connected: 0,
-            crowd: Crowd::default(),
+            passive: PassiveClients::default(),
             pinged: Instant::now(),
         })
     }
@@ -111,22 +111,22 @@ impl Population {
     }
 
     /// Runs a step and returns the number of items added. Calls `sample` periodically.
-    pub(super) fn take(
+    pub(super) fn run_step(
         &mut self,
         step: Step,
         target: &Target,
-        look: impl FnMut(),
+        sample: impl FnMut(),
     ) -> io::Result<usize> {
-        let (all, first) = (self.services, self.services / BY_FIRST);
+        let (all, first) = (self.services, self.services / FIRST_STEP_DIVISOR);
         match step {
             Step::First => {
-                self.connect(target, self.sockets / BY_FIRST)?;
-                self.register(step, 0..first, 0..1, look)
+                self.connect(target, self.sockets / FIRST_STEP_DIVISOR)?;
+                self.register(step, 0..first, 0..1, sample)
             }
             Step::Connection => self.connect(target, self.sockets - self.connected),
-            Step::Service => self.register(step, first..all, 0..1, look),
-            Step::Publisher => self.register(step, 0..all, 1..PUBLISHERS, look),
-            Step::Subscription => self.register(step, 0..all, 0..SUBSCRIBERS, look),
+            Step::Service => self.register(step, first..all, 0..1, sample),
+            Step::Publisher => self.register(step, 0..all, 1..PUBLISHERS, sample),
+            Step::Subscription => self.register(step, 0..all, 0..SUBSCRIBERS, sample),
         }
     }
 
@@ -143,37 +143,37 @@ impl Population {
         step: Step,
         services: Range<usize>,
         instances: Range<usize>,
-        mut look: impl FnMut(),
+        mut sample: impl FnMut(),
     ) -> io::Result<usize> {
-        let listens = step == Step::Subscription;
-        let size = if listens { SUBSCRIBERS } else { PUBLISHERS };
+        let subscribes = step == Step::Subscription;
+        let size = if subscribes { SUBSCRIBERS } else { PUBLISHERS };
         let apps = self.sockets / size;
         let progress = Progress::new(format!("box, 1/{}: {}", self.part, step.name()), apps);
         for app in 0..apps {
             let own = app * self.services / apps..(app + 1) * self.services / apps;
             let own: Vec<_> = own.filter(|it| services.contains(it)).collect();
-            for some in own.chunks(AT_ONCE) {
+            for some in own.chunks(BATCH) {
                 let sockets = app * size + instances.start..app * size + instances.end;
-                let pushes = if listens { some.len() } else { 0 };
-                self.crowd
+                let pushes = if subscribes { some.len() } else { 0 };
+                self.passive
                     .register(&mut self.clients, sockets, pushes, |socket, out| {
-                        write(listens, socket, some, out)
+                        write(subscribes, socket, some, out)
                     })?;
-                if self.pinged.elapsed() >= PING_EVERY {
+                if self.pinged.elapsed() >= PING_INTERVAL {
                     self.ping()?;
                 }
             }
-            look();
+            sample();
             progress.step();
         }
         Ok(services.len() * instances.len())
     }
 
     /// Leaves the server idle for `length`, so that it can do background work.
-    pub(super) fn rest(&mut self, length: Duration) -> io::Result<()> {
+    pub(super) fn idle(&mut self, length: Duration) -> io::Result<()> {
         let until = Instant::now() + length;
         self.clients
-            .poll_until(length, &mut self.crowd, |_| Instant::now() >= until)?;
+            .poll_until(length, &mut self.passive, |_| Instant::now() >= until)?;
         Ok(())
     }
 
@@ -183,13 +183,15 @@ impl Population {
         let mut ping = Vec::new();
         wire::heartbeat(0, &mut ping);
         for first in (0..self.connected).step_by(SUBSCRIBERS) {
-            let answered = self.crowd.heartbeats + SUBSCRIBERS;
+            let answered = self.passive.heartbeats + SUBSCRIBERS;
             for socket in first..first + SUBSCRIBERS {
                 self.clients.send(socket, &ping)?;
             }
             if !self
                 .clients
-                .poll_until(PING_EVERY, &mut self.crowd, |it| it.heartbeats >= answered)?
+                .poll_until(PING_INTERVAL, &mut self.passive, |it| {
+                    it.heartbeats >= answered
+                })?
             {
                 return Err(io::Error::other("heartbeats were not answered"));
             }
@@ -199,22 +201,22 @@ impl Population {
 
     /// Describes the server's misbehavior, if any.
     pub(super) fn problem(&self) -> Option<String> {
-        self.crowd.problem()
+        self.passive.problem()
     }
 }
 
 /// Appends a socket's registrations for `services` and returns the number of frames.
-fn write(listens: bool, socket: usize, services: &[usize], out: &mut Vec<u8>) -> usize {
+fn write(subscribes: bool, socket: usize, services: &[usize], out: &mut Vec<u8>) -> usize {
     let text = wire::text(socket as u64, TEXT_BYTES);
     let boxes: Boxes = [text.as_str()].into_iter().collect();
     for (request_id, service) in (1..).zip(services) {
         let number = socket * SERVICES + service;
         let registration = Registration {
             data_id: format!("com.example.Service{service}:1.0@DEFAULT"),
-            register_id: wire::register_id(listens.into(), number),
+            register_id: wire::register_id(subscribes.into(), number),
             version: 1,
         };
-        if listens {
+        if subscribes {
             registration.subscribe(request_id, out);
         } else {
             registration.publish(request_id, &boxes, out);

@@ -11,14 +11,14 @@ use serde_json::json;
 
 use crate::args::Journal;
 use crate::harness::clients::Clients;
-use crate::harness::crowd::Crowd;
-use crate::harness::host::Seats;
-use crate::harness::options::Common;
+use crate::harness::crowd::PassiveClients;
+use crate::harness::host::CpuLayout;
+use crate::harness::options::CommonOptions;
 use crate::harness::progress::Progress;
-use crate::harness::target::{Start, Target};
+use crate::harness::target::{Startup, Target};
 use crate::harness::wire::{self, Registration};
 use crate::report::goal::{at_least, at_most};
-use crate::report::{Report, median, ms, rounded, shown};
+use crate::report::{Report, format_number, median, ms, rounded};
 
 /// Publishers per connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;
@@ -30,38 +30,38 @@ const TEXT_LEN: usize = 200;
 const TITLE: &str = "journal: ready again after a kill";
 
 pub(super) fn run(
-    common: &Common,
+    common: &CommonOptions,
     options: &Journal,
-    seats: Seats,
+    layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
     let progress = Progress::new("journal, a kill", common.rounds + 1);
     progress.begin(format_args!("{} publishers come", options.publishers));
-    let mut target = Target::start(common.spawn, seats, common.cores)?;
+    let mut target = Target::start(common.spawn, layout, common.cores)?;
     let mut clients = Clients::new()?;
     publish(&target, &mut clients, options.publishers)?;
     super::wait_for_writes(&target)?;
     progress.step();
     for round in 0..common.rounds {
         progress.begin(format_args!("kill {}", round + 1));
-        let start = target.crash(seats, common.cores)?;
-        tell(&target, &start, options, round, report)?;
+        let start = target.crash(layout, common.cores)?;
+        write_rows(&target, &start, options, round, report)?;
         progress.step();
     }
     drop(progress);
     let ready = ready_ms(report).unwrap_or_default();
     report.headline(
-        format!("{} ms", shown(ready)),
+        format!("{} ms", format_number(ready)),
         format!(
             "from exec until ready, with {} publishers of a server that was killed",
-            shown(options.publishers as f64)
+            format_number(options.publishers as f64)
         ),
         String::new(),
     );
     Ok(())
 }
 
-pub(super) fn judge(report: &mut Report) {
+pub(super) fn evaluate_goals(report: &mut Report) {
     let replayed = report.figures(TITLE, &[], "replayed_per_second");
     let replayed = (!replayed.is_empty()).then(|| median(replayed) / 1e3);
     let measure = "replay, publishers per second and core, 200 B each";
@@ -77,10 +77,10 @@ fn ready_ms(report: &Report) -> Option<f64> {
 }
 
 fn publish(target: &Target, clients: &mut Clients, publishers: usize) -> io::Result<()> {
-    let mut crowd = Crowd::default();
+    let mut passive = PassiveClients::default();
     let count = publishers.div_ceil(PUBLISHERS_PER_CONNECTION);
     let connections = clients.connect(target.address, count)?;
-    crowd.register(clients, connections, 0, |connection, out| {
+    passive.register(clients, connections, 0, |connection, out| {
         let from = connection * PUBLISHERS_PER_CONNECTION;
         let to = publishers.min(from + PUBLISHERS_PER_CONNECTION);
         for number in from..to {
@@ -96,14 +96,14 @@ fn publish(target: &Target, clients: &mut Clients, publishers: usize) -> io::Res
         }
         to - from
     })?;
-    crowd
+    passive
         .problem()
         .map_or(Ok(()), |problem| Err(io::Error::other(problem)))
 }
 
-fn tell(
+fn write_rows(
     target: &Target,
-    start: &Start,
+    start: &Startup,
     options: &Journal,
     round: usize,
     report: &mut Report,

@@ -7,15 +7,15 @@ use crate::limits::{LINK_RETRY_MAX, LINK_RETRY_MIN};
 /// The delays between connection attempts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backoff {
-    tries: u32,
+    attempts: u32,
 }
 
 impl Backoff {
     /// Returns the next delay: between half and all of a time that doubles with each attempt.
     /// `random` may be any number.
-    pub fn pause(&mut self, random: u64) -> Duration {
-        let doubled = LINK_RETRY_MIN * 2_u32.saturating_pow(self.tries.min(16));
-        self.tries = self.tries.saturating_add(1);
+    pub fn next_delay(&mut self, random: u64) -> Duration {
+        let doubled = LINK_RETRY_MIN * 2_u32.saturating_pow(self.attempts.min(16));
+        self.attempts = self.attempts.saturating_add(1);
         let longest = doubled.min(LINK_RETRY_MAX);
         let half = longest / 2;
         let jitter = random % u64::try_from(half.as_nanos()).unwrap_or(u64::MAX).max(1);
@@ -24,7 +24,7 @@ impl Backoff {
 
     /// Resets the delay to the minimum after a successful connection.
     pub fn reset(&mut self) {
-        self.tries = 0;
+        self.attempts = 0;
     }
 }
 
@@ -33,20 +33,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_up_to_a_bound_differ_and_begin_anew() {
+    fn delays_grow_to_a_limit_have_jitter_and_reset() {
         let mut backoff = Backoff::default();
-        let pauses: Vec<_> = (0..40).map(|_| backoff.pause(u64::MAX)).collect();
+        let delays: Vec<_> = (0..40).map(|_| backoff.next_delay(u64::MAX)).collect();
 
         assert!(
-            pauses
+            delays
                 .iter()
-                .all(|pause| (LINK_RETRY_MIN..=LINK_RETRY_MAX).contains(pause))
+                .all(|delay| (LINK_RETRY_MIN..=LINK_RETRY_MAX).contains(delay))
         );
-        assert!(pauses[9] >= LINK_RETRY_MAX / 2);
+        assert!(delays[9] >= LINK_RETRY_MAX / 2);
         let [mut one, mut other] = [backoff; 2];
-        assert_ne!(one.pause(1), other.pause(1_000_000_000));
+        assert_ne!(one.next_delay(1), other.next_delay(1_000_000_000));
 
         backoff.reset();
-        assert_eq!(backoff.pause(0), LINK_RETRY_MIN);
+        assert_eq!(backoff.next_delay(0), LINK_RETRY_MIN);
     }
 }

@@ -13,17 +13,17 @@
 //! All numbers are little-endian.
 
 /// The size of the frame header.
-pub const HEAD_BYTES: usize = 20;
+pub const HEADER_BYTES: usize = 20;
 
 /// A frame, borrowed from the buffer it was received in, or about to be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Frame<'a> {
+pub struct LinkFrame<'a> {
     /// The negotiated protocol version, or the handshake format during the handshake.
     pub version: u8,
     /// The frame type.
-    pub kind: Kind,
+    pub kind: LinkFrameKind,
     /// Selects the receiver's handler.
-    pub topic: Topic,
+    pub topic: LinkTopic,
     /// Pairs a reply with its request. Each side numbers its own requests.
     pub number: u64,
     /// The payload.
@@ -32,12 +32,12 @@ pub struct Frame<'a> {
 
 /// Selects the receiver's handler for a request or a notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Topic(pub u16);
+pub struct LinkTopic(pub u16);
 
 /// The type of a link frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub enum LinkFrameKind {
     /// The dialer's identity and nonce.
     Hello = 1,
     /// The dialed node's nonce.
@@ -51,7 +51,7 @@ pub enum Kind {
     /// One side refuses the link.
     Refusal = 6,
     /// A heartbeat.
-    Alive = 7,
+    Heartbeat = 7,
     /// Continues the dialer's message stream on its newest link. `number` distinguishes that link
     /// from earlier ones.
     Stream = 8,
@@ -65,7 +65,7 @@ pub enum Kind {
     Notice = 12,
 }
 
-impl Kind {
+impl LinkFrameKind {
     /// Returns the name used in error messages.
     fn name(self) -> &'static str {
         match self {
@@ -75,7 +75,7 @@ impl Kind {
             Self::Welcome => "welcome",
             Self::Confirm => "confirm",
             Self::Refusal => "refusal",
-            Self::Alive => "alive",
+            Self::Heartbeat => "alive",
             Self::Stream => "stream",
             Self::Request => "request",
             Self::Reply => "reply",
@@ -84,7 +84,7 @@ impl Kind {
         }
     }
 
-    fn of(byte: u8) -> Option<Self> {
+    fn from_byte(byte: u8) -> Option<Self> {
         let kinds = [
             Self::Hello,
             Self::Challenge,
@@ -92,7 +92,7 @@ impl Kind {
             Self::Welcome,
             Self::Confirm,
             Self::Refusal,
-            Self::Alive,
+            Self::Heartbeat,
             Self::Stream,
             Self::Request,
             Self::Reply,
@@ -105,7 +105,7 @@ impl Kind {
 
 /// Why received bytes are not a valid frame. The connection is unusable afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FrameError {
+pub enum LinkFrameError {
     /// The body exceeds the limit.
     #[error("frame of {bytes} bytes: limit is {max}")]
     TooLong {
@@ -122,19 +122,19 @@ pub enum FrameError {
     UnknownKind(u8),
     /// The frame type is not valid at this point.
     #[error("unexpected {} frame", .0.name())]
-    Unexpected(Kind),
+    Unexpected(LinkFrameKind),
     /// The body is malformed for its frame type.
     #[error("malformed {} frame", .0.name())]
-    Body(Kind),
+    Body(LinkFrameKind),
 }
 
-impl Frame<'_> {
+impl LinkFrame<'_> {
     /// Creates a frame without a topic, number or body.
-    pub fn bare(version: u8, kind: Kind) -> Self {
+    pub fn bare(version: u8, kind: LinkFrameKind) -> Self {
         Self {
             version,
             kind,
-            topic: Topic::default(),
+            topic: LinkTopic::default(),
             number: 0,
             body: &[],
         }
@@ -146,7 +146,7 @@ impl Frame<'_> {
     /// If the body is longer than 4 GiB. Senders check the limit first.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let begin = out.len();
-        out.extend_from_slice(&[0; HEAD_BYTES]);
+        out.extend_from_slice(&[0; HEADER_BYTES]);
         out.extend_from_slice(self.body);
         self.seal(&mut out[begin..]);
     }
@@ -157,24 +157,27 @@ impl Frame<'_> {
     /// # Panics
     /// As [`Self::encode`] does.
     pub fn seal(&self, bytes: &mut [u8]) {
-        let (head, body) = bytes
-            .split_first_chunk_mut::<HEAD_BYTES>()
+        let (header, body) = bytes
+            .split_first_chunk_mut::<HEADER_BYTES>()
             .expect("whoever wrote the body left room for the head");
         let length = u32::try_from(body.len()).expect("a frame is shorter than 4 GiB");
-        head[..4].copy_from_slice(&length.to_le_bytes());
-        head[8] = self.version;
-        head[9] = self.kind as u8;
-        head[10..12].copy_from_slice(&self.topic.0.to_le_bytes());
-        head[12..].copy_from_slice(&self.number.to_le_bytes());
-        let checksum = checksum(head, body);
-        head[4..8].copy_from_slice(&checksum.to_le_bytes());
+        header[..4].copy_from_slice(&length.to_le_bytes());
+        header[8] = self.version;
+        header[9] = self.kind as u8;
+        header[10..12].copy_from_slice(&self.topic.0.to_le_bytes());
+        header[12..].copy_from_slice(&self.number.to_le_bytes());
+        let checksum = checksum(header, body);
+        header[4..8].copy_from_slice(&checksum.to_le_bytes());
     }
 }
 
 /// Decodes the first frame of `bytes`, and returns it with its length. Returns `None` while the
 /// frame is incomplete.
-pub fn decode(bytes: &[u8], body_max: usize) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
-    let Some((head, behind)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
+pub fn decode(
+    bytes: &[u8],
+    body_max: usize,
+) -> Result<Option<(LinkFrame<'_>, usize)>, LinkFrameError> {
+    let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Ok(None);
     };
     let [
@@ -191,34 +194,34 @@ pub fn decode(bytes: &[u8], body_max: usize) -> Result<Option<(Frame<'_>, usize)
         t0,
         t1,
         number @ ..,
-    ] = *head;
+    ] = *header;
     let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
     if length > body_max {
-        return Err(FrameError::TooLong {
+        return Err(LinkFrameError::TooLong {
             bytes: length,
             max: body_max,
         });
     }
-    let Some(body) = behind.get(..length) else {
+    let Some(body) = rest.get(..length) else {
         return Ok(None);
     };
-    if checksum(head, body) != u32::from_le_bytes([c0, c1, c2, c3]) {
-        return Err(FrameError::Checksum);
+    if checksum(header, body) != u32::from_le_bytes([c0, c1, c2, c3]) {
+        return Err(LinkFrameError::Checksum);
     }
-    let frame = Frame {
+    let frame = LinkFrame {
         version,
-        kind: Kind::of(kind).ok_or(FrameError::UnknownKind(kind))?,
-        topic: Topic(u16::from_le_bytes([t0, t1])),
+        kind: LinkFrameKind::from_byte(kind).ok_or(LinkFrameError::UnknownKind(kind))?,
+        topic: LinkTopic(u16::from_le_bytes([t0, t1])),
         number: u64::from_le_bytes(number),
         body,
     };
-    Ok(Some((frame, HEAD_BYTES + length)))
+    Ok(Some((frame, HEADER_BYTES + length)))
 }
 
-fn checksum(head: &[u8; HEAD_BYTES], body: &[u8]) -> u32 {
+fn checksum(header: &[u8; HEADER_BYTES], body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&head[..4]);
-    hasher.update(&head[8..]);
+    hasher.update(&header[..4]);
+    hasher.update(&header[8..]);
     hasher.update(body);
     hasher.finalize()
 }
@@ -230,17 +233,17 @@ mod tests {
 
     const MAX: usize = limits::LINK_FRAME_BYTES_MAX;
 
-    fn request() -> Frame<'static> {
-        Frame {
+    fn request() -> LinkFrame<'static> {
+        LinkFrame {
             version: 1,
-            kind: Kind::Request,
-            topic: Topic(0x0203),
+            kind: LinkFrameKind::Request,
+            topic: LinkTopic(0x0203),
             number: 0x0a0b_0c0d_0e0f_1011,
             body: b"who is there",
         }
     }
 
-    fn bytes(frame: Frame<'_>) -> Vec<u8> {
+    fn bytes(frame: LinkFrame<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         frame.encode(&mut out);
         out
@@ -250,11 +253,17 @@ mod tests {
     fn round_trip() {
         let mut bytes = bytes(request());
         let length = bytes.len();
-        Frame::bare(1, Kind::Alive).encode(&mut bytes);
+        LinkFrame::bare(1, LinkFrameKind::Heartbeat).encode(&mut bytes);
 
         assert_eq!(decode(&bytes, MAX), Ok(Some((request(), length))));
         let second = decode(&bytes[length..], MAX);
-        assert_eq!(second, Ok(Some((Frame::bare(1, Kind::Alive), HEAD_BYTES))));
+        assert_eq!(
+            second,
+            Ok(Some((
+                LinkFrame::bare(1, LinkFrameKind::Heartbeat),
+                HEADER_BYTES
+            )))
+        );
     }
 
     #[test]
@@ -284,34 +293,34 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            let taken = decode(&flipped, MAX);
+            let decoded = decode(&flipped, MAX);
             let is_length = bit < 32;
             assert!(
-                taken.is_err() || is_length && taken == Ok(None),
-                "bit {bit}: {taken:?}"
+                decoded.is_err() || is_length && decoded == Ok(None),
+                "bit {bit}: {decoded:?}"
             );
         }
     }
 
     #[test]
-    fn a_length_is_judged_before_a_byte_of_the_body_is_there() {
-        let mut head = bytes(request())[..HEAD_BYTES].to_vec();
-        head[..4].copy_from_slice(&u32::MAX.to_le_bytes());
+    fn the_length_is_checked_before_the_body_arrives() {
+        let mut header = bytes(request())[..HEADER_BYTES].to_vec();
+        header[..4].copy_from_slice(&u32::MAX.to_le_bytes());
 
-        let refused = decode(&head, MAX).expect_err("too long");
+        let refused = decode(&header, MAX).expect_err("too long");
 
-        let said = format!("frame of 4294967295 bytes: limit is {MAX}");
-        assert_eq!(refused.to_string(), said);
+        let message = format!("frame of 4294967295 bytes: limit is {MAX}");
+        assert_eq!(refused.to_string(), message);
     }
 
     #[test]
-    fn a_kind_that_nobody_knows_is_an_error() {
-        let mut bytes = bytes(Frame::bare(1, Kind::Alive));
+    fn an_unknown_kind_is_an_error() {
+        let mut bytes = bytes(LinkFrame::bare(1, LinkFrameKind::Heartbeat));
         bytes[9] = 200;
-        let head = bytes.first_chunk().expect("a head");
-        let sum = checksum(head, &[]);
+        let header = bytes.first_chunk().expect("a head");
+        let sum = checksum(header, &[]);
         bytes[4..8].copy_from_slice(&sum.to_le_bytes());
 
-        assert_eq!(decode(&bytes, MAX), Err(FrameError::UnknownKind(200)));
+        assert_eq!(decode(&bytes, MAX), Err(LinkFrameError::UnknownKind(200)));
     }
 }

@@ -12,11 +12,11 @@
 //! replayed or altered messages fail. A peer without the secret learns only the category of the
 //! refusal. Nodes without a secret send no proofs, and a node with a secret refuses them.
 
-use super::frame::{Frame, FrameError, Kind, Topic, decode};
-use super::hello::{Hello, Meant};
-use super::refusal::{Reason, Refusal, SecretFault};
+use super::frame::{LinkFrame, LinkFrameError, LinkFrameKind, LinkTopic, decode};
+use super::hello::{DialTarget, Hello};
+use super::refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch};
 use super::secret::{PROOF_BYTES, Secret};
-use crate::limits::{LINK_CLOCKS_APART_MAX, LINK_CLOCKS_APART_TOLD, LINK_HELLO_BYTES_MAX};
+use crate::limits::{LINK_CLOCK_SKEW_MAX, LINK_CLOCK_SKEW_WARN, LINK_HELLO_BYTES_MAX};
 
 /// A random value that makes each handshake unique. It is never reused.
 pub type Nonce = [u8; 32];
@@ -24,7 +24,7 @@ pub type Nonce = [u8; 32];
 /// The first bytes of a hello: `RLCLINK` and a byte that is invalid in text.
 const MAGIC: [u8; 8] = *b"RLCLINK\x97";
 /// The version of the handshake format. Later frames carry the negotiated protocol version.
-const FORM: u8 = 1;
+const HANDSHAKE_VERSION: u8 = 1;
 
 const DIALLER: &str = "rollcall link: dialler";
 const DIALLED: &str = "rollcall link: dialled";
@@ -44,7 +44,7 @@ pub struct Peer {
 
 /// The result of feeding bytes to a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
+pub struct HandshakeProgress {
     /// The number of bytes consumed. The remaining bytes belong to the link.
     pub used: usize,
     /// The peer, once the handshake is complete.
@@ -53,70 +53,70 @@ pub struct Progress {
 
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failed {
+pub enum HandshakeError {
     /// This node refused the peer.
     #[error("refused: {0}")]
-    Refused(Refusal),
+    Refused(LinkRefusal),
     /// The peer refused this node.
     #[error("refused by the peer: {0}")]
-    RefusedByPeer(Reason),
+    RefusedByPeer(LinkRefusalReason),
 }
 
-impl From<Refusal> for Failed {
-    fn from(refusal: Refusal) -> Self {
+impl From<LinkRefusal> for HandshakeError {
+    fn from(refusal: LinkRefusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<FrameError> for Failed {
-    fn from(error: FrameError) -> Self {
-        Self::Refused(Refusal::Rubbish(error))
+impl From<LinkFrameError> for HandshakeError {
+    fn from(error: LinkFrameError) -> Self {
+        Self::Refused(LinkRefusal::Protocol(error))
     }
 }
 
 /// One side of a handshake.
 #[derive(Debug)]
 pub struct Handshake {
-    mine: Hello,
+    hello: Hello,
     secret: Option<Secret>,
     nonce: Nonce,
     /// The messages of both sides so far.
-    said: Vec<Vec<u8>>,
-    awaits: Awaits,
+    transcript: Vec<Vec<u8>>,
+    awaiting: HandshakeState,
 }
 
 #[derive(Debug)]
-enum Awaits {
+enum HandshakeState {
     Hello,
     Challenge,
     Proof(Box<Hello>),
     Welcome,
     Confirm(Box<Peer>),
-    Nothing,
+    Finished,
 }
 
 impl Handshake {
     /// Starts a handshake as the dialer, and appends the first frame to `out`.
     pub fn dial(mine: Hello, secret: Option<Secret>, nonce: Nonce, out: &mut Vec<u8>) -> Self {
-        let mut handshake = Self::new(mine, secret, nonce, Awaits::Challenge);
-        let hello = [&MAGIC[..], &nonce, &handshake.mine.encode()].concat();
-        handshake.say(Kind::Hello, hello, out);
+        let mut handshake = Self::new(mine, secret, nonce, HandshakeState::Challenge);
+        let hello = [&MAGIC[..], &nonce, &handshake.hello.encode()].concat();
+        handshake.send(LinkFrameKind::Hello, hello, out);
         handshake
     }
 
     /// Starts a handshake as the dialed node. The target and purpose of its hello are filled in
     /// from the dialer's.
-    pub fn answer(mine: Hello, secret: Option<Secret>, nonce: Nonce) -> Self {
-        Self::new(mine, secret, nonce, Awaits::Hello)
+    pub fn accept(mine: Hello, secret: Option<Secret>, nonce: Nonce) -> Self {
+        Self::new(mine, secret, nonce, HandshakeState::Hello)
     }
 
-    fn new(mine: Hello, secret: Option<Secret>, nonce: Nonce, awaits: Awaits) -> Self {
+    fn new(hello: Hello, secret: Option<Secret>, nonce: Nonce, awaiting: HandshakeState) -> Self {
         Self {
-            mine,
+            hello,
             secret,
             nonce,
-            said: Vec::new(),
-            awaits,
+            transcript: Vec::new(),
+            awaiting,
         }
     }
 
@@ -127,67 +127,75 @@ impl Handshake {
         wall_ms: u64,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<Progress, Failed> {
+    ) -> Result<HandshakeProgress, HandshakeError> {
         let mut used = 0;
         let mut peer = None;
         while peer.is_none()
             && let Some((frame, length)) = decode(&bytes[used..], LINK_HELLO_BYTES_MAX)?
         {
             used += length;
-            let taken = self.take(wall_ms, frame, out);
-            peer = taken.inspect_err(|failed| refuse(failed, out))?;
+            let result = self.on_frame(wall_ms, frame, out);
+            peer = result.inspect_err(|error| refuse(error, out))?;
         }
-        Ok(Progress { used, peer })
+        Ok(HandshakeProgress { used, peer })
     }
 
-    fn take(
+    fn on_frame(
         &mut self,
         wall_ms: u64,
-        frame: Frame<'_>,
+        frame: LinkFrame<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<Peer>, Failed> {
+    ) -> Result<Option<Peer>, HandshakeError> {
         let body = frame.body;
-        let awaited = std::mem::replace(&mut self.awaits, Awaits::Nothing);
+        let awaited = std::mem::replace(&mut self.awaiting, HandshakeState::Finished);
         match (awaited, frame.kind) {
-            (Awaits::Hello, Kind::Hello) => self.on_hello(body, out),
-            (Awaits::Challenge, Kind::Challenge) => self.on_challenge(body, out),
-            (Awaits::Proof(theirs), Kind::Proof) => self.on_proof(wall_ms, *theirs, body, out),
-            (Awaits::Welcome, Kind::Welcome) => return self.on_welcome(wall_ms, body, out),
-            (Awaits::Confirm(peer), Kind::Confirm) => {
-                self.check_proof(body, CONFIRM, Kind::Confirm)?;
+            (HandshakeState::Hello, LinkFrameKind::Hello) => self.on_hello(body, out),
+            (HandshakeState::Challenge, LinkFrameKind::Challenge) => self.on_challenge(body, out),
+            (HandshakeState::Proof(theirs), LinkFrameKind::Proof) => {
+                self.on_proof(wall_ms, *theirs, body, out)
+            }
+            (HandshakeState::Welcome, LinkFrameKind::Welcome) => {
+                return self.on_welcome(wall_ms, body, out);
+            }
+            (HandshakeState::Confirm(peer), LinkFrameKind::Confirm) => {
+                self.check_proof(body, CONFIRM, LinkFrameKind::Confirm)?;
                 return Ok(Some(*peer));
             }
-            (Awaits::Hello | Awaits::Nothing, kind) => Err(FrameError::Unexpected(kind).into()),
-            (_, Kind::Refusal) => {
-                let reason = body.first().and_then(|byte| Reason::of(*byte));
-                let reason = reason.ok_or(FrameError::Body(Kind::Refusal))?;
-                return Err(Failed::RefusedByPeer(reason));
+            (HandshakeState::Hello | HandshakeState::Finished, kind) => {
+                Err(LinkFrameError::Unexpected(kind).into())
             }
-            (_, kind) => Err(FrameError::Unexpected(kind).into()),
+            (_, LinkFrameKind::Refusal) => {
+                let reason = body
+                    .first()
+                    .and_then(|byte| LinkRefusalReason::from_byte(*byte));
+                let reason = reason.ok_or(LinkFrameError::Body(LinkFrameKind::Refusal))?;
+                return Err(HandshakeError::RefusedByPeer(reason));
+            }
+            (_, kind) => Err(LinkFrameError::Unexpected(kind).into()),
         }
         .map(|()| None)
     }
 
-    fn on_hello(&mut self, body: &[u8], out: &mut Vec<u8>) -> Result<(), Failed> {
+    fn on_hello(&mut self, body: &[u8], out: &mut Vec<u8>) -> Result<(), HandshakeError> {
         let hello = body
             .strip_prefix(&MAGIC)
-            .and_then(|behind| behind.get(size_of::<Nonce>()..))
-            .ok_or(FrameError::Body(Kind::Hello))?;
-        let theirs = Hello::decode(hello, Kind::Hello)?;
+            .and_then(|rest| rest.get(size_of::<Nonce>()..))
+            .ok_or(LinkFrameError::Body(LinkFrameKind::Hello))?;
+        let theirs = Hello::decode(hello, LinkFrameKind::Hello)?;
         self.check_cluster(&theirs)?;
-        self.said.push(body.to_vec());
-        self.say(Kind::Challenge, self.nonce.to_vec(), out);
-        self.awaits = Awaits::Proof(Box::new(theirs));
+        self.transcript.push(body.to_vec());
+        self.send(LinkFrameKind::Challenge, self.nonce.to_vec(), out);
+        self.awaiting = HandshakeState::Proof(Box::new(theirs));
         Ok(())
     }
 
-    fn on_challenge(&mut self, body: &[u8], out: &mut Vec<u8>) -> Result<(), Failed> {
+    fn on_challenge(&mut self, body: &[u8], out: &mut Vec<u8>) -> Result<(), HandshakeError> {
         if body.len() != size_of::<Nonce>() {
-            return Err(FrameError::Body(Kind::Challenge).into());
+            return Err(LinkFrameError::Body(LinkFrameKind::Challenge).into());
         }
-        self.said.push(body.to_vec());
-        self.say(Kind::Proof, self.proof(DIALLER), out);
-        self.awaits = Awaits::Welcome;
+        self.transcript.push(body.to_vec());
+        self.send(LinkFrameKind::Proof, self.proof(DIALLER), out);
+        self.awaiting = HandshakeState::Welcome;
         Ok(())
     }
 
@@ -197,25 +205,25 @@ impl Handshake {
         theirs: Hello,
         body: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<(), Failed> {
-        self.check_proof(body, DIALLER, Kind::Proof)?;
-        self.said.push(body.to_vec());
-        self.mine.wall_ms = wall_ms;
-        self.mine.purpose = theirs.purpose;
+    ) -> Result<(), HandshakeError> {
+        self.check_proof(body, DIALLER, LinkFrameKind::Proof)?;
+        self.transcript.push(body.to_vec());
+        self.hello.wall_ms = wall_ms;
+        self.hello.purpose = theirs.purpose;
         let Hello { identity, .. } = &theirs;
-        self.mine.meant = Meant::Node {
+        self.hello.target = DialTarget::Node {
             node: identity.node,
             incarnation: Some(identity.incarnation),
         };
-        let peer = self.judge(wall_ms, theirs)?;
-        let hello = self.mine.encode();
-        self.said.push(hello.clone());
+        let peer = self.check_peer(wall_ms, theirs)?;
+        let hello = self.hello.encode();
+        self.transcript.push(hello.clone());
         let proof = self.proof(DIALLED);
-        self.said.push(proof.clone());
+        self.transcript.push(proof.clone());
         let mut welcome = proof_field(&proof);
         welcome.extend(hello);
-        frame(Kind::Welcome, &welcome).encode(out);
-        self.awaits = Awaits::Confirm(Box::new(peer));
+        frame(LinkFrameKind::Welcome, &welcome).encode(out);
+        self.awaiting = HandshakeState::Confirm(Box::new(peer));
         Ok(())
     }
 
@@ -224,56 +232,63 @@ impl Handshake {
         wall_ms: u64,
         body: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<Option<Peer>, Failed> {
-        let error = FrameError::Body(Kind::Welcome);
-        let (length, behind) = body.split_first().ok_or(error)?;
-        let (proof, hello) = behind.split_at_checked(usize::from(*length)).ok_or(error)?;
-        self.said.push(hello.to_vec());
-        self.check_proof(proof, DIALLED, Kind::Welcome)?;
-        self.said.push(proof.to_vec());
-        let theirs = Hello::decode(hello, Kind::Welcome)?;
+    ) -> Result<Option<Peer>, HandshakeError> {
+        let error = LinkFrameError::Body(LinkFrameKind::Welcome);
+        let (length, rest) = body.split_first().ok_or(error)?;
+        let (proof, hello) = rest.split_at_checked(usize::from(*length)).ok_or(error)?;
+        self.transcript.push(hello.to_vec());
+        self.check_proof(proof, DIALLED, LinkFrameKind::Welcome)?;
+        self.transcript.push(proof.to_vec());
+        let theirs = Hello::decode(hello, LinkFrameKind::Welcome)?;
         self.check_cluster(&theirs)?;
-        let peer = self.judge(wall_ms, theirs)?;
-        self.say(Kind::Confirm, self.proof(CONFIRM), out);
+        let peer = self.check_peer(wall_ms, theirs)?;
+        self.send(LinkFrameKind::Confirm, self.proof(CONFIRM), out);
         Ok(Some(peer))
     }
 
-    fn say(&mut self, kind: Kind, body: Vec<u8>, out: &mut Vec<u8>) {
+    fn send(&mut self, kind: LinkFrameKind, body: Vec<u8>, out: &mut Vec<u8>) {
         frame(kind, &body).encode(out);
         // Bounded by the five frames of a handshake.
-        self.said.push(body);
+        self.transcript.push(body);
     }
 
     /// Returns a proof over the transcript, which is empty without a secret.
-    fn proof(&self, of: &str) -> Vec<u8> {
-        let prove = |secret: &Secret| secret.proof(of, &self.said).to_vec();
+    fn proof(&self, label: &str) -> Vec<u8> {
+        let prove = |secret: &Secret| secret.proof(label, &self.transcript).to_vec();
         self.secret.as_ref().map_or_else(Vec::new, prove)
     }
 
-    fn check_proof(&self, proof: &[u8], of: &str, kind: Kind) -> Result<(), Failed> {
+    fn check_proof(
+        &self,
+        proof: &[u8],
+        label: &str,
+        kind: LinkFrameKind,
+    ) -> Result<(), HandshakeError> {
         let fault = match (&self.secret, proof.len()) {
             (None, 0) => return Ok(()),
-            (None, PROOF_BYTES) => SecretFault::WeHaveNone,
-            (Some(_), 0) => SecretFault::TheyHaveNone,
-            (Some(secret), PROOF_BYTES) if secret.is_proved(proof, of, &self.said) => return Ok(()),
-            (Some(_), PROOF_BYTES) => SecretFault::Differs,
-            _ => return Err(FrameError::Body(kind).into()),
+            (None, PROOF_BYTES) => SecretMismatch::LocalHasNone,
+            (Some(_), 0) => SecretMismatch::PeerHasNone,
+            (Some(secret), PROOF_BYTES) if secret.verify(proof, label, &self.transcript) => {
+                return Ok(());
+            }
+            (Some(_), PROOF_BYTES) => SecretMismatch::Differs,
+            _ => return Err(LinkFrameError::Body(kind).into()),
         };
-        Err(Refusal::Secret(fault).into())
+        Err(LinkRefusal::Secret(fault).into())
     }
 
     /// Runs the checks that need no proof. An unauthenticated peer that guesses names learns only
     /// that a guess was wrong.
-    fn check_cluster(&self, theirs: &Hello) -> Result<(), Refusal> {
-        let (mine, theirs) = (&self.mine.identity, &theirs.identity);
-        if mine.protocols.in_common(theirs.protocols).is_none() {
-            return Err(Refusal::Version {
+    fn check_cluster(&self, theirs: &Hello) -> Result<(), LinkRefusal> {
+        let (mine, theirs) = (&self.hello.identity, &theirs.identity);
+        if mine.protocols.negotiate(theirs.protocols).is_none() {
+            return Err(LinkRefusal::Version {
                 theirs: theirs.protocols,
                 ours: mine.protocols,
             });
         }
         if mine.cluster != theirs.cluster {
-            return Err(Refusal::Cluster {
+            return Err(LinkRefusal::Cluster {
                 theirs: theirs.cluster.clone(),
                 ours: mine.cluster.clone(),
             });
@@ -282,40 +297,41 @@ impl Handshake {
     }
 
     /// Checks the peer's identity, and returns the peer if it is acceptable.
-    fn judge(&self, wall_ms: u64, theirs: Hello) -> Result<Peer, Refusal> {
-        let mine = &self.mine.identity;
+    fn check_peer(&self, wall_ms: u64, theirs: Hello) -> Result<Peer, LinkRefusal> {
+        let mine = &self.hello.identity;
         let other = &theirs.identity;
-        let protocol = mine.protocols.in_common(other.protocols);
+        let protocol = mine.protocols.negotiate(other.protocols);
         let protocol = protocol.expect("checked when it said hello");
         if other.node == mine.node {
             let is_me = other.incarnation == mine.incarnation;
             return Err(if is_me {
-                Refusal::Myself
+                LinkRefusal::SelfConnection
             } else {
-                Refusal::twin(mine, other)
+                LinkRefusal::duplicate_node_id(mine, other)
             });
         }
         if let (Some(ours), Some(theirs)) = (mine.cluster_id, other.cluster_id) {
             if ours != theirs {
-                return Err(Refusal::OtherFoundation { theirs, ours });
+                return Err(LinkRefusal::ClusterId { theirs, ours });
             }
             let (ours, theirs) = (mine.generation, other.generation);
             if theirs < ours && other.roles.meta {
-                return Err(Refusal::OldGeneration { theirs, ours });
+                return Err(LinkRefusal::OldGeneration { theirs, ours });
             }
             if theirs > ours && mine.roles.meta {
-                return Err(Refusal::LaterGeneration { theirs, ours });
+                return Err(LinkRefusal::LaterGeneration { theirs, ours });
             }
         }
-        for (meant, is) in [(&self.mine.meant, other), (&theirs.meant, mine)] {
-            if let Meant::Node { node, incarnation } = meant
-                && (*node != is.node || incarnation.is_some_and(|life| life != is.incarnation))
+        for (target, actual) in [(&self.hello.target, other), (&theirs.target, mine)] {
+            if let DialTarget::Node { node, incarnation } = target
+                && (*node != actual.node
+                    || incarnation.is_some_and(|expected| expected != actual.incarnation))
             {
-                return Err(Refusal::Peer {
-                    expected: meant.clone(),
-                    actual: is.node,
-                    name: is.label(),
-                    incarnation: is.incarnation,
+                return Err(LinkRefusal::WrongPeer {
+                    expected: target.clone(),
+                    actual: actual.node,
+                    name: actual.label(),
+                    incarnation: actual.incarnation,
                 });
             }
         }
@@ -329,20 +345,20 @@ impl Handshake {
 }
 
 /// Returns how far the peer's clock is ahead, if the skew is large enough to log.
-fn clock_ahead(wall_ms: u64, theirs: &Hello) -> Result<Option<i64>, Refusal> {
+fn clock_ahead(wall_ms: u64, theirs: &Hello) -> Result<Option<i64>, LinkRefusal> {
     let ahead_ms = theirs.wall_ms.wrapping_sub(wall_ms).cast_signed();
-    let apart = u128::from(ahead_ms.unsigned_abs());
-    if apart > LINK_CLOCKS_APART_MAX.as_millis() {
-        return Err(Refusal::Clock { ahead_ms });
+    let skew = u128::from(ahead_ms.unsigned_abs());
+    if skew > LINK_CLOCK_SKEW_MAX.as_millis() {
+        return Err(LinkRefusal::Clock { ahead_ms });
     }
-    Ok((apart > LINK_CLOCKS_APART_TOLD.as_millis()).then_some(ahead_ms))
+    Ok((skew > LINK_CLOCK_SKEW_WARN.as_millis()).then_some(ahead_ms))
 }
 
-fn frame(kind: Kind, body: &[u8]) -> Frame<'_> {
-    Frame {
-        version: FORM,
+fn frame(kind: LinkFrameKind, body: &[u8]) -> LinkFrame<'_> {
+    LinkFrame {
+        version: HANDSHAKE_VERSION,
         kind,
-        topic: Topic::default(),
+        topic: LinkTopic::default(),
         number: 0,
         body,
     }
@@ -356,11 +372,11 @@ fn proof_field(proof: &[u8]) -> Vec<u8> {
 
 /// Sends the category of our refusal. Nothing is sent after a protocol error, or if the peer
 /// refused us.
-fn refuse(failed: &Failed, out: &mut Vec<u8>) {
-    if let Failed::Refused(refusal) = failed
-        && refusal.reason() != Reason::Rubbish
+fn refuse(error: &HandshakeError, out: &mut Vec<u8>) {
+    if let HandshakeError::Refused(refusal) = error
+        && refusal.reason() != LinkRefusalReason::Protocol
     {
-        frame(Kind::Refusal, &[refusal.reason() as u8]).encode(out);
+        frame(LinkFrameKind::Refusal, &[refusal.reason() as u8]).encode(out);
     }
 }
 

@@ -6,13 +6,14 @@ use std::str::FromStr;
 use bincode::Options;
 use serde::{Deserialize, Serialize};
 
-use super::frame::{FrameError, Kind};
+use super::frame::{LinkFrameError, LinkFrameKind};
 use crate::limits::{CORES_MAX, LINK_HELLO_BYTES_MAX, NAME_BYTES_MAX};
 use crate::model::names::{CoreId, NodeId};
 
 /// The properties of a node that are fixed for its process or rarely change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+#[serde(rename = "Identity")]
+pub struct NodeIdentity {
     /// The cluster name.
     pub cluster: Box<str>,
     /// Distinguishes clusters with the same name. `None` before the cluster is bootstrapped.
@@ -28,12 +29,12 @@ pub struct Identity {
     /// The node's roles.
     pub roles: Roles,
     /// The supported protocol versions.
-    pub protocols: Protocols,
+    pub protocols: ProtocolRange,
     /// The node's advertised addresses.
     pub advertised: Advertised,
 }
 
-impl Identity {
+impl NodeIdentity {
     /// The node's name and address, for messages.
     pub(super) fn label(&self) -> Box<str> {
         format!("{} ({})", self.name, self.advertised.links).into()
@@ -51,28 +52,29 @@ pub struct Advertised {
 
 /// The range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Protocols {
+#[serde(rename = "Protocols")]
+pub struct ProtocolRange {
     /// The lowest supported version.
     pub lowest: u8,
     /// The highest supported version.
     pub highest: u8,
 }
 
-impl Protocols {
+impl ProtocolRange {
     /// The versions that this build supports.
-    pub const OURS: Self = Self {
+    pub const SUPPORTED: Self = Self {
         lowest: 1,
         highest: 1,
     };
 
     /// Returns the highest version that both ranges contain.
-    pub(super) fn in_common(self, other: Self) -> Option<u8> {
+    pub(super) fn negotiate(self, other: Self) -> Option<u8> {
         let highest = self.highest.min(other.highest);
         (highest >= self.lowest.max(other.lowest)).then_some(highest)
     }
 }
 
-impl fmt::Display for Protocols {
+impl fmt::Display for ProtocolRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} to {}", self.lowest, self.highest)
     }
@@ -105,8 +107,8 @@ impl fmt::Display for Roles {
             (self.data, "data"),
             (self.meta, "meta"),
         ];
-        let played = roles.iter().filter(|(plays, _)| *plays);
-        for (index, (_, name)) in played.enumerate() {
+        let enabled = roles.iter().filter(|(is_enabled, _)| *is_enabled);
+        for (index, (_, name)) in enabled.enumerate() {
             f.write_str(if index > 0 { "," } else { "" })?;
             f.write_str(name)?;
         }
@@ -143,9 +145,10 @@ impl FromStr for Roles {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Purpose(pub u16);
+#[serde(rename = "Purpose")]
+pub struct LinkPurpose(pub u16);
 
-impl Purpose {
+impl LinkPurpose {
     /// Liveness, between the control executors of all nodes.
     pub const PRESENCE: Self = Self(0);
     /// Consensus, between Raft executors.
@@ -168,7 +171,7 @@ impl Purpose {
     }
 }
 
-impl fmt::Display for Purpose {
+impl fmt::Display for LinkPurpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::PRESENCE => f.write_str("presence"),
@@ -184,7 +187,8 @@ impl fmt::Display for Purpose {
 
 /// The node that a dialer wants to reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Meant {
+#[serde(rename = "Meant")]
+pub enum DialTarget {
     /// Whichever node listens at this address, for a dialer that has only a list of addresses.
     Address(Box<str>),
     /// A specific node, and its incarnation if known.
@@ -196,7 +200,7 @@ pub enum Meant {
     },
 }
 
-impl Meant {
+impl DialTarget {
     /// Encodes the target for a relay request.
     pub fn encode(&self) -> Vec<u8> {
         serialized(self)
@@ -208,7 +212,7 @@ impl Meant {
     }
 
     /// Returns whether the node with this identity is the target.
-    pub fn is(&self, identity: &Identity) -> bool {
+    pub fn matches(&self, identity: &NodeIdentity) -> bool {
         match self {
             Self::Address(address) => *address == identity.advertised.links,
             Self::Node { node, .. } => *node == identity.node,
@@ -216,13 +220,13 @@ impl Meant {
     }
 }
 
-impl fmt::Display for Meant {
+impl fmt::Display for DialTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => f.write_str(address),
             Self::Node { node, incarnation } => {
                 write!(f, "node {:016x}", node.0)?;
-                incarnation.map_or(Ok(()), |life| write!(f, "  (incarnation {life:016x})"))
+                incarnation.map_or(Ok(()), |number| write!(f, "  (incarnation {number:016x})"))
             }
         }
     }
@@ -232,11 +236,12 @@ impl fmt::Display for Meant {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The sender's identity.
-    pub identity: Identity,
+    pub identity: NodeIdentity,
     /// The node that the sender expects. The dialed node responds with the dialer's id.
-    pub meant: Meant,
+    #[serde(rename = "meant")]
+    pub target: DialTarget,
     /// The purpose of the link.
-    pub purpose: Purpose,
+    pub purpose: LinkPurpose,
     /// The highest connection stamp that the sender has issued or observed.
     pub highest_stamp: u64,
     /// The sender's wall clock, in Unix milliseconds.
@@ -253,12 +258,12 @@ impl Hello {
     }
 
     /// Decodes a hello from a frame of this kind. Trailing fields from a later build are ignored.
-    pub(super) fn decode(bytes: &[u8], kind: Kind) -> Result<Self, FrameError> {
+    pub(super) fn decode(bytes: &[u8], kind: LinkFrameKind) -> Result<Self, LinkFrameError> {
         let options = options().allow_trailing_bytes();
         let hello: Self = options
             .deserialize(bytes)
-            .map_err(|_| FrameError::Body(kind))?;
-        let Identity {
+            .map_err(|_| LinkFrameError::Body(kind))?;
+        let NodeIdentity {
             cluster,
             name,
             advertised,
@@ -267,7 +272,7 @@ impl Hello {
         let names = [cluster, name, &advertised.links];
         let names = names.into_iter().chain(&advertised.clients);
         if names.into_iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            return Err(FrameError::Body(kind));
+            return Err(LinkFrameError::Body(kind));
         }
         Ok(hello)
     }
@@ -303,11 +308,11 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_common_protocol_is_spoken() {
-        let range = |lowest, highest| Protocols { lowest, highest };
+    fn the_highest_common_protocol_is_negotiated() {
+        let range = |lowest, highest| ProtocolRange { lowest, highest };
 
-        assert_eq!(range(1, 3).in_common(range(2, 5)), Some(3));
-        assert_eq!(range(2, 2).in_common(range(1, 2)), Some(2));
-        assert_eq!(range(1, 1).in_common(range(2, 5)), None);
+        assert_eq!(range(1, 3).negotiate(range(2, 5)), Some(3));
+        assert_eq!(range(2, 2).negotiate(range(1, 2)), Some(2));
+        assert_eq!(range(1, 1).negotiate(range(2, 5)), None);
     }
 }

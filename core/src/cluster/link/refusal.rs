@@ -3,25 +3,25 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::frame::FrameError;
-use super::hello::{Identity, Meant, Protocols};
+use super::frame::LinkFrameError;
+use super::hello::{DialTarget, NodeIdentity, ProtocolRange};
 use crate::model::names::NodeId;
 
 /// Why this node refuses a link.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum LinkRefusal {
     /// The peer does not speak the link protocol. It gets no response.
     #[error(transparent)]
-    Rubbish(FrameError),
+    Protocol(LinkFrameError),
     /// The nodes have no protocol version in common.
     #[error(
         "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
     )]
     Version {
         /// The peer's versions.
-        theirs: Protocols,
+        theirs: ProtocolRange,
         /// This node's versions.
-        ours: Protocols,
+        ours: ProtocolRange,
     },
     /// The peer belongs to a cluster with another name.
     #[error(
@@ -35,12 +35,12 @@ pub enum Refusal {
     },
     /// The peer did not prove that it knows the secret.
     #[error(transparent)]
-    Secret(SecretFault),
+    Secret(SecretMismatch),
     /// The peer's cluster has the same name, but was bootstrapped separately.
     #[error(
         "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
     )]
-    OtherFoundation {
+    ClusterId {
         /// The peer's cluster id.
         theirs: u64,
         /// This node's cluster id.
@@ -68,9 +68,9 @@ pub enum Refusal {
     },
     /// The link reached a node other than its target.
     #[error("expected {expected}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})", .actual.0)]
-    Peer {
+    WrongPeer {
         /// The target.
-        expected: Meant,
+        expected: DialTarget,
         /// The id of the node that was reached.
         actual: NodeId,
         /// That node's name and address.
@@ -80,10 +80,10 @@ pub enum Refusal {
     },
     /// This node dialed itself.
     #[error("this node connected to itself")]
-    Myself,
+    SelfConnection,
     /// Two running nodes have the same id, because one uses a copy of the other's data directory.
     #[error("{} and {} have the same node id {:016x}: one of them uses a copy of the other's data directory; remove the copy", .at[0], .at[1], .node.0)]
-    Twin {
+    DuplicateNodeId {
         /// The shared node id.
         node: NodeId,
         /// The name and address of each node.
@@ -91,7 +91,7 @@ pub enum Refusal {
     },
     /// TLS could not be established.
     #[error(transparent)]
-    Tls(TlsFault),
+    Tls(TlsMismatch),
     /// The clocks differ too much.
     #[error("the peer's clock is {} this node's: synchronize both clocks", describe_skew(*.ahead_ms))]
     Clock {
@@ -102,7 +102,7 @@ pub enum Refusal {
 
 /// Why a proof of the cluster secret failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SecretFault {
+pub enum SecretMismatch {
     /// The proof was made with another secret or over other data.
     #[error("the cluster secrets differ: compare [cluster] secret_file on both nodes")]
     Differs,
@@ -110,35 +110,35 @@ pub enum SecretFault {
     #[error(
         "the peer has no cluster secret, but this node has one: set [cluster] secret_file on the peer"
     )]
-    TheyHaveNone,
+    PeerHasNone,
     /// The peer sent a proof, but this node has no secret.
     #[error(
         "the peer has a cluster secret, but this node has none: set [cluster] secret_file on this node"
     )]
-    WeHaveNone,
+    LocalHasNone,
 }
 
 /// Why two nodes could not establish TLS.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TlsFault {
+pub enum TlsMismatch {
     /// The peer uses plaintext, but this node requires TLS.
     #[error(
         "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer"
     )]
-    TheyHaveNone,
+    PeerHasNone,
     /// The peer uses TLS, but this node has no certificate or authority.
     #[error(
         "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node"
     )]
-    WeHaveNone,
+    LocalHasNone,
     /// One side did not trust the other, or disconnected. Holds the underlying error message.
     #[error("TLS handshake failed: {0}")]
-    Unmet(Box<str>),
+    Handshake(Box<str>),
     /// The peer's certificate does not match the node name that it claims.
     #[error(
         "the peer's certificate is for {subject}, but the peer is {claimed}: issue a matching certificate with `rollcall tls sign`"
     )]
-    Another {
+    WrongName {
         /// The names in the certificate.
         subject: Box<str>,
         /// The claimed node name, with its cluster.
@@ -149,11 +149,11 @@ pub enum TlsFault {
 /// The category of a refusal. It is all that the peer learns, and the label in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-pub enum Reason {
+pub enum LinkRefusalReason {
     /// See [`LinkRefusal::Protocol`].
-    Rubbish = 1,
+    Protocol = 1,
     /// The handshake timed out.
-    Silence = 2,
+    Timeout = 2,
     /// The connection limit is reached.
     Full = 3,
     /// See [`LinkRefusal::Version`].
@@ -163,11 +163,11 @@ pub enum Reason {
     /// See [`LinkRefusal::Secret`].
     Secret = 6,
     /// See [`LinkRefusal::WrongPeer`].
-    Peer = 7,
+    WrongPeer = 7,
     /// See [`LinkRefusal::SelfConnection`].
-    Myself = 8,
+    SelfConnection = 8,
     /// See [`LinkRefusal::DuplicateNodeId`].
-    Twin = 9,
+    DuplicateNodeId = 9,
     /// See [`LinkRefusal::Clock`].
     Clock = 10,
     /// The node does not serve links with that purpose.
@@ -176,18 +176,18 @@ pub enum Reason {
     Tls = 12,
 }
 
-impl Reason {
+impl LinkRefusalReason {
     /// All reasons.
     pub const ALL: [Self; 12] = [
-        Self::Rubbish,
-        Self::Silence,
+        Self::Protocol,
+        Self::Timeout,
         Self::Full,
         Self::Version,
         Self::Cluster,
         Self::Secret,
-        Self::Peer,
-        Self::Myself,
-        Self::Twin,
+        Self::WrongPeer,
+        Self::SelfConnection,
+        Self::DuplicateNodeId,
         Self::Clock,
         Self::Unserved,
         Self::Tls,
@@ -196,15 +196,15 @@ impl Reason {
     /// Returns the label value in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Rubbish => "rubbish",
-            Self::Silence => "silence",
+            Self::Protocol => "rubbish",
+            Self::Timeout => "silence",
             Self::Full => "full",
             Self::Version => "version",
             Self::Cluster => "cluster",
             Self::Secret => "secret",
-            Self::Peer => "peer",
-            Self::Myself => "myself",
-            Self::Twin => "twin",
+            Self::WrongPeer => "peer",
+            Self::SelfConnection => "myself",
+            Self::DuplicateNodeId => "twin",
             Self::Clock => "clock",
             Self::Unserved => "unserved",
             Self::Tls => "tls",
@@ -212,24 +212,24 @@ impl Reason {
     }
 
     /// Decodes a reason from its byte on the wire.
-    pub fn of(byte: u8) -> Option<Self> {
+    pub fn from_byte(byte: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| *reason as u8 == byte)
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for LinkRefusalReason {
     /// Describes, for the refused node's operator, what to check.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Rubbish => "the peer received data that is not the cluster protocol",
-            Self::Silence => "the handshake timed out",
+            Self::Protocol => "the peer received data that is not the cluster protocol",
+            Self::Timeout => "the handshake timed out",
             Self::Full => "the peer has reached its limit of cluster connections",
             Self::Version => "the nodes have no protocol version in common: upgrade the older node",
             Self::Cluster => "the peer belongs to another cluster: compare [cluster] name on both nodes, and check that neither data directory comes from another cluster",
             Self::Secret => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
-            Self::Peer => "the peer is not the expected node, or has restarted",
-            Self::Myself => "this node connected to itself",
-            Self::Twin => "another running node has the same node id: one of them uses a copy of the other's data directory",
+            Self::WrongPeer => "the peer is not the expected node, or has restarted",
+            Self::SelfConnection => "this node connected to itself",
+            Self::DuplicateNodeId => "another running node has the same node id: one of them uses a copy of the other's data directory",
             Self::Clock => "the clocks differ by more than 10 minutes: synchronize both clocks",
             Self::Unserved => "the peer does not serve this type of connection",
             Self::Tls => "the TLS settings do not match: compare [tls] on both nodes, and check the names in this node's certificate",
@@ -237,30 +237,30 @@ impl fmt::Display for Reason {
     }
 }
 
-impl Refusal {
+impl LinkRefusal {
     /// Returns the category of the refusal.
-    pub fn reason(&self) -> Reason {
+    pub fn reason(&self) -> LinkRefusalReason {
         match self {
-            Self::Rubbish(_) => Reason::Rubbish,
-            Self::Version { .. } => Reason::Version,
+            Self::Protocol(_) => LinkRefusalReason::Protocol,
+            Self::Version { .. } => LinkRefusalReason::Version,
             Self::Cluster { .. }
-            | Self::OtherFoundation { .. }
+            | Self::ClusterId { .. }
             | Self::OldGeneration { .. }
-            | Self::LaterGeneration { .. } => Reason::Cluster,
-            Self::Secret(_) => Reason::Secret,
-            Self::Peer { .. } => Reason::Peer,
-            Self::Myself => Reason::Myself,
-            Self::Twin { .. } => Reason::Twin,
-            Self::Tls(_) => Reason::Tls,
-            Self::Clock { .. } => Reason::Clock,
+            | Self::LaterGeneration { .. } => LinkRefusalReason::Cluster,
+            Self::Secret(_) => LinkRefusalReason::Secret,
+            Self::WrongPeer { .. } => LinkRefusalReason::WrongPeer,
+            Self::SelfConnection => LinkRefusalReason::SelfConnection,
+            Self::DuplicateNodeId { .. } => LinkRefusalReason::DuplicateNodeId,
+            Self::Tls(_) => LinkRefusalReason::Tls,
+            Self::Clock { .. } => LinkRefusalReason::Clock,
         }
     }
 
     /// Creates the refusal for two nodes with the same id.
-    pub fn twin(one: &Identity, other: &Identity) -> Self {
-        Self::Twin {
+    pub fn duplicate_node_id(one: &NodeIdentity, other: &NodeIdentity) -> Self {
+        Self::DuplicateNodeId {
             node: one.node,
-            at: [one, other].map(|twin| twin.label()),
+            at: [one, other].map(|identity| identity.label()),
         }
     }
 }

@@ -19,20 +19,20 @@ pub struct Secret(Zeroizing<Vec<u8>>);
 /// A secret is too short to resist guessing, or too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{bytes} bytes: must be {LINK_SECRET_BYTES_MIN} to {LINK_SECRET_BYTES_MAX}")]
-pub struct UnfitSecret {
+pub struct InvalidSecretLength {
     /// The length in bytes, without surrounding whitespace.
     pub bytes: usize,
 }
 
 impl Secret {
     /// Creates a secret from a file's contents, without surrounding whitespace.
-    pub fn new(text: &[u8]) -> Result<Self, UnfitSecret> {
+    pub fn new(text: &[u8]) -> Result<Self, InvalidSecretLength> {
         let secret = text.trim_ascii();
         let bytes = secret.len();
         if (LINK_SECRET_BYTES_MIN..=LINK_SECRET_BYTES_MAX).contains(&bytes) {
             Ok(Self(Zeroizing::new(secret.to_vec())))
         } else {
-            Err(UnfitSecret { bytes })
+            Err(InvalidSecretLength { bytes })
         }
     }
 
@@ -58,7 +58,7 @@ impl Secret {
     }
 
     /// Verifies a proof in constant time.
-    pub(super) fn is_proved(&self, proof: &[u8], purpose: &str, parts: &[Vec<u8>]) -> bool {
+    pub(super) fn verify(&self, proof: &[u8], purpose: &str, parts: &[Vec<u8>]) -> bool {
         self.mac(purpose, parts).verify_slice(proof).is_ok()
     }
 
@@ -98,19 +98,22 @@ mod tests {
 
         let proof = secret.proof("dialler", &parts);
 
-        assert!(same.is_proved(&proof, "dialler", &parts));
-        assert!(!other.is_proved(&proof, "dialler", &parts));
-        assert!(!secret.is_proved(&proof, "dialled", &parts));
-        assert!(!secret.is_proved(&proof, "dialler", &shifted));
-        assert!(!secret.is_proved(&proof[..16], "dialler", &parts));
+        assert!(same.verify(&proof, "dialler", &parts));
+        assert!(!other.verify(&proof, "dialler", &parts));
+        assert!(!secret.verify(&proof, "dialled", &parts));
+        assert!(!secret.verify(&proof, "dialler", &shifted));
+        assert!(!secret.verify(&proof[..16], "dialler", &parts));
     }
 
     #[test]
-    fn a_secret_is_long_enough_and_never_shown() {
+    fn a_secret_is_long_enough_and_never_printed() {
         let secret = Secret::new(b"correct-horse-battery").expect("long enough");
 
         assert_eq!(format!("{secret:?}"), "***");
-        assert_eq!(Secret::new(b" short \n"), Err(UnfitSecret { bytes: 5 }));
+        assert_eq!(
+            Secret::new(b" short \n"),
+            Err(InvalidSecretLength { bytes: 5 })
+        );
         let long = vec![b'a'; LINK_SECRET_BYTES_MAX + 1];
         assert!(Secret::new(&long).is_err());
     }

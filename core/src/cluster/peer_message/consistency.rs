@@ -3,51 +3,51 @@
 //! A data shard indexes its state by slot and by registration id. A message that names one of them and carries data for another would corrupt
 //! that state, so the shard drops it before anything is applied.
 
-use super::{Content, Parcel};
+use super::{PeerMessage, PeerPayload};
 use crate::cluster::exchange::ToData;
-use crate::cluster::replication::{Step, ToReplica};
-use crate::cluster::resync::Shown;
+use crate::cluster::replication::{ReplicationEntry, ToReplica};
+use crate::cluster::resync::VisibleList;
 use crate::cluster::slots::SlotCount;
 use crate::limits;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-impl Parcel {
+impl PeerMessage {
     /// Whether every service in a message for a data shard belongs to the message's slot, and every publisher is filed under its own id and
     /// fits into a journal record.
     pub(crate) fn is_consistent(&self, count: SlotCount) -> bool {
         let is_in_slot = |id: &DataInfoId| count.slot_of(id.ring_hash()) == self.slot;
-        let are_lists_valid = |lists: &[Shown]| {
+        let are_lists_valid = |lists: &[VisibleList]| {
             lists.iter().all(|list| {
                 let id = &list.data_info_id;
                 is_in_slot(id) && list.publishers.iter().all(|it| fits(id, it))
             })
         };
         match &self.content {
-            Content::ToData(message) => {
+            PeerPayload::ToData(message) => {
                 is_in_slot(message.data_info_id()) && is_request_valid(message)
             }
-            Content::Declare(declare) => {
-                declare
+            PeerPayload::Resync(resync) => {
+                resync
                     .claims
                     .iter()
                     .all(|(id, it)| is_in_slot(id) && fits(id, it))
-                    && declare.removed.iter().all(|(id, ..)| is_in_slot(id))
-                    && are_lists_valid(&declare.shown)
+                    && resync.removed.iter().all(|(id, ..)| is_in_slot(id))
+                    && are_lists_valid(&resync.visible)
             }
-            Content::Kept(lists) => are_lists_valid(lists),
-            Content::ToReplica(ToReplica::Part { steps, .. } | ToReplica::Steps { steps, .. }) => {
-                steps
-                    .iter()
-                    .all(|step| is_in_slot(&step.data_info_id) && is_step_valid(step))
-            }
-            Content::Digests(_)
-            | Content::ToSession(_)
-            | Content::DeclareWanted
-            | Content::Has { .. }
-            | Content::Lost(_)
-            | Content::Sealed { .. }
-            | Content::KeptWanted { .. } => true,
+            PeerPayload::RecoveryResponse(lists) => are_lists_valid(lists),
+            PeerPayload::ToReplica(
+                ToReplica::SnapshotPart { entries, .. } | ToReplica::Entries { entries, .. },
+            ) => entries
+                .iter()
+                .all(|entry| is_in_slot(&entry.data_info_id) && is_entry_valid(entry)),
+            PeerPayload::Digests(_)
+            | PeerPayload::ToSession(_)
+            | PeerPayload::ResyncRequest
+            | PeerPayload::ReplicaAck { .. }
+            | PeerPayload::ReplicaGap(_)
+            | PeerPayload::Sealed { .. }
+            | PeerPayload::RecoveryRequest { .. } => true,
         }
     }
 }
@@ -72,10 +72,16 @@ fn is_request_valid(message: &ToData) -> bool {
     }
 }
 
-fn is_step_valid(step: &Step) -> bool {
-    step.registration.as_ref().is_none_or(|registration| {
+fn is_entry_valid(entry: &ReplicationEntry) -> bool {
+    entry.registration.as_ref().is_none_or(|registration| {
         let mut claims = registration.claims.iter();
-        claims.all(|it| is_claim_on(&step.data_info_id, &registration.register_id, &it.publisher))
+        claims.all(|it| {
+            is_claim_on(
+                &entry.data_info_id,
+                &registration.register_id,
+                &it.publisher,
+            )
+        })
     })
 }
 

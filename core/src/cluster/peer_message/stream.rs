@@ -10,8 +10,8 @@ use bincode::Options;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::Parcel;
-use crate::encoding::delta::{Before, Edit, KEPT_MAX};
+use super::PeerMessage;
+use crate::encoding::delta::{ByteDelta, DELTA_BASE_BYTES_MAX, DeltaBase};
 use crate::limits;
 
 /// The number of message classes, each with its own delta base.
@@ -19,44 +19,44 @@ const KINDS: usize = 6;
 
 /// The encoder for the peer messages sent over one link.
 #[derive(Debug, Default)]
-pub struct Told {
-    before: [Before; KINDS],
+pub struct PeerEncoder {
+    bases: [DeltaBase; KINDS],
     bytes: Vec<u8>,
 }
 
 /// The decoder for the peer messages received over one link.
 #[derive(Debug, Default)]
-pub struct Heard {
-    before: [Before; KINDS],
+pub struct PeerDecoder {
+    bases: [DeltaBase; KINDS],
 }
 
 /// A frame of peer messages is truncated, has trailing bytes, or names a slot that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unreadable;
+pub struct MalformedPeerFrame;
 
 /// One peer message on the wire.
 #[derive(Serialize, Deserialize)]
-enum Line<'a> {
+enum StreamItem<'a> {
     /// A delta from the last message of this class.
-    Like(u8, #[serde(borrow)] Edit<'a>),
+    Delta(u8, #[serde(borrow)] ByteDelta<'a>),
     /// The full message, which is too long for a delta to help.
-    Whole(#[serde(with = "serde_bytes")] &'a [u8]),
+    Full(#[serde(with = "serde_bytes")] &'a [u8]),
     /// The end of the frame.
     End,
 }
 
-impl Told {
+impl PeerEncoder {
     /// Appends a message.
-    pub fn put(&mut self, parcel: &Parcel, out: &mut Vec<u8>) {
+    pub fn encode(&mut self, message: &PeerMessage, out: &mut Vec<u8>) {
         self.bytes.clear();
-        write(parcel, &mut self.bytes);
-        let kind = parcel.content.kind();
-        let line = if self.bytes.len() <= KEPT_MAX {
-            Line::Like(kind as u8, self.before[kind].edit_to(&self.bytes))
+        write(message, &mut self.bytes);
+        let kind = message.content.kind();
+        let item = if self.bytes.len() <= DELTA_BASE_BYTES_MAX {
+            StreamItem::Delta(kind as u8, self.bases[kind].delta_to(&self.bytes))
         } else {
-            Line::Whole(&self.bytes)
+            StreamItem::Full(&self.bytes)
         };
-        write(&line, out);
+        write(&item, out);
         if self.bytes.capacity() > limits::POOLED_BUFFER_BYTES_MAX {
             self.bytes = Vec::new();
         }
@@ -64,7 +64,7 @@ impl Told {
 
     /// Appends the end marker of the frame.
     pub fn end(&self, out: &mut Vec<u8>) {
-        write(&Line::End, out);
+        write(&StreamItem::End, out);
     }
 }
 
@@ -73,23 +73,30 @@ fn write(it: &impl Serialize, out: &mut Vec<u8>) {
     written.expect("memory takes every byte");
 }
 
-impl Heard {
+impl PeerDecoder {
     /// Passes each message of a frame to the callback, in order. The length of each string and list
     /// is checked against the input before memory is allocated.
-    pub fn read(&mut self, frame: &[u8], found: impl FnMut(Parcel)) -> Result<(), Unreadable> {
-        let lines = Lines { heard: self, found };
-        let read = options().deserialize_seed(lines, frame);
-        read.map_err(|_| Unreadable)
+    pub fn decode(
+        &mut self,
+        frame: &[u8],
+        on_message: impl FnMut(PeerMessage),
+    ) -> Result<(), MalformedPeerFrame> {
+        let items = StreamVisitor {
+            decoder: self,
+            on_message,
+        };
+        let read = options().deserialize_seed(items, frame);
+        read.map_err(|_| MalformedPeerFrame)
     }
 
-    fn parcel(&mut self, line: Line<'_>) -> Option<Parcel> {
-        let bytes = match line {
-            Line::Like(kind, edit) => self.before.get_mut(usize::from(kind))?.apply(edit)?,
-            Line::Whole(bytes) => bytes,
-            Line::End => return None,
+    fn decode_item(&mut self, item: StreamItem<'_>) -> Option<PeerMessage> {
+        let bytes = match item {
+            StreamItem::Delta(kind, edit) => self.bases.get_mut(usize::from(kind))?.apply(edit)?,
+            StreamItem::Full(bytes) => bytes,
+            StreamItem::End => return None,
         };
-        let parcel: Parcel = options().deserialize(bytes).ok()?;
-        (parcel.slot.0 < limits::SLOTS).then_some(parcel)
+        let message: PeerMessage = options().deserialize(bytes).ok()?;
+        (message.slot.0 < limits::SLOTS).then_some(message)
     }
 }
 
@@ -99,12 +106,12 @@ fn options() -> impl Options {
 }
 
 /// Deserializes messages up to the end of a frame.
-struct Lines<'h, F> {
-    heard: &'h mut Heard,
-    found: F,
+struct StreamVisitor<'h, F> {
+    decoder: &'h mut PeerDecoder,
+    on_message: F,
 }
 
-impl<'a, F: FnMut(Parcel)> DeserializeSeed<'a> for Lines<'_, F> {
+impl<'a, F: FnMut(PeerMessage)> DeserializeSeed<'a> for StreamVisitor<'_, F> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -112,22 +119,22 @@ impl<'a, F: FnMut(Parcel)> DeserializeSeed<'a> for Lines<'_, F> {
     }
 }
 
-impl<'a, F: FnMut(Parcel)> Visitor<'a> for Lines<'_, F> {
+impl<'a, F: FnMut(PeerMessage)> Visitor<'a> for StreamVisitor<'_, F> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("parcels and an end")
     }
 
-    fn visit_seq<A: SeqAccess<'a>>(mut self, mut lines: A) -> Result<(), A::Error> {
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut items: A) -> Result<(), A::Error> {
         loop {
-            let line = lines.next_element::<Line<'a>>()?;
-            let line = line.ok_or_else(|| A::Error::custom("no end"))?;
-            if matches!(line, Line::End) {
+            let item = items.next_element::<StreamItem<'a>>()?;
+            let item = item.ok_or_else(|| A::Error::custom("no end"))?;
+            if matches!(item, StreamItem::End) {
                 return Ok(());
             }
-            let parcel = self.heard.parcel(line);
-            (self.found)(parcel.ok_or_else(|| A::Error::custom("no parcel"))?);
+            let message = self.decoder.decode_item(item);
+            (self.on_message)(message.ok_or_else(|| A::Error::custom("no parcel"))?);
         }
     }
 }
@@ -139,35 +146,37 @@ mod tests {
 
     use super::*;
     use crate::cluster::exchange::{ToData, ToSession, Token};
-    use crate::cluster::link::HEAD_BYTES;
-    use crate::cluster::peer_message::Content;
-    use crate::cluster::replication::{CopiedClaim, CopiedRegistration, Position, Step, ToReplica};
-    use crate::cluster::slots::{Counter, Epoch, Slot};
+    use crate::cluster::link::HEADER_BYTES;
+    use crate::cluster::peer_message::PeerPayload;
+    use crate::cluster::replication::{
+        Position, ReplicatedClaim, ReplicatedRegistration, ReplicationEntry, ToReplica,
+    };
+    use crate::cluster::slots::{Epoch, Slot, TableVersion};
     use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
-    use crate::model::publisher::{Holder, Order, Publisher};
+    use crate::model::publisher::{Holder, Precedence, Publisher};
     use crate::model::version::DatumVersion;
 
     const SESSION: Incarnation = Incarnation(0x9e37_79b9_7f4a_7c15);
 
-    fn parcel(slot: u16, content: Content) -> Parcel {
-        Parcel {
+    fn message(slot: u16, content: PeerPayload) -> PeerMessage {
+        PeerMessage {
             incarnation: SESSION,
-            epoch: Epoch {
+            table_version: TableVersion {
                 generation: 0,
                 number: 300,
             },
-            counter: Counter(3),
+            epoch: Epoch(3),
             slot: Slot(slot),
             content,
         }
     }
 
-    fn interest(slot: u16) -> Parcel {
+    fn interest(slot: u16) -> PeerMessage {
         let interest = ToData::Interest {
             data_info_id: service(slot.into()),
-            have: DatumVersion::NOTHING_KNOWN,
+            have: DatumVersion::UNKNOWN,
         };
-        parcel(slot, Content::ToData(interest))
+        message(slot, PeerPayload::ToData(interest))
     }
 
     fn service(number: u64) -> DataInfoId {
@@ -191,7 +200,7 @@ mod tests {
                     generation: 1,
                 },
             },
-            order: Order {
+            precedence: Precedence {
                 version: 1,
                 timestamp: at as i64 - 7,
                 stamp: at << 16,
@@ -204,22 +213,27 @@ mod tests {
         })
     }
 
-    fn told(told: &mut Told, parcels: &[Parcel]) -> Vec<u8> {
+    fn encode_frame(encoder: &mut PeerEncoder, messages: &[PeerMessage]) -> Vec<u8> {
         let mut bytes = Vec::new();
-        parcels.iter().for_each(|it| told.put(it, &mut bytes));
-        told.end(&mut bytes);
+        messages
+            .iter()
+            .for_each(|it| encoder.encode(it, &mut bytes));
+        encoder.end(&mut bytes);
         bytes
     }
 
-    fn heard(heard: &mut Heard, frame: &[u8]) -> Result<Vec<Parcel>, Unreadable> {
-        let mut parcels = Vec::new();
-        heard.read(frame, |parcel| parcels.push(parcel))?;
-        Ok(parcels)
+    fn decode_frame(
+        decoder: &mut PeerDecoder,
+        frame: &[u8],
+    ) -> Result<Vec<PeerMessage>, MalformedPeerFrame> {
+        let mut messages = Vec::new();
+        decoder.decode(frame, |message| messages.push(message))?;
+        Ok(messages)
     }
 
     /// Returns the messages that one registration causes, one per link: to the owner, to two
     /// replicas, and their responses.
-    fn said_of_registration(number: u64) -> [Parcel; 6] {
+    fn messages_of_registration(number: u64) -> [PeerMessage; 6] {
         let slot = (number * 7 % 5_000) as u16;
         let publisher = publisher(number, 200);
         let token = Token((1 << 32) | (number % 32));
@@ -229,29 +243,29 @@ mod tests {
             publisher: Arc::clone(&publisher),
         };
         let step = |attempt| {
-            let claim = CopiedClaim {
+            let claim = ReplicatedClaim {
                 publisher: Arc::clone(&publisher),
-                is_forbidden: false,
+                is_superseded: false,
                 is_held: false,
             };
-            let registration = CopiedRegistration {
+            let registration = ReplicatedRegistration {
                 register_id: publisher.register_id.clone(),
                 tombstone: None,
                 claims: vec![claim],
             };
-            let step = Step {
+            let step = ReplicationEntry {
                 data_info_id: service(number),
                 version: DatumVersion::new(publisher.registered_ms << 15),
                 registration: Some(registration),
             };
-            Content::ToReplica(ToReplica::Steps {
+            PeerPayload::ToReplica(ToReplica::Entries {
                 attempt,
                 after: Position(number),
                 to: Position(number + 1),
-                steps: vec![step],
+                entries: vec![step],
             })
         };
-        let has = Content::Has {
+        let ack = PeerPayload::ReplicaAck {
             attempt: 1,
             position: Position(number + 1),
         };
@@ -260,45 +274,46 @@ mod tests {
             refused: None,
         };
         [
-            Content::ToData(put),
+            PeerPayload::ToData(put),
             step(1),
             step(2),
-            has.clone(),
-            has,
-            Content::ToSession(done),
+            ack.clone(),
+            ack,
+            PeerPayload::ToSession(done),
         ]
-        .map(|content| parcel(slot, content))
+        .map(|content| message(slot, content))
     }
 
     #[test]
     fn round_trip() {
-        let (mut telling, mut hearing) = (Told::default(), Heard::default());
+        let (mut encoder, mut decoder) = (PeerEncoder::default(), PeerDecoder::default());
         for number in 0..100 {
             let long = ToSession::Snapshot {
                 data_info_id: service(number),
-                version: DatumVersion::NOTHING_KNOWN,
+                version: DatumVersion::UNKNOWN,
                 publishers: vec![publisher(number, 30 * number as usize)],
             };
-            let mut parcels = said_of_registration(number).to_vec();
-            parcels.push(parcel(limits::SLOTS - 1, Content::ToSession(long)));
-            parcels.push(interest(7));
+            let mut messages = messages_of_registration(number).to_vec();
+            messages.push(message(limits::SLOTS - 1, PeerPayload::ToSession(long)));
+            messages.push(interest(7));
 
-            let frame = told(&mut telling, &parcels);
+            let frame = encode_frame(&mut encoder, &messages);
 
-            assert_eq!(heard(&mut hearing, &frame), Ok(parcels));
+            assert_eq!(decode_frame(&mut decoder, &frame), Ok(messages));
         }
-        let nothing = told(&mut telling, &[]);
-        assert_eq!(heard(&mut hearing, &nothing), Ok(Vec::new()));
+        let nothing = encode_frame(&mut encoder, &[]);
+        assert_eq!(decode_frame(&mut decoder, &nothing), Ok(Vec::new()));
     }
 
     #[test]
-    fn a_registration_costs_little_more_than_what_no_other_has() {
-        let mut links: [Told; 6] = Default::default();
+    fn a_registration_costs_little_more_than_its_unique_bytes() {
+        let mut links: [PeerEncoder; 6] = Default::default();
         let mut cost = |number| {
-            let said = said_of_registration(number);
-            let each = links.iter_mut().zip(&said);
-            let each =
-                each.map(|(link, it)| HEAD_BYTES + told(link, std::slice::from_ref(it)).len());
+            let messages = messages_of_registration(number);
+            let each = links.iter_mut().zip(&messages);
+            let each = each.map(|(link, it)| {
+                HEADER_BYTES + encode_frame(link, std::slice::from_ref(it)).len()
+            });
             each.collect::<Vec<_>>()
         };
 
@@ -311,55 +326,67 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_is_an_error_and_so_is_what_comes_behind() {
-        let mut bytes = told(&mut Told::default(), &[interest(7), interest(8)]);
+    fn truncation_and_trailing_bytes_are_errors() {
+        let mut bytes = encode_frame(&mut PeerEncoder::default(), &[interest(7), interest(8)]);
 
         for length in 0..bytes.len() {
-            let heard = heard(&mut Heard::default(), &bytes[..length]);
-            assert_eq!(heard, Err(Unreadable));
+            let decoded = decode_frame(&mut PeerDecoder::default(), &bytes[..length]);
+            assert_eq!(decoded, Err(MalformedPeerFrame));
         }
         bytes.push(0);
-        assert_eq!(heard(&mut Heard::default(), &bytes), Err(Unreadable));
+        assert_eq!(
+            decode_frame(&mut PeerDecoder::default(), &bytes),
+            Err(MalformedPeerFrame)
+        );
     }
 
     #[test]
-    fn what_is_about_no_slot_of_no_kind_or_like_nothing_is_an_error() {
-        let no_slot = told(&mut Told::default(), &[interest(limits::SLOTS)]);
-        let edit = Edit {
+    fn an_invalid_slot_class_or_delta_is_an_error() {
+        let no_slot = encode_frame(&mut PeerEncoder::default(), &[interest(limits::SLOTS)]);
+        let edit = ByteDelta {
             head: 3,
-            ..Edit::default()
+            ..ByteDelta::default()
         };
         let made = |kind| {
             let mut bytes = Vec::new();
-            write(&Line::Like(kind, edit), &mut bytes);
-            write(&Line::End, &mut bytes);
+            write(&StreamItem::Delta(kind, edit), &mut bytes);
+            write(&StreamItem::End, &mut bytes);
             bytes
         };
 
         for bytes in [no_slot, made(KINDS as u8), made(0)] {
-            assert_eq!(heard(&mut Heard::default(), &bytes), Err(Unreadable));
+            assert_eq!(
+                decode_frame(&mut PeerDecoder::default(), &bytes),
+                Err(MalformedPeerFrame)
+            );
         }
     }
 
     #[test]
-    fn a_list_that_is_said_to_be_longer_than_what_is_there_is_an_error() {
-        let part = ToReplica::Part {
+    fn a_list_length_beyond_the_input_is_an_error() {
+        let part = ToReplica::SnapshotPart {
             attempt: 1,
             number: 0,
-            steps: Vec::<Step>::new(),
+            entries: Vec::<ReplicationEntry>::new(),
             through: None,
         };
-        let mut parcel_bytes = Vec::new();
-        write(&parcel(7, Content::ToReplica(part)), &mut parcel_bytes);
+        let mut message_bytes = Vec::new();
+        write(
+            &message(7, PeerPayload::ToReplica(part)),
+            &mut message_bytes,
+        );
         // Replace the entry count and the absent position after it.
-        parcel_bytes.truncate(parcel_bytes.len() - 2);
-        parcel_bytes.push(253);
-        parcel_bytes.extend((1_u64 << 50).to_le_bytes());
-        parcel_bytes.push(0);
+        message_bytes.truncate(message_bytes.len() - 2);
+        message_bytes.push(253);
+        message_bytes.extend((1_u64 << 50).to_le_bytes());
+        message_bytes.push(0);
         let mut bytes = Vec::new();
-        write(&Line::Whole(&parcel_bytes), &mut bytes);
-        write(&Line::End, &mut bytes);
+        write(&StreamItem::Full(&message_bytes), &mut bytes);
+        write(&StreamItem::End, &mut bytes);
 
-        assert_eq!(heard(&mut Heard::default(), &bytes), Err(Unreadable));
+        assert_eq!(
+            decode_frame(&mut PeerDecoder::default(), &bytes),
+            Err(MalformedPeerFrame)
+        );
     }
 }

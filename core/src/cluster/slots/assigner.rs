@@ -5,7 +5,7 @@
 //! and otherwise the hash ring places it. A node that joins or leaves therefore moves only its own
 //! share. The planner applies the target a few slots at a time.
 
-use super::{Node, NodeState, Row, SlotCount, Table};
+use super::{NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode};
 use crate::limits;
 use crate::model::names::NodeId;
 
@@ -15,16 +15,16 @@ mod seats;
 #[cfg(test)]
 mod tests;
 
-use ring::Ring;
-use seats::Seats;
+use ring::HashRing;
+use seats::SlotPlacement;
 
 /// The target assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct TargetAssignment {
     /// The target owner.
     pub owner: NodeId,
     /// The target replicas, starting with the first replica.
-    pub copies: Vec<NodeId>,
+    pub replicas: Vec<NodeId>,
 }
 
 /// A node that may be assigned slots.
@@ -36,10 +36,10 @@ struct Candidate {
 
 /// The current assignment of one slot, as indexes into the candidates.
 #[derive(Clone, Debug, Default)]
-struct Present {
+struct CurrentAssignment {
     owner: Option<usize>,
     /// The replicas in rank order.
-    copies: Vec<usize>,
+    replicas: Vec<usize>,
 }
 
 /// Computes the assignment of a new cluster, in slot order. Each slot gets the given number of
@@ -47,41 +47,48 @@ struct Present {
 ///
 /// # Panics
 /// If no node may be assigned slots, since each slot needs an owner.
-pub fn found(nodes: &[Node], count: SlotCount, copies: usize) -> Vec<Wanted> {
+pub fn assign_initial(
+    nodes: &[SlotTableNode],
+    count: SlotCount,
+    replicas: usize,
+) -> Vec<TargetAssignment> {
     let candidates = candidates(nodes);
     assert!(!candidates.is_empty(), "slots need a node that keeps data");
-    let nobody = vec![Present::default(); usize::from(count.get())];
-    wanted(&candidates, &nobody, copies)
+    let unassigned = vec![CurrentAssignment::default(); usize::from(count.get())];
+    compute_targets(&candidates, &unassigned, replicas)
 }
 
 /// Computes the target assignment for this table, in slot order. If no node may be assigned slots,
 /// it returns the current assignment.
-pub fn assign(table: &Table, copies: usize) -> Vec<Wanted> {
+pub fn assign(table: &SlotTable, replicas: usize) -> Vec<TargetAssignment> {
     let candidates = candidates(table.nodes());
     if candidates.is_empty() {
-        return table.rows().map(|(_, row)| Wanted::as_is(row)).collect();
+        return table
+            .rows()
+            .map(|(_, row)| TargetAssignment::from_row(row))
+            .collect();
     }
-    let place = |id: NodeId| candidates.binary_search_by_key(&id, |node| node.id).ok();
-    let present = table.rows().map(|(_, row)| Present {
-        owner: place(row.owner),
-        copies: row.holders().skip(1).filter_map(place).collect(),
+    let index = |id: NodeId| candidates.binary_search_by_key(&id, |node| node.id).ok();
+    let current = table.rows().map(|(_, row)| CurrentAssignment {
+        owner: index(row.owner),
+        replicas: row.holders().skip(1).filter_map(index).collect(),
     });
-    wanted(&candidates, &present.collect::<Vec<_>>(), copies)
+    compute_targets(&candidates, &current.collect::<Vec<_>>(), replicas)
 }
 
-impl Wanted {
-    fn as_is(row: &Row) -> Self {
+impl TargetAssignment {
+    fn from_row(row: &SlotRow) -> Self {
         Self {
             owner: row.owner,
-            copies: row.holders().skip(1).collect(),
+            replicas: row.holders().skip(1).collect(),
         }
     }
 }
 
 /// Returns the nodes that may be assigned slots, sorted by id.
-fn candidates(nodes: &[Node]) -> Vec<Candidate> {
-    let may_have = |node: &&Node| node.roles.data && node.state != NodeState::Leaving;
-    let candidates = nodes.iter().filter(may_have).map(|node| Candidate {
+fn candidates(nodes: &[SlotTableNode]) -> Vec<Candidate> {
+    let is_eligible = |node: &&SlotTableNode| node.roles.data && node.state != NodeState::Leaving;
+    let candidates = nodes.iter().filter(is_eligible).map(|node| Candidate {
         id: node.id,
         // A node reports its own weight, and the ring grows with it.
         weight: node.weight.clamp(1, limits::CORES_MAX as u16),
@@ -91,30 +98,34 @@ fn candidates(nodes: &[Node]) -> Vec<Candidate> {
     candidates
 }
 
-fn wanted(nodes: &[Candidate], present: &[Present], copies: usize) -> Vec<Wanted> {
-    let ring = Ring::new(nodes);
+fn compute_targets(
+    nodes: &[Candidate],
+    current: &[CurrentAssignment],
+    replicas: usize,
+) -> Vec<TargetAssignment> {
+    let ring = HashRing::new(nodes);
 
-    let owned = present.iter().map(|slot| Vec::from_iter(slot.owner));
-    let mut owners = Seats::new(nodes, &ring, owned.collect(), Vec::new());
+    let owned = current.iter().map(|slot| Vec::from_iter(slot.owner));
+    let mut owners = SlotPlacement::new(nodes, &ring, owned.collect(), Vec::new());
     // Prefer a replica as the new owner, since it needs no data transfer.
-    owners.settle(1, |slot| &present[slot.index()].copies);
-    let owners: Vec<usize> = owners.held.iter().map(|held| held[0]).collect();
+    owners.assign(1, |slot| &current[slot.index()].replicas);
+    let owners: Vec<usize> = owners.assigned.iter().map(|assigned| assigned[0]).collect();
 
-    let copied = present.iter().zip(&owners).map(|(slot, owner)| {
+    let replicated = current.iter().zip(&owners).map(|(slot, owner)| {
         // An owner that hands over stays on as a replica.
-        let holders = slot.owner.into_iter().chain(slot.copies.iter().copied());
+        let holders = slot.owner.into_iter().chain(slot.replicas.iter().copied());
         holders.filter(|holder| holder != owner).collect()
     });
-    let mut copied = Seats::new(nodes, &ring, copied.collect(), owners.clone());
-    copied.settle(copies.clamp(1, nodes.len()) - 1, |_| &[]);
+    let mut replicated = SlotPlacement::new(nodes, &ring, replicated.collect(), owners.clone());
+    replicated.assign(replicas.clamp(1, nodes.len()) - 1, |_| &[]);
 
-    let id = |place: &usize| nodes[*place].id;
-    let wanted = owners
+    let id = |index: &usize| nodes[*index].id;
+    let targets = owners
         .iter()
-        .zip(&copied.held)
-        .map(|(owner, copies)| Wanted {
+        .zip(&replicated.assigned)
+        .map(|(owner, replicas)| TargetAssignment {
             owner: id(owner),
-            copies: copies.iter().map(id).collect(),
+            replicas: replicas.iter().map(id).collect(),
         });
-    wanted.collect()
+    targets.collect()
 }

@@ -7,7 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::table::{
-    Counter, Epoch, Follower, Keeper, Kept, Node, NodeState, Row, SessionNode, Table,
+    Completeness, Epoch, NodeState, PreviousReplica, SessionNode, SlotFollower, SlotRow, SlotTable,
+    SlotTableNode, TableVersion,
 };
 use super::{Slot, SlotCount};
 use crate::limits;
@@ -15,7 +16,8 @@ use crate::model::names::{Incarnation, NodeId, mix};
 
 /// A change to the slot table, proposed by the meta leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+#[serde(rename = "Change")]
+pub enum TableChange {
     /// Sets a node's state.
     State {
         /// The node.
@@ -47,12 +49,13 @@ pub enum Change {
     },
     /// Owners report that learners are in sync. The owners already wait for them, and they become
     /// first replicas.
-    Level(Vec<Level>),
+    #[serde(rename = "Level")]
+    InSync(Vec<InSyncReport>),
     /// Hands these slots over from their owners to their first replicas.
     Move(Vec<Slot>),
     /// Owners report finished takeovers: they have everything that the previous owners sent out, or
     /// every session's resync.
-    Complete(Vec<Complete>),
+    Complete(Vec<TakeoverReport>),
     /// Forgets the previous replicas of these slots, whose owners and first replicas have been
     /// stable for long enough.
     Settled(Vec<Slot>),
@@ -61,27 +64,31 @@ pub enum Change {
 /// An owner's report that a learner has acknowledged every entry, and that the owner sends out
 /// nothing more until the learner has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Level {
+#[serde(rename = "Level")]
+pub struct InSyncReport {
     /// The slot.
     pub slot: Slot,
     /// The slot's ownership epoch.
-    pub counter: Counter,
+    #[serde(rename = "counter")]
+    pub epoch: Epoch,
     /// The learner that is in sync.
     pub learner: NodeId,
     /// The learner's incarnation. A later incarnation has none of the data.
     pub incarnation: Incarnation,
     /// The table version that made the node a learner. A node that was removed and added again
     /// starts over.
-    pub since: Epoch,
+    pub since: TableVersion,
 }
 
 /// An owner's report that it has finished taking over a slot and can serve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Complete {
+#[serde(rename = "Complete")]
+pub struct TakeoverReport {
     /// The slot.
     pub slot: Slot,
     /// The slot's ownership epoch.
-    pub counter: Counter,
+    #[serde(rename = "counter")]
+    pub epoch: Epoch,
 }
 
 /// A report from a slot's owner to meta. It is resent until a slot table reflects it or makes it
@@ -89,82 +96,91 @@ pub struct Complete {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnerReport {
     /// The owner has finished its takeover, so the slot may be moved again.
-    Complete(Complete),
+    Complete(TakeoverReport),
     /// A learner is in sync and the owner waits for it, so it may become the first replica.
-    Level(Level),
+    InSync(InSyncReport),
 }
 
-impl Table {
+impl SlotTable {
     /// Creates the first table. The first data node owns all slots, since it has any data from
     /// before other nodes joined.
-    pub fn first(epoch: Epoch, count: SlotCount, node: Node) -> Self {
-        let row = Row {
-            counter: Counter::first_of(epoch.generation),
-            ..Row::of(node.id)
+    pub fn first(version: TableVersion, count: SlotCount, node: SlotTableNode) -> Self {
+        let row = SlotRow {
+            epoch: Epoch::first_of(version.generation),
+            ..SlotRow::owned_by(node.id)
         };
         let rows = vec![row; usize::from(count.get())];
-        let node = Node {
+        let node = SlotTableNode {
             state: NodeState::Working,
             ..node
         };
         let sessions = session_of(&node).into_iter().collect();
-        Self::new(epoch, vec![node], sessions, rows)
+        Self::new(version, vec![node], sessions, rows)
     }
 
     /// Applies a change and sets the table's version to `since`. Returns false, leaving the table
     /// unchanged, if no part of the change is valid.
-    pub fn apply(&mut self, change: &Change, since: Epoch) -> bool {
+    pub fn apply(&mut self, change: &TableChange, since: TableVersion) -> bool {
         let changed = match change {
-            Change::State { node, state } => self.set_state(*node, *state),
-            Change::Follow { node, slots } => {
-                self.may_copy(*node) && self.each(slots, |row| row.follow(*node, since))
+            TableChange::State { node, state } => self.set_state(*node, *state),
+            TableChange::Follow { node, slots } => {
+                self.may_replicate(*node) && self.change_rows(slots, |row| row.follow(*node, since))
             }
-            Change::Learn { node, slots } => {
-                self.may_copy(*node) && self.each(slots, |row| row.learn(*node, since))
+            TableChange::Learn { node, slots } => {
+                self.may_replicate(*node) && self.change_rows(slots, |row| row.learn(*node, since))
             }
-            Change::Release { node, slots } => self.each(slots, |row| row.release(*node)),
-            Change::Level(levels) => {
+            TableChange::Release { node, slots } => {
+                self.change_rows(slots, |row| row.release(*node))
+            }
+            TableChange::InSync(in_sync_reports) => {
                 let mut changed = false;
-                for level in levels {
-                    let is_alive = self.life(level.learner) == Some(level.incarnation);
-                    let row = self.row_mut(level.slot);
-                    changed |= is_alive && row.is_some_and(|row| row.promote(level, since));
+                for in_sync in in_sync_reports {
+                    let is_alive =
+                        self.incarnation_of(in_sync.learner) == Some(in_sync.incarnation);
+                    let row = self.row_mut(in_sync.slot);
+                    changed |= is_alive && row.is_some_and(|row| row.promote(in_sync, since));
                 }
                 changed
             }
-            Change::Move(slots) => self.each(slots, Row::hand_over),
-            Change::Settled(slots) => self.each(slots, Row::forget_keepers),
-            Change::Complete(reports) => {
+            TableChange::Move(slots) => self.change_rows(slots, SlotRow::hand_over),
+            TableChange::Settled(slots) => {
+                self.change_rows(slots, SlotRow::forget_previous_replicas)
+            }
+            TableChange::Complete(reports) => {
                 let mut changed = false;
                 for report in reports {
                     let row = self.row_mut(report.slot);
-                    changed |= row.is_some_and(|row| row.complete(report.counter));
+                    changed |= row.is_some_and(|row| row.complete(report.epoch));
                 }
                 changed
             }
         };
-        self.is_now(since, changed)
+        self.set_version_if(since, changed)
     }
 
     /// Sets the table's version if anything changed.
-    fn is_now(&mut self, epoch: Epoch, changed: bool) -> bool {
+    fn set_version_if(&mut self, version: TableVersion, changed: bool) -> bool {
         if changed {
-            self.epoch = epoch;
+            self.version = version;
         }
         changed
     }
 
     /// Returns a node's incarnation, if it is up.
-    fn life(&self, node: NodeId) -> Option<Incarnation> {
+    fn incarnation_of(&self, node: NodeId) -> Option<Incarnation> {
         self.node(node).map(|node| node.incarnation)
     }
 
-    fn may_copy(&self, node: NodeId) -> bool {
+    fn may_replicate(&self, node: NodeId) -> bool {
         self.node(node)
             .is_some_and(|node| node.roles.data && node.state != NodeState::Leaving)
     }
 
-    fn each(&mut self, slots: &[Slot], mut change: impl FnMut(&mut Row) -> bool) -> bool {
+    fn change_rows(
+        &mut self,
+        slots: &[Slot],
+        mut change: impl FnMut(&mut SlotRow) -> bool,
+    ) -> bool {
         let mut changed = false;
         for slot in slots {
             let row = self.row_mut(*slot);
@@ -175,7 +191,7 @@ impl Table {
 
     /// Adds a node's incarnation, and sets the table's version to `since`. Any earlier incarnation
     /// of the node is treated as down.
-    pub fn join(&mut self, node: Node, since: Epoch) -> bool {
+    pub fn join(&mut self, node: SlotTableNode, since: TableVersion) -> bool {
         if let Some(former) = self.node(node.id) {
             if former.incarnation == node.incarnation {
                 return false;
@@ -184,95 +200,103 @@ impl Table {
         }
         let is_alone = node.roles.data && !self.nodes.iter().any(|other| other.roles.data);
         if let Some(session) = session_of(&node) {
-            let place = self.sessions.partition_point(|it| it.node < node.id);
-            self.sessions.insert(place, session);
+            let index = self.sessions.partition_point(|it| it.node < node.id);
+            self.sessions.insert(index, session);
         }
         if is_alone {
             // The last owner left no successor, so the new node must resync with all sessions.
             for row in self.rows_mut() {
-                row.fall_to(node.id, false);
+                row.set_owner(node.id, false);
             }
         }
         let rows = self.rows_mut();
-        if node.roles.data && node.remembers {
+        if node.roles.data && node.has_previous_data {
             // The current owner of such a slot has not served it yet.
             rows.filter(|row| row.had_more(node.id))
-                .for_each(|row| row.fall_to(node.id, false));
+                .for_each(|row| row.set_owner(node.id, false));
         } else {
-            rows.for_each(|row| row.keepers.retain(|keeper| keeper.node != node.id));
+            rows.for_each(|row| {
+                row.previous_replicas
+                    .retain(|previous| previous.node != node.id)
+            });
         }
-        let place = self.nodes.partition_point(|other| other.id < node.id);
+        let index = self.nodes.partition_point(|other| other.id < node.id);
         let state = if is_alone {
             NodeState::Working
         } else {
             node.state
         };
-        self.nodes.insert(place, Node { state, ..node });
-        self.is_now(since, true)
+        self.nodes.insert(index, SlotTableNode { state, ..node });
+        self.set_version_if(since, true)
     }
 
     /// Starts a new generation after disaster recovery from one meta node, whose table may be
     /// outdated. Each slot stays with its owner as after a failover, and all replicas become
     /// followers.
-    pub fn begin_anew(&mut self, since: Epoch) {
+    pub fn start_generation(&mut self, since: TableVersion) {
         for row in self.rows_mut() {
-            row.fall_to(row.owner, false);
-            row.counter = Counter::first_of(since.generation);
-            let copies: Vec<_> = row.holders().skip(1).collect();
-            let follow = |(place, node)| Follower {
+            row.set_owner(row.owner, false);
+            row.epoch = Epoch::first_of(since.generation);
+            let replicas: Vec<_> = row.holders().skip(1).collect();
+            let follow = |(index, node)| SlotFollower {
                 node,
                 since,
-                is_learner: place == 0,
+                is_learner: index == 0,
             };
             row.first_replica = None;
-            row.followers = copies.into_iter().enumerate().map(follow).collect();
+            row.followers = replicas.into_iter().enumerate().map(follow).collect();
         }
-        self.epoch = since;
+        self.version = since;
     }
 
     /// Removes an incarnation that is down, reassigns its slots, and sets the table's version to
     /// `since`. A later incarnation of the node is not affected.
-    pub fn lose(&mut self, node: NodeId, incarnation: Incarnation, since: Epoch) -> bool {
-        if self.life(node) != Some(incarnation) {
+    pub fn mark_down(
+        &mut self,
+        node: NodeId,
+        incarnation: Incarnation,
+        since: TableVersion,
+    ) -> bool {
+        if self.incarnation_of(node) != Some(incarnation) {
             return false;
         }
         self.remove(node, since);
-        self.is_now(since, true)
+        self.set_version_if(since, true)
     }
 
-    fn remove(&mut self, node: NodeId, since: Epoch) {
+    fn remove(&mut self, node: NodeId, since: TableVersion) {
         self.nodes.retain(|other| other.id != node);
         self.sessions.retain(|session| session.node != node);
-        let heirs = Heirs::of(&self.nodes);
+        let successors = Successors::of(&self.nodes);
         for (slot, row) in self.count().slots().zip(self.rows_mut()) {
-            row.lose(node, since, slot, &heirs);
+            row.on_node_down(node, since, slot, &successors);
         }
     }
 
     fn set_state(&mut self, id: NodeId, state: NodeState) -> bool {
         let found = self.nodes.binary_search_by_key(&id, |node| node.id);
-        let Ok(place) = found else { return false };
-        std::mem::replace(&mut self.nodes[place].state, state) != state
+        let Ok(index) = found else { return false };
+        std::mem::replace(&mut self.nodes[index].state, state) != state
     }
 }
 
 /// The live nodes that may take over slots that have no first replica.
-struct Heirs {
+struct Successors {
     /// The working data nodes, or all data nodes if none is working.
     all: Vec<NodeId>,
     /// The data nodes that may still have their data from before they went down.
-    remembering: Vec<NodeId>,
+    with_data: Vec<NodeId>,
 }
 
-impl Heirs {
-    fn of(nodes: &[Node]) -> Self {
+impl Successors {
+    fn of(nodes: &[SlotTableNode]) -> Self {
         let data = || nodes.iter().filter(|node| node.roles.data);
         let has_working = data().any(|node| node.state == NodeState::Working);
-        let may = |node: &&Node| !has_working || node.state == NodeState::Working;
+        let may = |node: &&SlotTableNode| !has_working || node.state == NodeState::Working;
         Self {
             all: data().filter(may).map(|node| node.id).collect(),
-            remembering: data()
-                .filter(|node| node.remembers)
+            with_data: data()
+                .filter(|node| node.has_previous_data)
                 .map(|node| node.id)
                 .collect(),
         }
@@ -285,30 +309,36 @@ impl Heirs {
     }
 }
 
-impl Row {
+impl SlotRow {
     /// Makes a node the owner in a new epoch, without a handoff.
-    fn fall_to(&mut self, owner: NodeId, is_whole: bool) {
+    fn set_owner(&mut self, owner: NodeId, is_clean_takeover: bool) {
         self.owner = owner;
-        self.counter = self.counter.next();
-        self.is_whole = is_whole;
+        self.epoch = self.epoch.next();
+        self.is_clean_takeover = is_clean_takeover;
         self.is_complete = false;
-        self.from = None;
+        self.handoff_from = None;
     }
 
-    fn lose(&mut self, node: NodeId, since: Epoch, slot: Slot, heirs: &Heirs) {
-        self.note_keeper(node);
+    fn on_node_down(
+        &mut self,
+        node: NodeId,
+        since: TableVersion,
+        slot: Slot,
+        successors: &Successors,
+    ) {
+        self.record_previous_replica(node);
         self.followers.retain(|follower| follower.node != node);
-        if self.from == Some(node) {
-            self.from = None;
+        if self.handoff_from == Some(node) {
+            self.handoff_from = None;
         }
         if self.first_replica == Some(node) {
             self.first_replica = None;
         }
         if self.owner == node {
             if let Some(first) = self.first_replica.take() {
-                self.fall_to(first, true);
-            } else if let Some(heir) = self.find_heir(slot, heirs) {
-                self.fall_to(heir, false);
+                self.set_owner(first, true);
+            } else if let Some(successor) = self.find_successor(slot, successors) {
+                self.set_owner(successor, false);
             }
         }
         if self.first_replica.is_none()
@@ -320,56 +350,65 @@ impl Row {
     }
 
     /// Records a node that goes down as a previous replica, since its data may be needed.
-    fn note_keeper(&mut self, node: NodeId) {
-        if self.is_kept_by(node) {
+    fn record_previous_replica(&mut self, node: NodeId) {
+        if self.has_previous_replica_on(node) {
             return;
         }
         let has = if self.owner == node {
-            if !self.is_complete && !self.is_whole {
+            if !self.is_complete && !self.is_clean_takeover {
                 return;
             }
-            Kept::All
+            Completeness::All
         } else if self.first_replica == Some(node) {
             // A complete owner continues without this replica, which then falls behind.
             if self.is_complete {
-                Kept::Most
+                Completeness::Most
             } else {
-                Kept::All
+                Completeness::All
             }
-        } else if self.is_copied_by(node) {
-            Kept::Some
+        } else if self.has_replica_on(node) {
+            Completeness::Some
         } else {
             return;
         };
-        self.add_keeper(node, has);
+        self.add_previous_replica(node, has);
         if self.owner == node && self.is_complete {
             // The owner's journal certainly has the last visible state, so it ranks first.
-            self.keepers.sort_by_key(|keeper| keeper.node != node);
+            self.previous_replicas
+                .sort_by_key(|previous| previous.node != node);
         }
     }
 
-    fn add_keeper(&mut self, node: NodeId, has: Kept) {
-        self.keepers.retain(|keeper| keeper.node != node);
-        let place = self.keepers.partition_point(|keeper| keeper.has <= has);
-        self.keepers.insert(place, Keeper { node, has });
-        self.keepers.truncate(limits::KEEPERS_MAX);
+    fn add_previous_replica(&mut self, node: NodeId, completeness: Completeness) {
+        self.previous_replicas
+            .retain(|previous| previous.node != node);
+        let index = self
+            .previous_replicas
+            .partition_point(|previous| previous.completeness <= completeness);
+        self.previous_replicas
+            .insert(index, PreviousReplica { node, completeness });
+        self.previous_replicas
+            .truncate(limits::PREVIOUS_REPLICAS_MAX);
     }
 
     /// Chooses the new owner when there is no first replica. In order of preference: a returned
     /// node that had everything, a follower, a returned node that had less, any node.
-    fn find_heir(&mut self, slot: Slot, heirs: &Heirs) -> Option<NodeId> {
-        let is_back = |keeper: &&Keeper| heirs.remembering.contains(&keeper.node);
-        let back = self.keepers.iter().find(is_back).copied();
-        if let Some(keeper) = back.filter(|keeper| keeper.has == Kept::All) {
-            self.followers.retain(|it| it.node != keeper.node);
-            return Some(keeper.node);
+    fn find_successor(&mut self, slot: Slot, successors: &Successors) -> Option<NodeId> {
+        let has_returned =
+            |previous: &&PreviousReplica| successors.with_data.contains(&previous.node);
+        let returned = self.previous_replicas.iter().find(has_returned).copied();
+        if let Some(previous) =
+            returned.filter(|previous| previous.completeness == Completeness::All)
+        {
+            self.followers.retain(|it| it.node != previous.node);
+            return Some(previous.node);
         }
         if let Some(node) = self.take_best_follower() {
             // Only the follower itself knows whether its replica is complete.
-            self.add_keeper(node, Kept::Some);
+            self.add_previous_replica(node, Completeness::Some);
             return Some(node);
         }
-        back.map_or_else(|| heirs.any_for(slot), |keeper| Some(keeper.node))
+        returned.map_or_else(|| successors.any_for(slot), |previous| Some(previous.node))
     }
 
     /// Removes and returns the most up-to-date follower: the learner, or else the longest-standing
@@ -380,14 +419,14 @@ impl Row {
             .iter()
             .enumerate()
             .min_by_key(|(_, follower)| (!follower.is_learner, follower.since, follower.node))?;
-        let (place, _) = best;
-        Some(self.followers.remove(place).node)
+        let (index, _) = best;
+        Some(self.followers.remove(index).node)
     }
 
-    fn follow(&mut self, node: NodeId, since: Epoch) -> bool {
-        let is_new = self.owner != node && !self.is_copied_by(node);
+    fn follow(&mut self, node: NodeId, since: TableVersion) -> bool {
+        let is_new = self.owner != node && !self.has_replica_on(node);
         if is_new {
-            self.followers.push(Follower {
+            self.followers.push(SlotFollower {
                 node,
                 since,
                 is_learner: false,
@@ -396,13 +435,13 @@ impl Row {
         is_new
     }
 
-    fn learn(&mut self, node: NodeId, since: Epoch) -> bool {
+    fn learn(&mut self, node: NodeId, since: TableVersion) -> bool {
         let is_first = self.first_replica == Some(node);
         if self.owner == node || is_first || self.learner().is_some() {
             return false;
         }
         self.followers.retain(|follower| follower.node != node);
-        self.followers.push(Follower {
+        self.followers.push(SlotFollower {
             node,
             since,
             is_learner: true,
@@ -413,7 +452,7 @@ impl Row {
     /// Removes a replica. A node that is handing the slot over retains its replica until the
     /// handoff ends.
     fn release(&mut self, node: NodeId) -> bool {
-        if self.from == Some(node) || !self.is_copied_by(node) {
+        if self.handoff_from == Some(node) || !self.has_replica_on(node) {
             return false;
         }
         self.first_replica = self.first_replica.filter(|first| *first != node);
@@ -421,19 +460,19 @@ impl Row {
         true
     }
 
-    fn promote(&mut self, level: &Level, since: Epoch) -> bool {
-        let fits = |learner: &Follower| {
-            learner.is_learner && learner.node == level.learner && learner.since == level.since
+    fn promote(&mut self, report: &InSyncReport, since: TableVersion) -> bool {
+        let fits = |learner: &SlotFollower| {
+            learner.is_learner && learner.node == report.learner && learner.since == report.since
         };
-        if self.counter != level.counter || !self.followers.iter().any(fits) {
+        if self.epoch != report.epoch || !self.followers.iter().any(fits) {
             return false;
         }
         // Only an owner that has finished its takeover has an in-sync learner. Its takeover report
         // may arrive later.
-        self.complete(level.counter);
-        self.keepers.clear();
-        self.release(level.learner);
-        if let Some(former) = self.first_replica.replace(level.learner) {
+        self.complete(report.epoch);
+        self.previous_replicas.clear();
+        self.release(report.learner);
+        if let Some(former) = self.first_replica.replace(report.learner) {
             // The previous first replica still has its data, and continues as an asynchronous
             // follower.
             self.follow(former, since);
@@ -447,32 +486,32 @@ impl Row {
             return false;
         };
         let former = self.owner;
-        self.fall_to(successor, true);
+        self.set_owner(successor, true);
         self.first_replica = Some(former);
-        self.from = Some(former);
+        self.handoff_from = Some(former);
         true
     }
 
-    fn forget_keepers(&mut self) -> bool {
-        let needs_none = self.is_settled() && !self.keepers.is_empty();
+    fn forget_previous_replicas(&mut self) -> bool {
+        let needs_none = self.is_settled() && !self.previous_replicas.is_empty();
         if needs_none {
-            self.keepers.clear();
+            self.previous_replicas.clear();
         }
         needs_none
     }
 
-    fn complete(&mut self, counter: Counter) -> bool {
-        if self.counter != counter || self.is_complete {
+    fn complete(&mut self, epoch: Epoch) -> bool {
+        if self.epoch != epoch || self.is_complete {
             return false;
         }
         self.is_complete = true;
-        self.from = None;
-        self.keepers.clear();
+        self.handoff_from = None;
+        self.previous_replicas.clear();
         true
     }
 }
 
-fn session_of(node: &Node) -> Option<SessionNode> {
+fn session_of(node: &SlotTableNode) -> Option<SessionNode> {
     node.roles.session.then_some(SessionNode {
         node: node.id,
         incarnation: node.incarnation,

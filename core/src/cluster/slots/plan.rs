@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 
 use super::Slot;
-use super::assigner::{self, Wanted};
-use super::change::Change;
-use super::table::{NodeState, Row, Table};
+use super::assigner::{self, TargetAssignment};
+use super::change::TableChange;
+use super::table::{NodeState, SlotRow, SlotTable};
 use crate::limits;
 use crate::model::names::NodeId;
 
@@ -31,9 +31,9 @@ pub enum Refill {
 
 /// The transfers in progress and the planned changes, by node.
 #[derive(Debug, Default)]
-struct Batches {
-    under_way: BTreeMap<NodeId, usize>,
-    moving: BTreeMap<NodeId, usize>,
+struct PlanBuilder {
+    transfers: BTreeMap<NodeId, usize>,
+    handoffs: BTreeMap<NodeId, usize>,
     learn: BTreeMap<NodeId, Vec<Slot>>,
     follow: BTreeMap<NodeId, Vec<Slot>>,
     release: BTreeMap<NodeId, Vec<Slot>>,
@@ -42,142 +42,143 @@ struct Batches {
 
 /// Returns the next changes toward the assigner's target for this replica count. Returns none if
 /// the target is reached or the transfer limits are.
-pub fn next(table: &Table, copies: usize, refill: Refill) -> Vec<Change> {
-    let mut batches = Batches::default();
+pub fn next(table: &SlotTable, replicas: usize, refill: Refill) -> Vec<TableChange> {
+    let mut builder = PlanBuilder::default();
     for (_, row) in table.rows() {
-        for node in under_way(row) {
-            *batches.under_way.entry(node).or_default() += 1;
+        for node in transfer_targets(row) {
+            *builder.transfers.entry(node).or_default() += 1;
         }
-        if row.from.is_some() {
-            *batches.moving.entry(row.owner).or_default() += 1;
+        if row.handoff_from.is_some() {
+            *builder.handoffs.entry(row.owner).or_default() += 1;
         }
     }
-    for ((slot, row), wanted) in table.rows().zip(assigner::assign(table, copies)) {
-        batches.plan(slot, row, &wanted, refill);
+    for ((slot, row), target) in table.rows().zip(assigner::assign(table, replicas)) {
+        builder.plan(slot, row, &target, refill);
     }
-    let mut changes = begun(table);
-    changes.extend(batches.changes());
+    let mut changes = activations(table);
+    changes.extend(builder.changes());
     changes
 }
 
 /// Returns the change that forgets the previous replicas of settled slots.
-pub fn settled(table: &Table) -> Option<Change> {
+pub fn settled(table: &SlotTable) -> Option<TableChange> {
     let rows = table.rows();
-    let kept = rows.filter(|(_, row)| row.is_settled() && !row.keepers.is_empty());
-    let slots: Vec<_> = kept.map(|(slot, _)| slot).collect();
-    (!slots.is_empty()).then_some(Change::Settled(slots))
+    let with_previous =
+        rows.filter(|(_, row)| row.is_settled() && !row.previous_replicas.is_empty());
+    let slots: Vec<_> = with_previous.map(|(slot, _)| slot).collect();
+    (!slots.is_empty()).then_some(TableChange::Settled(slots))
 }
 
 /// Returns the nodes to which this slot is being transferred.
-fn under_way(row: &Row) -> impl Iterator<Item = NodeId> {
+fn transfer_targets(row: &SlotRow) -> impl Iterator<Item = NodeId> {
     let learner = row.learner().map(|learner| learner.node);
-    let successor = row.from.map(|_| row.owner);
+    let successor = row.handoff_from.map(|_| row.owner);
     learner.into_iter().chain(successor)
 }
 
 /// Returns the changes that activate joining nodes that have their first slots.
-fn begun(table: &Table) -> Vec<Change> {
+fn activations(table: &SlotTable) -> Vec<TableChange> {
     let joining = table.nodes().iter();
     let joining = joining.filter(|node| node.roles.data && node.state == NodeState::Join);
     let has_slots = |node: NodeId| {
         let mut rows = table.rows();
-        rows.any(|(_, row)| row.owner == node || row.is_copied_by(node))
+        rows.any(|(_, row)| row.owner == node || row.has_replica_on(node))
     };
-    let begun = joining.filter(|node| has_slots(node.id));
-    begun
-        .map(|node| Change::State {
+    let started = joining.filter(|node| has_slots(node.id));
+    started
+        .map(|node| TableChange::State {
             node: node.id,
             state: NodeState::Working,
         })
         .collect()
 }
 
-impl Batches {
-    fn plan(&mut self, slot: Slot, row: &Row, wanted: &Wanted, refill: Refill) {
+impl PlanBuilder {
+    fn plan(&mut self, slot: Slot, row: &SlotRow, target: &TargetAssignment, refill: Refill) {
         let holders = row.holders().count();
         if refill == Refill::LastOnly && holders > 1 {
             return;
         }
-        let is_full = holders > wanted.copies.len();
+        let is_full = holders > target.replicas.len();
         // Replacing an existing replica is not a refill.
-        let may_copy = refill == Refill::All || is_full || holders == 1;
-        if row.owner != wanted.owner {
-            if may_copy || row.is_copied_by(wanted.owner) {
-                self.move_to(wanted.owner, slot, row);
+        let may_replicate = refill == Refill::All || is_full || holders == 1;
+        if row.owner != target.owner {
+            if may_replicate || row.has_replica_on(target.owner) {
+                self.move_to(target.owner, slot, row);
             }
             return;
         }
-        let missing = wanted.copies.iter().copied();
-        let mut missing = missing.filter(|node| !row.is_copied_by(*node)).peekable();
-        let is_led = row.first_replica.is_some() || row.learner().is_some();
+        let missing = target.replicas.iter().copied();
+        let mut missing = missing.filter(|node| !row.has_replica_on(*node)).peekable();
+        let has_first_or_learner = row.first_replica.is_some() || row.learner().is_some();
         if missing.peek().is_none() {
-            self.settle(slot, row, wanted);
-        } else if may_copy && is_led {
+            self.settle(slot, row, target);
+        } else if may_replicate && has_first_or_learner {
             for node in missing {
-                let begun = self.follow.entry(node).or_default();
-                if begun.len() < limits::SLOTS_UNDER_WAY_MAX {
-                    begun.push(slot);
+                let started = self.follow.entry(node).or_default();
+                if started.len() < limits::SLOT_TRANSFERS_MAX {
+                    started.push(slot);
                 }
             }
-        } else if may_copy {
-            self.bring_level(wanted.copies[0], slot);
+        } else if may_replicate {
+            self.add_learner(target.replicas[0], slot);
         }
     }
 
     /// Handles a slot that has all its target replicas. It may have surplus ones, or the wrong
     /// first replica.
-    fn settle(&mut self, slot: Slot, row: &Row, wanted: &Wanted) {
+    fn settle(&mut self, slot: Slot, row: &SlotRow, target: &TargetAssignment) {
         if !row.is_complete || row.learner().is_some() {
             return;
         }
-        let is_first_wanted = row
+        let is_first_in_target = row
             .first_replica
-            .is_some_and(|it| wanted.copies.contains(&it));
-        match wanted.copies.first() {
-            Some(&first) if !is_first_wanted => self.bring_level(first, slot),
-            _ => self.release_all_but(&wanted.copies, slot, row),
+            .is_some_and(|it| target.replicas.contains(&it));
+        match target.replicas.first() {
+            Some(&first) if !is_first_in_target => self.add_learner(first, slot),
+            _ => self.release_all_but(&target.replicas, slot, row),
         }
     }
 
     /// Moves a slot toward its target owner, which must become the first replica before it can take
     /// over.
-    fn move_to(&mut self, target: NodeId, slot: Slot, row: &Row) {
+    fn move_to(&mut self, target: NodeId, slot: Slot, row: &SlotRow) {
         if !row.is_complete {
             return;
         }
         if row.first_replica == Some(target) {
-            let moving = self.moving.entry(target).or_default();
-            if *moving < limits::SLOTS_MOVING_MAX {
+            let moving = self.handoffs.entry(target).or_default();
+            if *moving < limits::SLOT_HANDOFFS_MAX {
                 *moving += 1;
                 self.hand_over.push(slot);
             }
         } else if row.learner().is_none() {
-            self.bring_level(target, slot);
+            self.add_learner(target, slot);
         }
     }
 
-    fn bring_level(&mut self, node: NodeId, slot: Slot) {
-        if self.has_room(node) {
+    fn add_learner(&mut self, node: NodeId, slot: Slot) {
+        if self.reserve_transfer(node) {
             self.learn.entry(node).or_default().push(slot);
         }
     }
 
-    fn release_all_but(&mut self, wanted: &[NodeId], slot: Slot, row: &Row) {
-        let copies = row.holders().skip(1);
-        for node in copies.filter(|node| !wanted.contains(node)) {
+    fn release_all_but(&mut self, target: &[NodeId], slot: Slot, row: &SlotRow) {
+        let replicas = row.holders().skip(1);
+        for node in replicas.filter(|node| !target.contains(node)) {
             self.release.entry(node).or_default().push(slot);
         }
     }
 
     /// Reserves one more slot transfer to this node, if the limit allows.
-    fn has_room(&mut self, node: NodeId) -> bool {
-        let under_way = self.under_way.entry(node).or_default();
-        let has_room = *under_way < limits::SLOTS_UNDER_WAY_MAX;
-        *under_way += usize::from(has_room);
+    fn reserve_transfer(&mut self, node: NodeId) -> bool {
+        let transfers = self.transfers.entry(node).or_default();
+        let has_room = *transfers < limits::SLOT_TRANSFERS_MAX;
+        *transfers += usize::from(has_room);
         has_room
     }
 
-    fn changes(self) -> impl Iterator<Item = Change> {
+    fn changes(self) -> impl Iterator<Item = TableChange> {
         let Self {
             learn,
             follow,
@@ -189,10 +190,10 @@ impl Batches {
         let follow = follow.into_iter();
         let release = release.into_iter();
         learn
-            .map(|(node, slots)| Change::Learn { node, slots })
-            .chain(follow.map(|(node, slots)| Change::Follow { node, slots }))
-            .chain(release.map(|(node, slots)| Change::Release { node, slots }))
-            .chain((!hand_over.is_empty()).then_some(Change::Move(hand_over)))
+            .map(|(node, slots)| TableChange::Learn { node, slots })
+            .chain(follow.map(|(node, slots)| TableChange::Follow { node, slots }))
+            .chain(release.map(|(node, slots)| TableChange::Release { node, slots }))
+            .chain((!hand_over.is_empty()).then_some(TableChange::Move(hand_over)))
     }
 }
 

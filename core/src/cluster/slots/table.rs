@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::assigner::Wanted;
+use super::assigner::TargetAssignment;
 use super::{InvalidSlotCount, Slot, SlotCount};
 use crate::cluster::link::Roles;
 use crate::model::names::{DataInfoId, Incarnation, NodeId};
@@ -19,7 +19,8 @@ mod wire;
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Epoch {
+#[serde(rename = "Epoch")]
+pub struct TableVersion {
     /// Increases when an operator recovers the cluster from one node. This fences the lost meta
     /// nodes.
     pub generation: u32,
@@ -32,7 +33,8 @@ pub struct Epoch {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Counter(pub u64);
+#[serde(rename = "Counter")]
+pub struct Epoch(pub u64);
 
 /// The membership state of a node. A node that is down is not in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +49,8 @@ pub enum NodeState {
 
 /// A live node in the slot table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Node {
+#[serde(rename = "Node")]
+pub struct SlotTableNode {
     /// The node id.
     pub id: NodeId,
     /// The node's incarnation.
@@ -60,7 +63,8 @@ pub struct Node {
     pub state: NodeState,
     /// Whether this incarnation has the previous one's data, restored from the journal or retained
     /// in memory.
-    pub remembers: bool,
+    #[serde(rename = "remembers")]
+    pub has_previous_data: bool,
 }
 
 /// A live session. A new owner waits for its resync, and messages from its other incarnations are
@@ -75,28 +79,30 @@ pub struct SessionNode {
 
 /// An asynchronous replica of a slot. The owner does not wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Follower {
+pub struct SlotFollower {
     /// The replica's node.
     pub node: NodeId,
     /// The table version that gave the node this role. A report from before it cannot promote the
     /// node.
-    pub since: Epoch,
+    pub since: TableVersion,
     /// Whether the node is catching up to become the first replica. Other followers lag slightly.
     pub is_learner: bool,
 }
 
 /// A node that had a slot when it went down, and may still have the data when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keeper {
+pub struct PreviousReplica {
     /// The node.
     pub node: NodeId,
     /// How much of the data it had.
-    pub has: Kept,
+    #[serde(rename = "has")]
+    pub completeness: Completeness,
 }
 
 /// How much of a slot's data a node had when it went down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Kept {
+#[serde(rename = "Kept")]
+pub enum Completeness {
     /// Everything that was ever sent to sessions.
     All,
     /// Everything sent to sessions until then, but the owner appeared to continue.
@@ -107,44 +113,49 @@ pub enum Kept {
 
 /// The assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Row {
+pub struct SlotRow {
     /// The node that applies changes to the slot's services.
     pub owner: NodeId,
     /// The ownership epoch.
-    pub counter: Counter,
+    #[serde(rename = "counter")]
+    pub epoch: Epoch,
     /// Whether the owner was first replica when it took over, and so has everything that was ever
     /// sent to sessions.
-    pub is_whole: bool,
+    #[serde(rename = "is_whole")]
+    pub is_clean_takeover: bool,
     /// Whether the owner has reported that it serves the slot: it has everything from the previous
     /// owners, or every session's resync.
     pub is_complete: bool,
     /// The node that is handing the slot over. `None` once the owner has finished the takeover, or
     /// if that node is down.
-    pub from: Option<NodeId>,
+    #[serde(rename = "from")]
+    pub handoff_from: Option<NodeId>,
     /// The synchronous replica. It has each change before any session does, and is the only node
     /// that can take over cleanly.
     pub first_replica: Option<NodeId>,
     /// The asynchronous replicas and the learner.
-    pub followers: Vec<Follower>,
+    pub followers: Vec<SlotFollower>,
     /// The nodes that had the slot before, most complete first. They are needed if the last
     /// complete owner leaves no replica. Cleared once an owner or a new first replica has
     /// everything.
-    pub keepers: Vec<Keeper>,
+    #[serde(rename = "keepers")]
+    pub previous_replicas: Vec<PreviousReplica>,
 }
 
 /// The live nodes and the assignment of every slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "wire::WireTable", into = "wire::WireTable")]
-pub struct Table {
-    pub(super) epoch: Epoch,
+pub struct SlotTable {
+    #[serde(rename = "epoch")]
+    pub(super) version: TableVersion,
     /// Sorted by id.
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<SlotTableNode>,
     /// Sorted by node id.
     pub(super) sessions: Vec<SessionNode>,
     pub(super) count: SlotCount,
     /// One row per slot, in chunks of [`CHUNK_ROWS`]. Every core has a table and a change touches
     /// few rows, so unchanged chunks are shared.
-    rows: Vec<Arc<[Row]>>,
+    rows: Vec<Arc<[SlotRow]>>,
 }
 
 /// Why the parts of a slot table do not form a valid table.
@@ -170,9 +181,9 @@ pub enum InvalidSlotTable {
 }
 
 /// The number of rows in a chunk, which the next table shares if none of them changed.
-const PART: usize = 64;
+const CHUNK_ROWS: usize = 64;
 
-impl Epoch {
+impl TableVersion {
     /// Returns the version of the next table.
     pub fn next(self) -> Self {
         Self {
@@ -182,7 +193,7 @@ impl Epoch {
     }
 }
 
-impl Counter {
+impl Epoch {
     /// The first epoch.
     pub const FIRST: Self = Self(1);
 
@@ -201,29 +212,32 @@ impl Counter {
     }
 }
 
-impl Row {
+impl SlotRow {
     /// Creates the row of a slot that this node has owned from the start, without replicas.
-    pub fn of(owner: NodeId) -> Self {
+    pub fn owned_by(owner: NodeId) -> Self {
         Self {
             owner,
-            counter: Counter::FIRST,
-            is_whole: true,
+            epoch: Epoch::FIRST,
+            is_clean_takeover: true,
             is_complete: true,
-            from: None,
+            handoff_from: None,
             first_replica: None,
             followers: Vec::new(),
-            keepers: Vec::new(),
+            previous_replicas: Vec::new(),
         }
     }
 
     /// Returns whether this node had the slot and may still have its data.
-    pub fn is_kept_by(&self, node: NodeId) -> bool {
-        self.kept_by(node).is_some()
+    pub fn has_previous_replica_on(&self, node: NodeId) -> bool {
+        self.completeness_of(node).is_some()
     }
 
-    fn kept_by(&self, node: NodeId) -> Option<Kept> {
-        let keeper = self.keepers.iter().find(|keeper| keeper.node == node);
-        keeper.map(|keeper| keeper.has)
+    fn completeness_of(&self, node: NodeId) -> Option<Completeness> {
+        let previous = self
+            .previous_replicas
+            .iter()
+            .find(|previous| previous.node == node);
+        previous.map(|previous| previous.completeness)
     }
 
     /// Returns whether the owner serves the slot and a first replica could take it over.
@@ -234,41 +248,45 @@ impl Row {
     /// Returns whether the owner waits for every session's resync, because it took over without a
     /// handoff.
     pub fn awaits_sessions(&self) -> bool {
-        !self.is_complete && self.from.is_none()
+        !self.is_complete && self.handoff_from.is_none()
     }
 
     /// Returns whether this node had more of the slot's data than an owner that is still
     /// recovering.
     pub(super) fn had_more(&self, node: NodeId) -> bool {
-        let of_owner = self.kept_by(self.owner);
-        let had_more = |had: Kept| of_owner.is_none_or(|has| had < has);
-        !self.is_complete && !self.is_whole && self.kept_by(node).is_some_and(had_more)
+        let of_owner = self.completeness_of(self.owner);
+        let had_more = |had: Completeness| of_owner.is_none_or(|has| had < has);
+        !self.is_complete
+            && !self.is_clean_takeover
+            && self.completeness_of(node).is_some_and(had_more)
     }
 
     /// Returns the nodes that had at least as much of the slot's data as an owner that is still
     /// recovering. The table does not show which of them served the slot last.
-    pub fn rivals(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let of_owner = self.kept_by(self.owner);
-        let is_rival = move |keeper: &&Keeper| {
-            keeper.node != self.owner && of_owner.is_none_or(|has| keeper.has <= has)
+    pub fn recovery_sources(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let of_owner = self.completeness_of(self.owner);
+        let is_source = move |previous: &&PreviousReplica| {
+            previous.node != self.owner && of_owner.is_none_or(|has| previous.completeness <= has)
         };
-        let has_all = self.is_complete || self.is_whole;
-        let rivals = self.keepers.iter().filter(is_rival);
-        rivals.filter(move |_| !has_all).map(|keeper| keeper.node)
+        let has_all = self.is_complete || self.is_clean_takeover;
+        let sources = self.previous_replicas.iter().filter(is_source);
+        sources
+            .filter(move |_| !has_all)
+            .map(|previous| previous.node)
     }
 
     /// Returns this node's entry if it is an asynchronous follower or the learner.
-    pub fn follower(&self, node: NodeId) -> Option<&Follower> {
+    pub fn follower(&self, node: NodeId) -> Option<&SlotFollower> {
         self.followers.iter().find(|follower| follower.node == node)
     }
 
     /// Returns the follower that is catching up to become the first replica.
-    pub fn learner(&self) -> Option<&Follower> {
+    pub fn learner(&self) -> Option<&SlotFollower> {
         self.followers.iter().find(|follower| follower.is_learner)
     }
 
     /// Returns whether this node has or is receiving a replica. The owner does not count.
-    pub fn is_copied_by(&self, node: NodeId) -> bool {
+    pub fn has_replica_on(&self, node: NodeId) -> bool {
         self.first_replica == Some(node) || self.follower(node).is_some()
     }
 
@@ -283,14 +301,19 @@ impl Row {
     }
 }
 
-impl Table {
+impl SlotTable {
     /// Creates a table. Nodes and sessions may be in any order; `rows` has one row per slot, in
     /// slot order.
     ///
     /// # Panics
     /// If the number of rows is not a valid [`SlotCount`], or a node or session appears twice.
-    pub fn new(epoch: Epoch, nodes: Vec<Node>, sessions: Vec<SessionNode>, rows: Vec<Row>) -> Self {
-        match Self::checked(epoch, nodes, sessions, rows) {
+    pub fn new(
+        version: TableVersion,
+        nodes: Vec<SlotTableNode>,
+        sessions: Vec<SessionNode>,
+        rows: Vec<SlotRow>,
+    ) -> Self {
+        match Self::checked(version, nodes, sessions, rows) {
             Ok(table) => table,
             Err(error) => panic!("{error}"),
         }
@@ -301,38 +324,44 @@ impl Table {
     ///
     /// # Panics
     /// As [`Self::new`] does.
-    pub fn founded(nodes: Vec<Node>, sessions: Vec<SessionNode>, wanted: &[Wanted]) -> Self {
-        let epoch = Epoch::default();
-        let rows = wanted.iter().map(|Wanted { owner, copies }| Row {
-            first_replica: copies.first().copied(),
-            followers: copies
-                .iter()
-                .skip(1)
-                .map(|&node| Follower {
-                    node,
-                    since: epoch,
-                    is_learner: false,
-                })
-                .collect(),
-            ..Row::of(*owner)
-        });
-        Self::new(epoch, nodes, sessions, rows.collect())
+    pub fn from_targets(
+        nodes: Vec<SlotTableNode>,
+        sessions: Vec<SessionNode>,
+        targets: &[TargetAssignment],
+    ) -> Self {
+        let version = TableVersion::default();
+        let rows = targets
+            .iter()
+            .map(|TargetAssignment { owner, replicas }| SlotRow {
+                first_replica: replicas.first().copied(),
+                followers: replicas
+                    .iter()
+                    .skip(1)
+                    .map(|&node| SlotFollower {
+                        node,
+                        since: version,
+                        is_learner: false,
+                    })
+                    .collect(),
+                ..SlotRow::owned_by(*owner)
+            });
+        Self::new(version, nodes, sessions, rows.collect())
     }
 
     /// Returns the table's version.
-    pub fn epoch(&self) -> Epoch {
-        self.epoch
+    pub fn version(&self) -> TableVersion {
+        self.version
     }
 
     /// Returns the live nodes, sorted by id.
-    pub fn nodes(&self) -> &[Node] {
+    pub fn nodes(&self) -> &[SlotTableNode] {
         &self.nodes
     }
 
     /// Returns the node with this id, if it is up.
-    pub fn node(&self, id: NodeId) -> Option<&Node> {
-        let place = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;
-        Some(&self.nodes[place])
+    pub fn node(&self, id: NodeId) -> Option<&SlotTableNode> {
+        let index = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;
+        Some(&self.nodes[index])
     }
 
     /// Returns the live sessions, sorted by node id.
@@ -359,49 +388,51 @@ impl Table {
     }
 
     /// The row of a slot, or `None` if the table has fewer slots. Use this for slot numbers from outside.
-    pub fn find_row(&self, slot: Slot) -> Option<&Row> {
-        self.rows.get(slot.index() / PART)?.get(slot.index() % PART)
+    pub fn find_row(&self, slot: Slot) -> Option<&SlotRow> {
+        self.rows
+            .get(slot.index() / CHUNK_ROWS)?
+            .get(slot.index() % CHUNK_ROWS)
     }
 
     /// The row of a slot that is known to be in the table.
-    pub fn row(&self, slot: Slot) -> &Row {
-        &self.rows[slot.index() / PART][slot.index() % PART]
+    pub fn row(&self, slot: Slot) -> &SlotRow {
+        &self.rows[slot.index() / CHUNK_ROWS][slot.index() % CHUNK_ROWS]
     }
 
     /// Iterates over the slots and their rows, in order.
-    pub fn rows(&self) -> impl Iterator<Item = (Slot, &Row)> {
+    pub fn rows(&self) -> impl Iterator<Item = (Slot, &SlotRow)> {
         self.count
             .slots()
-            .zip(self.rows.iter().flat_map(|part| &**part))
+            .zip(self.rows.iter().flat_map(|chunk| &**chunk))
     }
 
     /// Iterates over the slots whose rows differ from `former`, a table with the same slot count.
     /// Shared chunks are skipped.
     pub fn changed_since<'a>(&'a self, former: &'a Self) -> impl Iterator<Item = Slot> + 'a {
-        let parts = self.rows.iter().zip(&former.rows).enumerate();
-        let parts = parts.filter(|(_, (part, before))| !Arc::ptr_eq(part, before));
-        parts.flat_map(|(place, (part, before))| {
-            let slots = (place * PART..).map(|slot| Slot(slot as u16));
-            let rows = slots.zip(part.iter().zip(&**before));
+        let chunks = self.rows.iter().zip(&former.rows).enumerate();
+        let chunks = chunks.filter(|(_, (chunk, before))| !Arc::ptr_eq(chunk, before));
+        chunks.flat_map(|(index, (chunk, before))| {
+            let slots = (index * CHUNK_ROWS..).map(|slot| Slot(slot as u16));
+            let rows = slots.zip(chunk.iter().zip(&**before));
             rows.filter(|(_, (row, before))| row != before)
                 .map(|(slot, _)| slot)
         })
     }
 
-    pub(super) fn row_mut(&mut self, slot: Slot) -> Option<&mut Row> {
-        let part = self.rows.get_mut(slot.index() / PART)?;
-        Arc::make_mut(part).get_mut(slot.index() % PART)
+    pub(super) fn row_mut(&mut self, slot: Slot) -> Option<&mut SlotRow> {
+        let chunk = self.rows.get_mut(slot.index() / CHUNK_ROWS)?;
+        Arc::make_mut(chunk).get_mut(slot.index() % CHUNK_ROWS)
     }
 
-    pub(super) fn rows_mut(&mut self) -> impl Iterator<Item = &mut Row> {
+    pub(super) fn rows_mut(&mut self) -> impl Iterator<Item = &mut SlotRow> {
         self.rows.iter_mut().flat_map(Arc::make_mut)
     }
 
     fn checked(
-        epoch: Epoch,
-        mut nodes: Vec<Node>,
+        version: TableVersion,
+        mut nodes: Vec<SlotTableNode>,
         mut sessions: Vec<SessionNode>,
-        rows: Vec<Row>,
+        rows: Vec<SlotRow>,
     ) -> Result<Self, InvalidSlotTable> {
         let count = u16::try_from(rows.len()).unwrap_or_default();
         nodes.sort_unstable_by_key(|node| node.id);
@@ -416,11 +447,11 @@ impl Table {
             return Err(InvalidSlotTable::DuplicateSession(pair[0].node.0));
         }
         Ok(Self {
-            epoch,
+            version,
             nodes,
             sessions,
             count: SlotCount::try_from(count)?,
-            rows: rows.chunks(PART).map(Arc::from).collect(),
+            rows: rows.chunks(CHUNK_ROWS).map(Arc::from).collect(),
         })
     }
 }
@@ -429,8 +460,8 @@ impl Table {
 mod tests {
     use super::*;
 
-    pub(super) fn node(id: u64) -> Node {
-        Node {
+    pub(super) fn node(id: u64) -> SlotTableNode {
+        SlotTableNode {
             id: NodeId(id),
             incarnation: Incarnation(id * 100),
             roles: Roles {
@@ -440,24 +471,26 @@ mod tests {
             },
             weight: 2,
             state: NodeState::Working,
-            remembers: true,
+            has_previous_data: true,
         }
     }
 
-    pub(super) fn table() -> Table {
-        let mut rows: Vec<_> = (0..8).map(|slot| Row::of(NodeId(slot % 3))).collect();
+    pub(super) fn table() -> SlotTable {
+        let mut rows: Vec<_> = (0..8)
+            .map(|slot| SlotRow::owned_by(NodeId(slot % 3)))
+            .collect();
         rows[5].first_replica = Some(NodeId(0));
-        rows[5].followers.push(Follower {
+        rows[5].followers.push(SlotFollower {
             node: NodeId(1),
-            since: Epoch::default(),
+            since: TableVersion::default(),
             is_learner: true,
         });
         let sessions = [2, 0].map(|node| SessionNode {
             node: NodeId(node),
             incarnation: Incarnation(node + 7),
         });
-        Table::new(
-            Epoch::default(),
+        SlotTable::new(
+            TableVersion::default(),
             [2, 0, 1].map(node).into(),
             sessions.into(),
             rows,
@@ -478,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_knows_who_has_the_slot() {
+    fn a_row_lists_the_holders_of_its_slot() {
         let table = table();
         let row = table.row(Slot(5));
 
@@ -487,14 +520,14 @@ mod tests {
             [2, 0, 1]
         );
         assert_eq!(row.learner().map(|learner| learner.node), Some(NodeId(1)));
-        assert!(row.is_copied_by(NodeId(0)) && row.is_copied_by(NodeId(1)));
-        assert!(!row.is_copied_by(NodeId(2)), "it owns it");
+        assert!(row.has_replica_on(NodeId(0)) && row.has_replica_on(NodeId(1)));
+        assert!(!row.has_replica_on(NodeId(2)), "it owns it");
     }
 
     #[test]
-    fn counters_grow_over_generations() {
-        assert!(Counter::FIRST.next() > Counter::FIRST);
-        assert!(Counter::first_of(1) > Counter(u64::from(u32::MAX)));
-        assert!(Counter::first_of(2) > Counter::first_of(1));
+    fn epochs_grow_over_generations() {
+        assert!(Epoch::FIRST.next() > Epoch::FIRST);
+        assert!(Epoch::first_of(1) > Epoch(u64::from(u32::MAX)));
+        assert!(Epoch::first_of(2) > Epoch::first_of(1));
     }
 }

@@ -5,20 +5,20 @@ use crate::limits;
 use crate::model::names::DataInfoId;
 use crate::model::publisher::Publisher;
 
-use super::record::Entry;
+use super::record::JournalEntry;
 use super::segment;
 
 /// The size of all live publishers as standalone records. In a log, delta encoding makes most of
 /// them smaller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Accounts {
+pub(super) struct JournalUsage {
     bytes: u64,
     publishers: u64,
     /// The number of records in the log, live or not.
     records: u64,
 }
 
-impl Accounts {
+impl JournalUsage {
     /// Starts with no live publisher and a log of `records` records.
     pub(super) fn new(records: u64) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Accounts {
 
     /// Resets the record count when a snapshot starts a new log. The snapshot holds one record per
     /// publisher.
-    pub(super) fn on_log_begun(&mut self) {
+    pub(super) fn on_log_restarted(&mut self) {
         self.records = self.publishers;
     }
 
@@ -47,8 +47,8 @@ impl Accounts {
         replaced: Option<&Publisher>,
     ) {
         if let Some(replaced) = replaced {
-            self.bytes += Entry::changing_len(publisher) as u64;
-            self.bytes -= Entry::changing_len(replaced) as u64;
+            self.bytes += JournalEntry::changing_len(publisher) as u64;
+            self.bytes -= JournalEntry::changing_len(replaced) as u64;
         } else {
             self.bytes += bytes(data_info_id, publisher);
             self.publishers += 1;
@@ -85,7 +85,7 @@ impl Accounts {
     }
 
     /// Runs `check` if the shard is small. Does nothing in release builds.
-    pub(super) fn check_if_few(self, datums: &DatumStore) {
+    pub(super) fn check_if_small(self, datums: &DatumStore) {
         const FEW: usize = 100;
         if cfg!(debug_assertions) && datums.len() <= FEW && self.publishers <= FEW as u64 {
             self.check(datums);
@@ -99,21 +99,21 @@ impl Accounts {
 
     /// The totals from a recount of all publishers, with the same record count.
     fn recounted(self, datums: &DatumStore) -> Self {
-        let mut accounts = Self::new(self.records);
-        let mut place = 0;
-        while let Some((found, data_info_id, datum)) = datums.next_from(place) {
+        let mut usage = Self::new(self.records);
+        let mut index = 0;
+        while let Some((found, data_info_id, datum)) = datums.next_from(index) {
             for publisher in datum.publishers().iter() {
-                accounts.put(data_info_id, publisher, None);
+                usage.put(data_info_id, publisher, None);
             }
-            place = found + 1;
+            index = found + 1;
         }
-        accounts
+        usage
     }
 }
 
 /// The record size of a live publisher, independent of its version.
 fn bytes(data_info_id: &DataInfoId, publisher: &Publisher) -> u64 {
-    (segment::FRAGMENT_HEAD_BYTES + Entry::put_len(data_info_id, publisher)) as u64
+    (segment::FRAGMENT_HEAD_BYTES + JournalEntry::put_len(data_info_id, publisher)) as u64
 }
 
 #[cfg(test)]
@@ -121,8 +121,8 @@ mod tests {
     use super::*;
 
     /// Live publishers of 100 bytes each, in a log without dead records.
-    fn accounts(publishers: u64) -> Accounts {
-        Accounts {
+    fn usage_of(publishers: u64) -> JournalUsage {
+        JournalUsage {
             bytes: publishers * 100,
             publishers,
             records: publishers,
@@ -131,32 +131,32 @@ mod tests {
 
     #[test]
     fn a_log_is_long_at_twice_what_is_live_and_its_share_of_the_slack() {
-        let accounts = accounts(1000);
+        let usage = usage_of(1000);
         let slack = limits::JOURNAL_SLACK_BYTES / 2;
 
-        assert!(!accounts.is_log_long(200_000 + slack, 2));
-        assert!(accounts.is_log_long(200_001 + slack, 2));
-        assert!(!accounts.is_log_long(200_001 + slack, 1));
+        assert!(!usage.is_log_long(200_000 + slack, 2));
+        assert!(usage.is_log_long(200_001 + slack, 2));
+        assert!(!usage.is_log_long(200_001 + slack, 1));
     }
 
     #[test]
-    fn a_log_is_long_by_its_records_until_it_begins_anew() {
-        let mut accounts = accounts(1000);
+    fn a_log_is_long_by_its_records_until_it_restarts() {
+        let mut usage = usage_of(1000);
         for _ in 0..=1000 + limits::JOURNAL_SLACK_RECORDS / 2 {
-            accounts.on_record();
+            usage.on_record();
         }
-        assert!(accounts.is_log_long(0, 2));
+        assert!(usage.is_log_long(0, 2));
 
-        accounts.on_log_begun();
+        usage.on_log_restarted();
 
-        assert!(!accounts.is_log_long(0, 2));
+        assert!(!usage.is_log_long(0, 2));
     }
 
     #[test]
-    fn many_changes_of_few_publishers_are_cheaper_written_anew() {
+    fn a_snapshot_is_cheaper_than_many_changes_of_few_publishers() {
         let few = limits::JOURNAL_REWRITE_BYTES + limits::JOURNAL_REWRITE_RATIO * 100_000;
 
-        assert!(!accounts(1000).is_rewrite_cheaper(few));
-        assert!(accounts(1000).is_rewrite_cheaper(few + 1));
+        assert!(!usage_of(1000).is_rewrite_cheaper(few));
+        assert!(usage_of(1000).is_rewrite_cheaper(few + 1));
     }
 }

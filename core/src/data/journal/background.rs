@@ -3,12 +3,15 @@
 
 use crate::machine::Instant;
 
-use super::snapshot::Snapshot;
-use super::{DatumStore, Durability, Effect, Failure, File, Journal, Lane, Operation, Seal};
+use super::snapshot::JournalSnapshot;
+use super::{
+    DatumStore, DiskFailure, DiskOperation, DiskQueue, Durability, Effect, Journal, JournalFile,
+    Seal,
+};
 
 /// The background operation in flight.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum JournalTask {
     Sync {
         segment: u64,
         end: u64,
@@ -16,115 +19,115 @@ pub(super) enum Step {
     /// The next step of a snapshot, or of creating the first segment of this incarnation.
     Snapshot,
     /// An fsync of a segment from an earlier incarnation.
-    SyncFormer,
+    SyncInherited,
     /// The removal of segments that no manifest lists.
     Remove,
     /// Setting or clearing the gap marker.
-    Mark {
-        comes: bool,
+    GapMarker {
+        sets: bool,
     },
 }
 
 impl Journal {
     /// When the next task is due, unless one is in flight.
-    pub(super) fn next_step_at(&self) -> Option<Instant> {
-        if self.step.is_some() {
+    pub(super) fn next_task_at(&self) -> Option<Instant> {
+        if self.task.is_some() {
             return None;
         }
-        if let Some(at) = self.mark.due_at() {
+        if let Some(at) = self.gap_marker.due_at() {
             return Some(at);
         }
-        let may_go_on = |snapshot| self.may_go_on(snapshot);
-        let has_chores = self.may_remove() || self.shelf.has_unsynced();
-        if has_chores || self.snapshot.as_ref().is_some_and(may_go_on) {
+        let can_advance = |snapshot| self.can_advance(snapshot);
+        let has_cleanup = self.may_remove() || self.segments.has_unsynced();
+        if has_cleanup || self.snapshot.as_ref().is_some_and(can_advance) {
             return Some(Instant::default());
         }
-        if self.wants_snapshot && self.snapshot.is_none() && self.gate.is_in_force() {
+        if self.wants_snapshot && self.snapshot.is_none() && self.gate.is_enforced() {
             return Some(Instant::default());
         }
-        if let (Some(retry_at), None) = (self.gate.condition.retry_at(), &self.snapshot) {
+        if let (Some(retry_at), None) = (self.gate.health.retry_at(), &self.snapshot) {
             return Some(retry_at);
         }
         self.sync_due_at()
     }
 
     /// Starts the next task, if one is due and none is in flight.
-    pub(super) fn work_in_background(
+    pub(super) fn poll_background(
         &mut self,
         now: Instant,
         datums: &DatumStore,
         out: &mut Vec<Effect>,
     ) {
-        if self.step.is_some() {
+        if self.task.is_some() {
             return;
         }
         self.begin_snapshot_if_due(now, datums);
-        let operation = if let Some((comes, operation)) = self.mark.next(now) {
-            self.step = Some(Step::Mark { comes });
+        let operation = if let Some((sets, operation)) = self.gap_marker.next(now) {
+            self.task = Some(JournalTask::GapMarker { sets });
             operation
-        } else if let (true, Some(live)) = (self.is_sync_due(now), &self.live) {
-            let segment = live.segment();
-            let end = live.written();
-            self.step = Some(Step::Sync { segment, end });
-            Operation::Sync {
-                file: File::Segment(segment),
+        } else if let (true, Some(active)) = (self.is_sync_due(now), &self.active) {
+            let segment = active.segment();
+            let end = active.written();
+            self.task = Some(JournalTask::Sync { segment, end });
+            DiskOperation::Sync {
+                file: JournalFile::Segment(segment),
             }
-        } else if let Some(segment) = self.shelf.take_unsynced() {
-            self.step = Some(Step::SyncFormer);
-            Operation::Sync {
-                file: File::Segment(segment),
+        } else if let Some(segment) = self.segments.take_unsynced() {
+            self.task = Some(JournalTask::SyncInherited);
+            DiskOperation::Sync {
+                file: JournalFile::Segment(segment),
             }
         } else if self.may_remove() {
-            self.step = Some(Step::Remove);
-            let strays = self.shelf.take_strays().into_iter();
-            Operation::Remove {
-                files: strays.map(File::Segment).collect(),
+            self.task = Some(JournalTask::Remove);
+            let orphans = self.segments.take_orphans().into_iter();
+            DiskOperation::Remove {
+                files: orphans.map(JournalFile::Segment).collect(),
             }
         } else {
-            let Some(operation) = self.next_of_snapshot(datums) else {
+            let Some(operation) = self.next_snapshot_operation(datums) else {
                 return;
             };
-            self.step = Some(Step::Snapshot);
+            self.task = Some(JournalTask::Snapshot);
             operation
         };
-        let lane = Lane::Background;
-        out.push(Effect::Disk { lane, operation });
+        let queue = DiskQueue::Background;
+        out.push(Effect::Disk { queue, operation });
     }
 
     /// The task in flight has succeeded or failed.
-    pub(super) fn on_step_ended(&mut self, now: Instant, result: Result<(), Failure>) {
-        let step = self.step.take();
-        let step = step.expect("the background lane ends only what it began");
-        match (result, step) {
-            (Ok(()), step) => self.on_step(now, step),
-            (Err(_), Step::Mark { .. }) => self.mark.on_failed(now),
+    pub(super) fn on_task_ended(&mut self, now: Instant, result: Result<(), DiskFailure>) {
+        let task = self.task.take();
+        let task = task.expect("the background lane ends only what it began");
+        match (result, task) {
+            (Ok(()), task) => self.on_task_succeeded(now, task),
+            (Err(_), JournalTask::GapMarker { .. }) => self.gap_marker.on_failed(now),
             (Err(failure), _) => self.fail(now, failure),
         }
     }
 
-    fn on_step(&mut self, now: Instant, step: Step) {
-        match step {
-            Step::Sync { segment, end } => self.on_synced(now, segment, end),
-            Step::Snapshot => {
+    fn on_task_succeeded(&mut self, now: Instant, task: JournalTask) {
+        match task {
+            JournalTask::Sync { segment, end } => self.on_synced(now, segment, end),
+            JournalTask::Snapshot => {
                 self.on_snapshot_step();
                 self.finish_seal();
             }
-            Step::Mark { comes } => self.mark.on_done(comes),
-            Step::SyncFormer | Step::Remove => {}
+            JournalTask::GapMarker { sets } => self.gap_marker.on_done(sets),
+            JournalTask::SyncInherited | JournalTask::Remove => {}
         }
     }
 
     /// The segment is fsynced up to offset `end`.
     pub(super) fn on_synced(&mut self, now: Instant, segment: u64, end: u64) {
         self.synced_at = now;
-        let Some(live) = &mut self.live else {
+        let Some(active) = &mut self.active else {
             return;
         };
-        if live.segment() != segment {
+        if active.segment() != segment {
             return;
         }
-        live.on_synced(end);
-        self.ceiling.on_synced(end);
+        active.on_synced(end);
+        self.version_limit.on_synced(end);
         self.finish_seal();
     }
 
@@ -133,20 +136,21 @@ impl Journal {
     }
 
     fn sync_due_at(&self) -> Option<Instant> {
-        let live = self.live.as_ref()?;
-        let Durability::Interval(interval) = self.life.durability else {
+        let active = self.active.as_ref()?;
+        let Durability::Interval(interval) = self.options.durability else {
             // With `Durability::Always`, each write is followed by its own fsync.
             return None;
         };
         let is_sealing = self.seal != Seal::Open;
         let snapshot = self.snapshot.as_ref();
-        let replaces =
-            |snapshot: &Snapshot| snapshot.is_before_rotation() && self.is_snapshot_cheaper();
+        let replaces = |snapshot: &JournalSnapshot| {
+            snapshot.is_before_rotation() && self.is_snapshot_cheaper()
+        };
         if !is_sealing && snapshot.is_some_and(replaces) {
             return None;
         }
-        let is_urgent = is_sealing || (snapshot.is_some() && self.ceiling.is_rising());
-        live.is_unsynced().then(|| {
+        let is_urgent = is_sealing || (snapshot.is_some() && self.version_limit.is_pending());
+        active.is_unsynced().then(|| {
             if is_urgent {
                 Instant::default()
             } else {
@@ -157,7 +161,7 @@ impl Journal {
 
     /// Whether there are orphaned segments, and none of them has a write in flight.
     fn may_remove(&self) -> bool {
-        let written = self.gate.turn().map(|turn| turn.segment);
-        self.shelf.has_removable(written)
+        let written = self.gate.in_flight().map(|turn| turn.segment);
+        self.segments.has_removable(written)
     }
 }

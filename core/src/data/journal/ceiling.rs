@@ -3,33 +3,33 @@
 
 use crate::model::version::{DatumVersion, Reservation};
 
-use super::live::Live;
-use super::record::Entry;
+use super::live::ActiveSegment;
+use super::record::JournalEntry;
 
 /// The reserved versions.
 #[derive(Debug)]
-pub(super) struct Ceiling {
+pub(super) struct VersionLimit {
     reserved: Reservation,
     /// A reservation that is not fsynced yet, and the length of the active segment including its
     /// record.
-    rising: Option<(Reservation, u64)>,
+    pending: Option<(Reservation, u64)>,
 }
 
-impl Ceiling {
+impl VersionLimit {
     /// Starts with nothing reserved above `floor`.
     pub(super) fn new(floor: DatumVersion) -> Self {
         Self {
             reserved: Reservation {
-                ceiling: floor,
+                version_limit: floor,
                 renew_at: floor,
             },
-            rising: None,
+            pending: None,
         }
     }
 
     /// The highest version that may be issued.
     pub(super) fn version(&self) -> DatumVersion {
-        self.reserved.ceiling
+        self.reserved.version_limit
     }
 
     /// The version at which more should be reserved.
@@ -38,75 +38,75 @@ impl Ceiling {
     }
 
     /// Whether a higher limit waits for an fsync.
-    pub(super) fn is_rising(&self) -> bool {
-        self.rising.is_some()
+    pub(super) fn is_pending(&self) -> bool {
+        self.pending.is_some()
     }
 
     /// Appends a reservation to the active segment.
-    pub(super) fn raise(&mut self, reservation: Reservation, live: &mut Live) {
-        let version = reservation.ceiling;
-        live.append(&Entry::Ceiling { version }, live.newest());
-        self.rising = Some((reservation, live.len()));
+    pub(super) fn raise(&mut self, reservation: Reservation, active: &mut ActiveSegment) {
+        let version = reservation.version_limit;
+        active.append(&JournalEntry::VersionLimit { version }, active.newest());
+        self.pending = Some((reservation, active.len()));
     }
 
     /// The active segment is fsynced up to offset `end`.
     pub(super) fn on_synced(&mut self, end: u64) {
-        if let Some((reservation, _)) = self.rising.take_if(|(_, at)| *at <= end) {
+        if let Some((reservation, _)) = self.pending.take_if(|(_, at)| *at <= end) {
             self.reserved = reservation;
         }
     }
 
     /// The active segment has failed, so the pending reservation in it is void.
-    pub(super) fn on_live_lost(&mut self) {
-        self.rising = None;
+    pub(super) fn on_segment_failed(&mut self) {
+        self.pending = None;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::journal::segment::Header;
+    use crate::data::journal::segment::SegmentHeader;
 
     const FLOOR: DatumVersion = DatumVersion::new(10);
     const FURTHER: Reservation = Reservation {
-        ceiling: DatumVersion::new(30),
+        version_limit: DatumVersion::new(30),
         renew_at: DatumVersion::new(20),
     };
 
-    fn live() -> Live {
-        let header = Header {
+    fn active_segment() -> ActiveSegment {
+        let header = SegmentHeader {
             cluster: 0,
             shard: 0,
             segment: 0,
             salt: 0,
             boot_id: [0; 16],
         };
-        Live::new(&header, FLOOR)
+        ActiveSegment::new(&header, FLOOR)
     }
 
     #[test]
-    fn further_versions_may_be_given_once_their_ceiling_is_on_the_medium() {
-        let (mut ceiling, mut live) = (Ceiling::new(FLOOR), live());
-        let before = live.len();
+    fn more_versions_may_be_issued_once_their_limit_is_fsynced() {
+        let (mut limit, mut active) = (VersionLimit::new(FLOOR), active_segment());
+        let before = active.len();
 
-        ceiling.raise(FURTHER, &mut live);
-        ceiling.on_synced(before);
-        assert_eq!((ceiling.version(), ceiling.is_rising()), (FLOOR, true));
+        limit.raise(FURTHER, &mut active);
+        limit.on_synced(before);
+        assert_eq!((limit.version(), limit.is_pending()), (FLOOR, true));
 
-        ceiling.on_synced(live.len());
-        assert_eq!(ceiling.version(), FURTHER.ceiling);
-        assert_eq!(ceiling.renew_at(), FURTHER.renew_at);
-        assert!(!ceiling.is_rising());
+        limit.on_synced(active.len());
+        assert_eq!(limit.version(), FURTHER.version_limit);
+        assert_eq!(limit.renew_at(), FURTHER.renew_at);
+        assert!(!limit.is_pending());
     }
 
     #[test]
-    fn a_ceiling_in_a_segment_that_is_lost_was_never_raised() {
-        let (mut ceiling, mut live) = (Ceiling::new(FLOOR), live());
-        ceiling.raise(FURTHER, &mut live);
+    fn a_limit_in_a_failed_segment_is_not_raised() {
+        let (mut limit, mut active) = (VersionLimit::new(FLOOR), active_segment());
+        limit.raise(FURTHER, &mut active);
 
-        ceiling.on_live_lost();
-        ceiling.on_synced(live.len());
+        limit.on_segment_failed();
+        limit.on_synced(active.len());
 
-        assert_eq!((ceiling.version(), ceiling.is_rising()), (FLOOR, false));
+        assert_eq!((limit.version(), limit.is_pending()), (FLOOR, false));
     }
 }

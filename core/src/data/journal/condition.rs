@@ -7,29 +7,29 @@ use crate::machine::Instant;
 
 /// The health of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum JournalHealth {
     Off,
     /// Pushes wait for writes.
     Healthy,
     /// Writes take too long: pushes do not wait for them.
-    Behind {
+    Slow {
         /// When the last slow write was detected.
         since: Instant,
     },
     /// Nothing written is valid until a snapshot completes.
     Failed {
         retry_at: Instant,
-        pause: Duration,
+        backoff: Duration,
         error: String,
     },
 }
 
-impl Condition {
+impl JournalHealth {
     /// Why the journal is degraded, for health checks.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn degraded_reason(&self) -> Option<String> {
         match self {
             Self::Off | Self::Healthy => None,
-            Self::Behind { .. } => Some(behind()),
+            Self::Slow { .. } => Some(slow_disk_message()),
             Self::Failed { error, .. } => Some(error.clone()),
         }
     }
@@ -42,7 +42,7 @@ impl Condition {
     pub(super) fn retry_at(&self) -> Option<Instant> {
         match *self {
             Self::Failed { retry_at, .. } => Some(retry_at),
-            Self::Off | Self::Healthy | Self::Behind { .. } => None,
+            Self::Off | Self::Healthy | Self::Slow { .. } => None,
         }
     }
 
@@ -55,20 +55,20 @@ impl Condition {
 
     /// Records a failure. The backoff doubles with each consecutive one, up to a limit.
     pub(super) fn fail(&mut self, now: Instant, error: String) {
-        let pause = match self {
-            Self::Failed { pause, .. } => (*pause * 2).min(limits::JOURNAL_RETRY_MAX),
+        let backoff = match self {
+            Self::Failed { backoff, .. } => (*backoff * 2).min(limits::JOURNAL_RETRY_MAX),
             _ => limits::JOURNAL_RETRY_MIN,
         };
         *self = Self::Failed {
-            retry_at: now + pause,
-            pause,
+            retry_at: now + backoff,
+            backoff,
             error,
         };
     }
 }
 
 /// The message for a slow disk.
-pub(super) fn behind() -> String {
+pub(super) fn slow_disk_message() -> String {
     let bound = limits::JOURNAL_WRITE_MAX.as_millis();
     format!("slow disk: a journal write takes more than {bound} ms")
 }
@@ -78,28 +78,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_goes_on_failing_is_tried_ever_more_seldom_up_to_a_bound() {
+    fn the_retry_backoff_of_a_failing_disk_grows_up_to_a_limit() {
         let now = Instant::default();
-        let mut condition = Condition::Healthy;
-        let mut pauses = Vec::new();
+        let mut health = JournalHealth::Healthy;
+        let mut backoffs = Vec::new();
 
         for _ in 0..10 {
-            condition.fail(now, "no space left".to_owned());
-            pauses.extend(condition.retry_at().map(|at| at.since(now)));
+            health.fail(now, "no space left".to_owned());
+            backoffs.extend(health.retry_at().map(|at| at.since(now)));
         }
 
-        assert_eq!(pauses[0], limits::JOURNAL_RETRY_MIN);
-        assert_eq!(pauses[1], limits::JOURNAL_RETRY_MIN * 2);
-        assert_eq!(pauses[9], limits::JOURNAL_RETRY_MAX);
-        assert_eq!(condition.trouble().as_deref(), Some("no space left"));
+        assert_eq!(backoffs[0], limits::JOURNAL_RETRY_MIN);
+        assert_eq!(backoffs[1], limits::JOURNAL_RETRY_MIN * 2);
+        assert_eq!(backoffs[9], limits::JOURNAL_RETRY_MAX);
+        assert_eq!(health.degraded_reason().as_deref(), Some("no space left"));
     }
 
     #[test]
-    fn only_a_failed_disk_is_tried_again() {
-        let mut condition = Condition::Healthy;
+    fn only_a_failed_disk_is_retried() {
+        let mut health = JournalHealth::Healthy;
 
-        condition.retry_now(Instant::default());
+        health.retry_now(Instant::default());
 
-        assert_eq!((condition.retry_at(), condition.is_failed()), (None, false));
+        assert_eq!((health.retry_at(), health.is_failed()), (None, false));
     }
 }

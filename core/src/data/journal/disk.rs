@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A file in one shard's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum File {
+pub enum JournalFile {
     /// The list of valid segments.
     Manifest,
     /// Exists while pushed changes may be missing from the segments. The next start then recovers
@@ -14,7 +14,7 @@ pub enum File {
     Segment(u64),
 }
 
-impl fmt::Display for File {
+impl fmt::Display for JournalFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Manifest => f.write_str("manifest"),
@@ -26,11 +26,11 @@ impl fmt::Display for File {
 
 /// An operation for the disk to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum DiskOperation {
     /// Writes bytes at an offset, creating the file if needed. Completes when the kernel has them.
     Write {
         /// The file to write.
-        file: File,
+        file: JournalFile,
         /// The offset in bytes.
         at: u64,
         /// The data.
@@ -39,36 +39,36 @@ pub enum Operation {
     /// Fsyncs the file and its directory entry.
     Sync {
         /// The file to sync.
-        file: File,
+        file: JournalFile,
     },
     /// Replaces the whole file, atomically and durably.
     Replace {
         /// The file to replace.
-        file: File,
+        file: JournalFile,
         /// The new content.
         bytes: Vec<u8>,
     },
     /// Removes files. A missing file is not an error.
     Remove {
         /// The files to remove.
-        files: Vec<File>,
+        files: Vec<JournalFile>,
     },
 }
 
 /// Why a disk operation failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct DiskFailure {
     /// The disk is full.
     pub is_full: bool,
     /// The file and the operating system's error, as text.
-    pub said: String,
+    pub message: String,
 }
 
 /// Each queue has at most one operation in flight. The two queues are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub enum DiskQueue {
     /// The writes that pushes wait for.
-    Turn,
+    Foreground,
     /// Fsyncs, snapshots and manifests.
     Background,
 }

@@ -16,7 +16,7 @@ pub enum Durability {
 
 /// The settings and identity of a journal in this process.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct JournalOptions {
     /// How much a crash may lose.
     pub durability: Durability,
     /// The id of the cluster.
@@ -31,7 +31,7 @@ pub struct Life {
 
 /// The log that earlier incarnations left on disk.
 #[derive(Clone, Debug, Default)]
-pub struct Former {
+pub struct ExistingLog {
     /// The number and size in bytes of each segment, oldest first.
     pub segments: Vec<(u64, u64)>,
     /// The number of records in the segments.

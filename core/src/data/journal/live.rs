@@ -2,12 +2,12 @@
 
 use crate::model::version::DatumVersion;
 
-use super::record::Entry;
-use super::segment::{Header, SegmentWriter};
+use super::record::JournalEntry;
+use super::segment::{SegmentHeader, SegmentWriter};
 
 /// The segment being appended to.
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct ActiveSegment {
     segment: u64,
     writer: SegmentWriter,
     /// Encoded records that no write has taken yet.
@@ -19,9 +19,9 @@ pub(super) struct Live {
     synced: u64,
 }
 
-impl Live {
+impl ActiveSegment {
     /// Creates an empty segment whose header is pending.
-    pub(super) fn new(header: &Header, newest: DatumVersion) -> Self {
+    pub(super) fn new(header: &SegmentHeader, newest: DatumVersion) -> Self {
         let mut pending = Vec::new();
         Self {
             segment: header.segment,
@@ -48,7 +48,7 @@ impl Live {
         self.newest
     }
 
-    pub(super) fn append(&mut self, entry: &Entry<'_>, version: DatumVersion) {
+    pub(super) fn append(&mut self, entry: &JournalEntry<'_>, version: DatumVersion) {
         self.writer.append(entry, &mut self.pending);
         self.newest = self.newest.max(version);
     }
@@ -75,7 +75,7 @@ impl Live {
     /// Takes back the buffer of a completed write.
     pub(super) fn recycle(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
-        if buffer.capacity() > crate::limits::JOURNAL_BUFFER_KEPT_MAX {
+        if buffer.capacity() > crate::limits::JOURNAL_BUFFER_REUSE_BYTES_MAX {
             return;
         }
         self.spare = buffer;

@@ -3,7 +3,7 @@
 //!
 //! Each is replaced as a whole. Every truncation and every flipped bit is detected.
 
-use super::segment::Header;
+use super::segment::SegmentHeader;
 use crate::model::names::{mix, unmix};
 
 const MANIFEST_MAGIC: [u8; 8] = *b"RLCLMAN\x97";
@@ -11,7 +11,7 @@ const CURRENT_MAGIC: [u8; 8] = *b"RLCLCUR\x97";
 const FORMAT: u16 = 1;
 /// Follows the segment list if the last segment may not exist yet. No segment has this number, so a
 /// build that does not know the marker sees a missing segment.
-const NOT_BEGUN: u64 = u64::MAX;
+const LAST_NOT_CREATED: u64 = u64::MAX;
 const CRC_BYTES: usize = 4;
 /// Segment and generation numbers count up from 0 and never get this far. A larger number is
 /// damage, and counting on from it could overflow.
@@ -26,16 +26,16 @@ pub struct Manifest {
     /// The valid segments, in order of creation.
     pub segments: Vec<u64>,
     /// The last segment may not exist yet. Any other missing segment is lost data.
-    pub is_last_to_begin: bool,
+    pub is_last_pending: bool,
     /// The number of the next segment. No number is used twice.
     pub next_segment: u64,
 }
 
 /// The journal generation that is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Current {
+pub struct CurrentGeneration {
     /// The generation number, which names its directory.
-    pub era: u64,
+    pub generation: u64,
     /// The number of shards in the generation.
     pub cores: u16,
 }
@@ -45,7 +45,7 @@ pub struct Current {
 pub enum ManifestError {
     /// The magic bytes are missing.
     #[error("not a journal file")]
-    NotOurs,
+    BadMagic,
     /// A checksum or a length is wrong.
     #[error("damaged")]
     Damaged,
@@ -63,14 +63,19 @@ pub enum ManifestError {
 impl Manifest {
     /// Reconstructs a lost manifest. All existing segments are valid. The key comes from the intact
     /// header of one of them, or else is the fallback.
-    pub fn made_up(segments: Vec<u64>, known: Option<&Header>, otherwise: u64) -> Self {
-        let key_of = |header: &Header| unmix(header.salt) ^ mix(header.segment.wrapping_add(1));
+    pub fn reconstruct(
+        segments: Vec<u64>,
+        intact_header: Option<&SegmentHeader>,
+        fallback_key: u64,
+    ) -> Self {
+        let key_of =
+            |header: &SegmentHeader| unmix(header.salt) ^ mix(header.segment.wrapping_add(1));
         let plausible = segments.iter().filter(|&&number| number < NUMBER_MAX);
         Self {
-            key: known.map_or(otherwise, key_of),
+            key: intact_header.map_or(fallback_key, key_of),
             next_segment: plausible.max().map_or(0, |last| last + 1),
             segments,
-            is_last_to_begin: false,
+            is_last_pending: false,
         }
     }
 
@@ -82,10 +87,10 @@ impl Manifest {
     /// Encodes the manifest. Layout, little endian: magic (8), format (2), key (8), next segment
     /// (8), segments (8 each), CRC-32 (4).
     pub fn encode(&self) -> Vec<u8> {
-        sealed(MANIFEST_MAGIC, |out| {
+        encode_framed(MANIFEST_MAGIC, |out| {
             out.extend(self.key.to_le_bytes());
             out.extend(self.next_segment.to_le_bytes());
-            let mark = self.is_last_to_begin.then_some(&NOT_BEGUN);
+            let mark = self.is_last_pending.then_some(&LAST_NOT_CREATED);
             out.extend(
                 self.segments
                     .iter()
@@ -97,7 +102,7 @@ impl Manifest {
 
     /// Decodes a manifest.
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
-        let (numbers, rest) = opened(MANIFEST_MAGIC, bytes)?.as_chunks::<8>();
+        let (numbers, rest) = decode_framed(MANIFEST_MAGIC, bytes)?.as_chunks::<8>();
         let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
         let (Some(key), Some(next_segment), []) = (numbers.next(), numbers.next(), rest) else {
             return Err(ManifestError::Damaged);
@@ -106,43 +111,43 @@ impl Manifest {
             return Err(ManifestError::Damaged);
         }
         let mut segments: Vec<u64> = numbers.collect();
-        let is_last_to_begin = segments.pop_if(|last| *last == NOT_BEGUN).is_some();
+        let is_last_pending = segments.pop_if(|last| *last == LAST_NOT_CREATED).is_some();
         Ok(Self {
             key,
             segments,
-            is_last_to_begin,
+            is_last_pending,
             next_segment,
         })
     }
 }
 
-impl Current {
+impl CurrentGeneration {
     /// Encodes the file. Layout, little endian: magic (8), format (2), generation (8), cores (2),
     /// CRC-32 (4).
     pub fn encode(&self) -> Vec<u8> {
-        sealed(CURRENT_MAGIC, |out| {
-            out.extend(self.era.to_le_bytes());
+        encode_framed(CURRENT_MAGIC, |out| {
+            out.extend(self.generation.to_le_bytes());
             out.extend(self.cores.to_le_bytes());
         })
     }
 
     /// Decodes a `current` file.
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
-        let content = opened(CURRENT_MAGIC, bytes)?;
-        let (era, cores) = content.split_first_chunk().ok_or(ManifestError::Damaged)?;
+        let content = decode_framed(CURRENT_MAGIC, bytes)?;
+        let (generation, cores) = content.split_first_chunk().ok_or(ManifestError::Damaged)?;
         let cores = cores.try_into().map_err(|_| ManifestError::Damaged)?;
-        let era = u64::from_le_bytes(*era);
-        if era > NUMBER_MAX {
+        let generation = u64::from_le_bytes(*generation);
+        if generation > NUMBER_MAX {
             return Err(ManifestError::Damaged);
         }
         Ok(Self {
-            era,
+            generation,
             cores: u16::from_le_bytes(cores),
         })
     }
 }
 
-fn sealed(magic: [u8; 8], write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+fn encode_framed(magic: [u8; 8], write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = magic.to_vec();
     bytes.extend(FORMAT.to_le_bytes());
     write(&mut bytes);
@@ -152,15 +157,15 @@ fn sealed(magic: [u8; 8], write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 
 /// Verifies a file and returns the content between its format and its checksum. Later formats keep
 /// those two fields in the same positions.
-fn opened(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
-    let behind = bytes.strip_prefix(&magic).ok_or(ManifestError::NotOurs)?;
-    let (sealed, crc) = bytes
+fn decode_framed(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
+    let after_magic = bytes.strip_prefix(&magic).ok_or(ManifestError::BadMagic)?;
+    let (checksummed, crc) = bytes
         .split_last_chunk::<CRC_BYTES>()
         .ok_or(ManifestError::Damaged)?;
-    if crc32fast::hash(sealed) != u32::from_le_bytes(*crc) {
+    if crc32fast::hash(checksummed) != u32::from_le_bytes(*crc) {
         return Err(ManifestError::Damaged);
     }
-    let content = &behind[..behind.len().saturating_sub(CRC_BYTES)];
+    let content = &after_magic[..after_magic.len().saturating_sub(CRC_BYTES)];
     let (format, content) = content.split_first_chunk().ok_or(ManifestError::Damaged)?;
     match u16::from_le_bytes(*format) {
         FORMAT => Ok(content),
@@ -176,24 +181,27 @@ mod tests {
         Manifest {
             key: 0x0123_4567_89ab_cdef,
             segments: vec![1, 7],
-            is_last_to_begin: true,
+            is_last_pending: true,
             next_segment: 8,
         }
     }
 
-    const CURRENT: Current = Current { era: 3, cores: 64 };
+    const CURRENT: CurrentGeneration = CurrentGeneration {
+        generation: 3,
+        cores: 64,
+    };
 
     #[test]
     fn round_trip() {
         assert_eq!(Manifest::decode(&manifest().encode()), Ok(manifest()));
-        assert_eq!(Current::decode(&CURRENT.encode()), Ok(CURRENT));
+        assert_eq!(CurrentGeneration::decode(&CURRENT.encode()), Ok(CURRENT));
     }
 
     #[test]
     fn golden_bytes() {
         let manifest = Manifest {
             segments: vec![7],
-            is_last_to_begin: false,
+            is_last_pending: false,
             ..manifest()
         };
         assert_eq!(
@@ -208,8 +216,9 @@ mod tests {
 
     #[test]
     fn every_truncation_and_every_flipped_bit_is_an_error() {
-        let noticed =
-            |bytes: &[u8]| Manifest::decode(bytes).is_err() && Current::decode(bytes).is_err();
+        let noticed = |bytes: &[u8]| {
+            Manifest::decode(bytes).is_err() && CurrentGeneration::decode(bytes).is_err()
+        };
         for bytes in [manifest().encode(), CURRENT.encode()] {
             for len in 0..bytes.len() {
                 assert!(noticed(&bytes[..len]), "{len} bytes");
@@ -223,14 +232,14 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_told_from_damage() {
+    fn a_newer_format_is_distinguished_from_damage() {
         let mut bytes = CURRENT.encode();
         bytes.truncate(bytes.len() - CRC_BYTES);
         bytes[8] = 2;
         bytes.extend(b"more");
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
 
-        let error = Current::decode(&bytes).unwrap_err();
+        let error = CurrentGeneration::decode(&bytes).unwrap_err();
 
         assert_eq!(error, ManifestError::Newer { format: 2 });
         assert!(error.to_string().contains("run the newer version"));
@@ -239,18 +248,18 @@ mod tests {
     #[test]
     fn the_key_is_known_from_any_header() {
         for segment in [0, 1, 7_000_000_000] {
-            let header = Header {
+            let header = SegmentHeader {
                 segment,
                 salt: manifest().salt(segment),
-                ..Header::default()
+                ..SegmentHeader::default()
             };
 
-            let made_up = Manifest::made_up(vec![3, 9], Some(&header), 5);
+            let reconstructed = Manifest::reconstruct(vec![3, 9], Some(&header), 5);
 
-            assert_eq!(made_up.key, manifest().key);
-            assert_eq!(made_up.next_segment, 10);
+            assert_eq!(reconstructed.key, manifest().key);
+            assert_eq!(reconstructed.next_segment, 10);
         }
-        assert_eq!(Manifest::made_up(vec![], None, 5).key, 5);
+        assert_eq!(Manifest::reconstruct(vec![], None, 5).key, 5);
     }
 
     #[test]
@@ -269,13 +278,13 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_cannot_be_counted_on_from_are_damage() {
+    fn numbers_that_would_overflow_are_damage() {
         let manifest = Manifest {
             next_segment: u64::MAX,
             ..manifest()
         };
-        let current = Current {
-            era: u64::MAX,
+        let current = CurrentGeneration {
+            generation: u64::MAX,
             ..CURRENT
         };
 
@@ -284,11 +293,11 @@ mod tests {
             Err(ManifestError::Damaged)
         );
         assert_eq!(
-            Current::decode(&current.encode()),
+            CurrentGeneration::decode(&current.encode()),
             Err(ManifestError::Damaged)
         );
         assert_eq!(
-            Manifest::made_up(vec![3, u64::MAX], None, 5).next_segment,
+            Manifest::reconstruct(vec![3, u64::MAX], None, 5).next_segment,
             4
         );
     }

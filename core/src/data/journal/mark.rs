@@ -6,16 +6,16 @@
 use crate::limits;
 use crate::machine::Instant;
 
-use super::{File, Operation};
+use super::{DiskOperation, JournalFile};
 
 /// The state of the gap marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum GapMarker {
     None,
     /// The marker must be set.
     Due {
         at: Instant,
-        by: By,
+        method: MarkMethod,
     },
     /// The marker is on disk, or may be.
     Set,
@@ -27,15 +27,15 @@ pub(super) enum Mark {
 
 /// How the marker is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum MarkMethod {
     /// Create an empty file, which usually succeeds even on a full disk.
-    Note,
+    CreateFile,
     /// Remove the manifest. A journal without one counts as incomplete, and removing needs no
     /// space.
-    Loss,
+    RemoveManifest,
 }
 
-impl Mark {
+impl GapMarker {
     /// When the next operation is due.
     pub(super) fn due_at(&self) -> Option<Instant> {
         match *self {
@@ -45,40 +45,49 @@ impl Mark {
     }
 
     /// The operation that is due, and whether it sets the marker (or else clears it).
-    pub(super) fn next(&self, now: Instant) -> Option<(bool, Operation)> {
+    pub(super) fn next(&self, now: Instant) -> Option<(bool, DiskOperation)> {
         if self.due_at()? > now {
             return None;
         }
-        let remove = |file| Operation::Remove { files: vec![file] };
+        let remove = |file| DiskOperation::Remove { files: vec![file] };
         match self {
-            Self::Due { by: By::Note, .. } => {
-                let (file, bytes) = (File::Gap, Vec::new());
-                Some((true, Operation::Replace { file, bytes }))
+            Self::Due {
+                method: MarkMethod::CreateFile,
+                ..
+            } => {
+                let (file, bytes) = (JournalFile::Gap, Vec::new());
+                Some((true, DiskOperation::Replace { file, bytes }))
             }
-            Self::Due { by: By::Loss, .. } => Some((true, remove(File::Manifest))),
-            Self::Outdated { .. } => Some((false, remove(File::Gap))),
+            Self::Due {
+                method: MarkMethod::RemoveManifest,
+                ..
+            } => Some((true, remove(JournalFile::Manifest))),
+            Self::Outdated { .. } => Some((false, remove(JournalFile::Gap))),
             Self::None | Self::Set => None,
         }
     }
 
     /// An operation has succeeded. The state may have changed while it ran.
-    pub(super) fn on_done(&mut self, comes: bool) {
+    pub(super) fn on_done(&mut self, sets: bool) {
         match self {
-            Self::Due { .. } if comes => *self = Self::Set,
-            Self::Outdated { .. } if !comes => *self = Self::None,
+            Self::Due { .. } if sets => *self = Self::Set,
+            Self::Outdated { .. } if !sets => *self = Self::None,
             _ => {}
         }
     }
 
     pub(super) fn on_failed(&mut self, now: Instant) {
         match self {
-            Self::Due { by: By::Note, .. } => {
-                let (at, by) = (now, By::Loss);
-                *self = Self::Due { at, by };
+            Self::Due {
+                method: MarkMethod::CreateFile,
+                ..
+            } => {
+                let (at, method) = (now, MarkMethod::RemoveManifest);
+                *self = Self::Due { at, method };
             }
             Self::Due { .. } => {
-                let (at, by) = (now + limits::JOURNAL_RETRY_MIN, By::Note);
-                *self = Self::Due { at, by };
+                let (at, method) = (now + limits::JOURNAL_RETRY_MIN, MarkMethod::CreateFile);
+                *self = Self::Due { at, method };
             }
             Self::Outdated { at } => *at = now + limits::JOURNAL_RETRY_MAX,
             Self::None | Self::Set => {}
@@ -86,22 +95,22 @@ impl Mark {
     }
 
     /// Requests that the marker be set.
-    pub(super) fn want(&mut self, now: Instant) {
+    pub(super) fn request(&mut self, now: Instant) {
         if matches!(self, Self::None | Self::Outdated { .. }) {
-            let (at, by) = (now, By::Note);
-            *self = Self::Due { at, by };
+            let (at, method) = (now, MarkMethod::CreateFile);
+            *self = Self::Due { at, method };
         }
     }
 
     /// Makes a pending attempt due at once, as the last one before shutdown.
-    pub(super) fn hasten(&mut self) {
+    pub(super) fn retry_now(&mut self) {
         if let Self::Due { at, .. } = self {
             *at = Instant::default();
         }
     }
 
     /// Requests that the marker be removed, because the gap is closed.
-    pub(super) fn fade(&mut self) {
+    pub(super) fn clear(&mut self) {
         if *self != Self::None {
             let at = Instant::default();
             *self = Self::Outdated { at };
@@ -116,52 +125,51 @@ mod tests {
     const NOW: Instant = Instant(7);
 
     #[test]
-    fn a_gap_is_marked_by_a_note_or_by_the_loss_of_the_manifest() {
-        let mut mark = Mark::None;
+    fn a_gap_is_marked_by_a_file_or_by_removing_the_manifest() {
+        let mut marker = GapMarker::None;
 
-        mark.want(NOW);
-        let (comes, note) = mark.next(NOW).expect("due at once");
+        marker.request(NOW);
+        let (sets, note) = marker.next(NOW).expect("due at once");
         assert!(
-            comes
-                && matches!(
-                    note,
-                    Operation::Replace {
-                        file: File::Gap,
-                        ..
-                    }
-                )
+            sets && matches!(
+                note,
+                DiskOperation::Replace {
+                    file: JournalFile::Gap,
+                    ..
+                }
+            )
         );
 
-        mark.on_failed(NOW);
-        let (comes, loss) = mark.next(NOW).expect("due at once");
-        let files = vec![File::Manifest];
-        assert_eq!((comes, loss), (true, Operation::Remove { files }));
+        marker.on_failed(NOW);
+        let (sets, loss) = marker.next(NOW).expect("due at once");
+        let files = vec![JournalFile::Manifest];
+        assert_eq!((sets, loss), (true, DiskOperation::Remove { files }));
 
-        mark.on_done(true);
-        assert_eq!((mark, mark.due_at()), (Mark::Set, None));
+        marker.on_done(true);
+        assert_eq!((marker, marker.due_at()), (GapMarker::Set, None));
     }
 
     #[test]
     fn a_gap_that_is_closed_while_it_is_marked_leaves_no_mark() {
-        let mut mark = Mark::None;
-        mark.want(NOW);
+        let mut marker = GapMarker::None;
+        marker.request(NOW);
 
-        mark.fade();
-        mark.on_done(true);
-        let (comes, gone) = mark.next(NOW).expect("due at once");
-        let files = vec![File::Gap];
-        assert_eq!((comes, gone), (false, Operation::Remove { files }));
+        marker.clear();
+        marker.on_done(true);
+        let (sets, gone) = marker.next(NOW).expect("due at once");
+        let files = vec![JournalFile::Gap];
+        assert_eq!((sets, gone), (false, DiskOperation::Remove { files }));
 
-        mark.on_done(false);
-        assert_eq!(mark, Mark::None);
+        marker.on_done(false);
+        assert_eq!(marker, GapMarker::None);
     }
 
     #[test]
-    fn nothing_fades_where_there_is_no_mark() {
-        let mut mark = Mark::None;
+    fn clearing_an_absent_marker_does_nothing() {
+        let mut marker = GapMarker::None;
 
-        mark.fade();
+        marker.clear();
 
-        assert_eq!(mark, Mark::None);
+        assert_eq!(marker, GapMarker::None);
     }
 }

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use crate::model::names::{
-    Address, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
+    CompactAddress, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
 };
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-pub use line::{Told, read};
+pub use line::{BatchEncoder, read};
 
 /// A journal record to be written.
 #[derive(Clone, Copy, Debug)]
-pub enum Entry<'a> {
+pub enum JournalEntry<'a> {
     /// The state of a publisher from this version of its datum on.
     Put {
         /// The version of the datum that includes the publisher.
@@ -51,7 +51,7 @@ pub enum Entry<'a> {
         data_info_id: &'a DataInfoId,
     },
     /// No higher version is issued until a higher limit is fsynced.
-    Ceiling {
+    VersionLimit {
         /// The highest version that may be issued.
         version: DatumVersion,
     },
@@ -68,28 +68,28 @@ pub enum Record<'a> {
         /// The version of the datum that includes the publisher.
         version: DatumVersion,
         /// The service.
-        service: Service<'a>,
+        service: ServiceParts<'a>,
         /// The registration.
-        publisher: Published<'a>,
+        publisher: PublisherRecord<'a>,
     },
     /// A publisher is removed from this version of its datum on.
     Removed {
         /// The version of the datum without the publisher.
         version: DatumVersion,
         /// The service.
-        service: Service<'a>,
+        service: ServiceParts<'a>,
         /// The removed publisher.
-        register_id: Id<'a>,
+        register_id: RegisterIdRef<'a>,
     },
     /// The version of a service. Its publishers, if it has any, are in other records.
     Empty {
         /// The version of the datum.
         version: DatumVersion,
         /// The service.
-        service: Service<'a>,
+        service: ServiceParts<'a>,
     },
     /// No higher version is issued until a higher limit is fsynced.
-    Ceiling {
+    VersionLimit {
         /// The highest version that may be issued.
         version: DatumVersion,
     },
@@ -101,7 +101,7 @@ pub enum Record<'a> {
 /// stored as empty strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
-pub struct Service<'a> {
+pub struct ServiceParts<'a> {
     /// The name that the application chose.
     pub data_id: &'a str,
     /// The tenant.
@@ -113,7 +113,7 @@ pub struct Service<'a> {
 /// A borrowed registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
-pub enum Id<'a> {
+pub enum RegisterIdRef<'a> {
     /// A lower-case hyphenated UUID.
     Uuid(#[serde(with = "serde_bytes")] [u8; 16]),
     /// Any other text.
@@ -125,12 +125,12 @@ pub enum Id<'a> {
 /// Values are ordered from older to newer, as far as that is known without the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(test, derive(Hash))]
-pub struct Published<'a> {
+pub struct PublisherRecord<'a> {
     client_version: i64,
     timestamp: i64,
     registered_ms: u64,
-    register_id: Id<'a>,
-    origin: Origin<'a>,
+    register_id: RegisterIdRef<'a>,
+    origin: PublisherOrigin<'a>,
     box_count: u32,
     boxes: &'a [u8],
 }
@@ -138,10 +138,10 @@ pub struct Published<'a> {
 /// The client of a publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
-pub struct Origin<'a> {
+pub struct PublisherOrigin<'a> {
     zone: &'a str,
     app: &'a str,
-    address: Address,
+    address: CompactAddress,
 }
 
 /// Why a record cannot be decoded.
@@ -155,7 +155,7 @@ pub enum RecordError {
     Boxes,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> JournalEntry<'a> {
     /// The record of an added or changed publisher.
     pub fn put(
         data_info_id: &'a DataInfoId,
@@ -215,8 +215,8 @@ impl<'a> Entry<'a> {
                 publisher,
             } => Record::Put {
                 version,
-                service: Service::of(data_info_id),
-                publisher: Published::of(publisher),
+                service: ServiceParts::of(data_info_id),
+                publisher: PublisherRecord::of(publisher),
             },
             Self::Removed {
                 version,
@@ -224,17 +224,17 @@ impl<'a> Entry<'a> {
                 register_id,
             } => Record::Removed {
                 version,
-                service: Service::of(data_info_id),
-                register_id: Id::of(register_id),
+                service: ServiceParts::of(data_info_id),
+                register_id: RegisterIdRef::of(register_id),
             },
             Self::Empty {
                 version,
                 data_info_id,
             } => Record::Empty {
                 version,
-                service: Service::of(data_info_id),
+                service: ServiceParts::of(data_info_id),
             },
-            Self::Ceiling { version } => Record::Ceiling { version },
+            Self::VersionLimit { version } => Record::VersionLimit { version },
             Self::Sealed => Record::Sealed,
         }
     }
@@ -247,7 +247,7 @@ impl Record<'_> {
             Self::Put { version, .. }
             | Self::Removed { version, .. }
             | Self::Empty { version, .. }
-            | Self::Ceiling { version } => Some(version),
+            | Self::VersionLimit { version } => Some(version),
             Self::Sealed => None,
         }
     }
@@ -257,7 +257,7 @@ impl Record<'_> {
 /// mostly small.
 const PUT_BYTES: usize = 20;
 
-impl<'a> Service<'a> {
+impl<'a> ServiceParts<'a> {
     /// Splits an id into its parts.
     pub fn of(data_info_id: &'a DataInfoId) -> Self {
         let unless = |default, text| if text == default { "" } else { text };
@@ -274,7 +274,7 @@ impl<'a> Service<'a> {
     }
 }
 
-impl<'a> Id<'a> {
+impl<'a> RegisterIdRef<'a> {
     /// Borrows an id.
     pub fn of(register_id: &'a RegisterId) -> Self {
         match register_id {
@@ -292,7 +292,7 @@ impl<'a> Id<'a> {
     }
 }
 
-impl<'a> Origin<'a> {
+impl<'a> PublisherOrigin<'a> {
     fn of(publisher: &'a Publisher) -> Self {
         Self {
             zone: &publisher.zone,
@@ -302,22 +302,22 @@ impl<'a> Origin<'a> {
     }
 }
 
-impl<'a> Published<'a> {
+impl<'a> PublisherRecord<'a> {
     /// The persistent part of a publisher.
     pub fn of(publisher: &'a Publisher) -> Self {
         Self {
-            client_version: publisher.order.version,
-            timestamp: publisher.order.timestamp,
+            client_version: publisher.precedence.version,
+            timestamp: publisher.precedence.timestamp,
             registered_ms: publisher.registered_ms,
-            register_id: Id::of(&publisher.register_id),
-            origin: Origin::of(publisher),
+            register_id: RegisterIdRef::of(&publisher.register_id),
+            origin: PublisherOrigin::of(publisher),
             box_count: publisher.boxes.raw_count(),
             boxes: publisher.boxes.bytes(),
         }
     }
 
     /// The registration id.
-    pub fn register_id(&self) -> Id<'a> {
+    pub fn register_id(&self) -> RegisterIdRef<'a> {
         self.register_id
     }
 
@@ -325,8 +325,8 @@ impl<'a> Published<'a> {
     pub fn to_publisher(&self, names: &mut Interner) -> Arc<Publisher> {
         Arc::new(Publisher {
             register_id: self.register_id.to_register_id(),
-            holder: Holder::NOBODY,
-            order: Order {
+            holder: Holder::RESTORED,
+            precedence: Precedence {
                 version: self.client_version,
                 stamp: 0,
                 timestamp: self.timestamp,
@@ -335,7 +335,7 @@ impl<'a> Published<'a> {
             app: names.intern(self.origin.app),
             address: self.origin.address,
             registered_ms: self.registered_ms,
-            boxes: Boxes::from_whole(self.box_count, self.boxes),
+            boxes: Boxes::from_encoded(self.box_count, self.boxes),
         })
     }
 }
@@ -351,11 +351,11 @@ mod tests {
     use crate::support::tables::Seed;
 
     /// Encodes the entries as one batch.
-    fn encoded(entries: &[Entry<'_>]) -> Vec<u8> {
+    fn encoded(entries: &[JournalEntry<'_>]) -> Vec<u8> {
         let mut bytes = vec![u8::try_from(entries.len()).unwrap()];
-        let mut told = Told::default();
+        let mut encoder = BatchEncoder::default();
         for entry in entries {
-            entry.encode(&mut told, &mut bytes);
+            entry.encode(&mut encoder, &mut bytes);
         }
         bytes
     }
@@ -367,28 +367,32 @@ mod tests {
         Ok(records)
     }
 
-    fn texts(entries: &[Entry<'_>]) -> Vec<String> {
-        let text = |entry: &Entry<'_>| format!("{:?}", entry.to_record());
+    fn texts(entries: &[JournalEntry<'_>]) -> Vec<String> {
+        let text = |entry: &JournalEntry<'_>| format!("{:?}", entry.to_record());
         entries.iter().map(text).collect()
     }
 
-    fn put<'a>(service: &'a DataInfoId, publisher: &'a Publisher, version: u64) -> Entry<'a> {
-        Entry::put(service, publisher, DatumVersion::new(version))
+    fn put<'a>(
+        service: &'a DataInfoId,
+        publisher: &'a Publisher,
+        version: u64,
+    ) -> JournalEntry<'a> {
+        JournalEntry::put(service, publisher, DatumVersion::new(version))
     }
 
     fn one_of_each<'a>(
         service: &'a DataInfoId,
         publisher: &'a Publisher,
         version: u64,
-    ) -> [Entry<'a>; 5] {
+    ) -> [JournalEntry<'a>; 5] {
         let put = put(service, publisher, version);
         let version = DatumVersion::new(version);
         [
             put,
-            Entry::removed(service, &publisher.register_id, version),
-            Entry::empty(service, version),
-            Entry::Ceiling { version },
-            Entry::Sealed,
+            JournalEntry::removed(service, &publisher.register_id, version),
+            JournalEntry::empty(service, version),
+            JournalEntry::VersionLimit { version },
+            JournalEntry::Sealed,
         ]
     }
 
@@ -428,8 +432,8 @@ mod tests {
         let service = DataInfoId::new("a", "b", "c");
         let publisher = Publisher {
             register_id: RegisterId::new("6ed653d2-e57c-4947-a14d-f8d1319bf4d4"),
-            holder: Holder::NOBODY,
-            order: Order {
+            holder: Holder::RESTORED,
+            precedence: Precedence {
                 version: 2,
                 stamp: 0,
                 timestamp: 0x0192_0000_0000,
@@ -441,7 +445,7 @@ mod tests {
             boxes: ["x", ""].into_iter().collect(),
         };
         let version = 0x0123_4567_89ab_cdef;
-        let [put, removed, empty, ceiling, sealed] = one_of_each(&service, &publisher, version);
+        let [put, removed, empty, limit, sealed] = one_of_each(&service, &publisher, version);
 
         let number = b"\xfd\xde\x9b\x57\x13\xcf\x8a\x46\x02";
         let name = b"\x01\x01a\x01b\x01c";
@@ -456,13 +460,13 @@ mod tests {
         let gone = [number, &name[..], &[0], id].concat();
         assert_eq!(encoded(&[removed]), [&[1, 2][..], &gone].concat());
         assert_eq!(encoded(&[empty]), [&[1, 3][..], number, name].concat());
-        let ceiled = b"\x01\x04\xfd\xef\xcd\xab\x89\x67\x45\x23\x01";
-        assert_eq!(encoded(&[ceiling]), ceiled);
+        let encoded_limit = b"\x01\x04\xfd\xef\xcd\xab\x89\x67\x45\x23\x01";
+        assert_eq!(encoded(&[limit]), encoded_limit);
         assert_eq!(encoded(&[sealed]), [1, 5]);
     }
 
     #[test]
-    fn what_was_told_before_is_left_out_and_found_again() {
+    fn repeated_fields_are_omitted_and_restored() {
         let service = DataInfoId::new("a", "b", "c");
         let mut names = Interner::new(Seed(1));
         let mut publisher = |client_version: i64, timestamp: i64, registered_ms: i64| {
@@ -470,10 +474,10 @@ mod tests {
             Publisher {
                 zone: names.intern(&base.zone),
                 app: names.intern(&base.app),
-                order: Order {
-                    version: base.order.version.wrapping_add(client_version),
+                precedence: Precedence {
+                    version: base.precedence.version.wrapping_add(client_version),
                     stamp: 0,
-                    timestamp: base.order.timestamp.wrapping_add(timestamp),
+                    timestamp: base.precedence.timestamp.wrapping_add(timestamp),
                 },
                 registered_ms: base.registered_ms.wrapping_add_signed(registered_ms),
                 ..base
@@ -504,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_short_form_has_no_room_for_is_told_at_length() {
+    fn a_record_that_does_not_fit_the_short_form_uses_the_long_one() {
         let service = samples::service(1);
         let publisher = samples::publisher(&mut Random(6), 1, 10);
         let like_it = || Publisher {
@@ -553,19 +557,19 @@ mod tests {
     }
 
     #[test]
-    fn strings_that_are_not_whole_are_no_publisher() {
+    fn a_publisher_with_malformed_strings_is_rejected() {
         let service = samples::service(1);
         let publisher = Publisher {
             boxes: ["one", "two"].into_iter().collect(),
             ..samples::publisher(&mut Random(3), 1, 10)
         };
-        let sound = encoded(&[put(&service, &publisher, 7)]);
+        let intact = encoded(&[put(&service, &publisher, 7)]);
         let boxes = publisher.boxes.bytes();
-        let count_at = sound.len() - boxes.len() - 4;
-        assert_eq!(sound[count_at..][..4], [2, 0, 0, boxes.len() as u8]);
+        let count_at = intact.len() - boxes.len() - 4;
+        assert_eq!(intact[count_at..][..4], [2, 0, 0, boxes.len() as u8]);
 
-        for (at, wrong) in [(count_at, 1), (count_at, 3), (sound.len() - 4, 4)] {
-            let mut bytes = sound.clone();
+        for (at, wrong) in [(count_at, 1), (count_at, 3), (intact.len() - 4, 4)] {
+            let mut bytes = intact.clone();
             bytes[at] = wrong;
             assert_eq!(decoded(&bytes), Err(RecordError::Boxes), "byte {at}");
         }
@@ -576,7 +580,7 @@ mod tests {
         let service = DataInfoId::new("com.example.Service:1.0@DEFAULT", "", "SOFA");
         let text = "x".repeat(200);
         let publisher = Publisher {
-            order: Order {
+            precedence: Precedence {
                 version: 1,
                 stamp: 0,
                 timestamp: 1_795_322_736_982,
@@ -599,7 +603,7 @@ mod tests {
         let batch = encoded(&[put(&service, &publisher, 1 << 58)]);
 
         assert_eq!(FRAGMENT_HEAD_BYTES + batch.len() - own, 44);
-        let reckoned = Entry::put_len(&service, &publisher);
-        assert!(reckoned.abs_diff(batch.len()) < 8, "{reckoned}");
+        let estimate = JournalEntry::put_len(&service, &publisher);
+        assert!(estimate.abs_diff(batch.len()) < 8, "{estimate}");
     }
 }

@@ -13,21 +13,21 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::record::{Published, Record, Service};
+use super::record::{PublisherRecord, Record, ServiceParts};
 use crate::model::names::{DataInfoId, Interner, RegisterId};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
-use crate::support::tables::{Seed, Table};
+use crate::support::tables::{Seed, SeededMap};
 
 /// A replay in progress.
 #[derive(Debug)]
 pub struct Replay {
     /// The index of each service in `services`, or `None` if it belongs to another shard.
-    places: Table<DataInfoId, Option<usize>>,
+    indexes: SeededMap<DataInfoId, Option<usize>>,
     /// Each service with the highest version of its records.
     services: Vec<(DataInfoId, DatumVersion)>,
     /// One bucket for each group of consecutive services.
-    piles: Vec<Pile>,
+    buckets: Vec<ReplayBucket>,
     highest: DatumVersion,
     records: u64,
 }
@@ -43,7 +43,7 @@ pub struct Replayed {
     /// The number of records read, including those of other shards.
     pub records: u64,
     /// The number of services skipped because they belong to other shards.
-    pub unwanted: usize,
+    pub skipped_services: usize,
 }
 
 /// The replayed state of one service.
@@ -59,16 +59,16 @@ pub struct ReplayedService {
 
 /// The publisher records of a few services.
 #[derive(Debug, Default)]
-struct Pile {
-    fates: Vec<Fate>,
+struct ReplayBucket {
+    states: Vec<PublisherState>,
     /// The length after the last compaction, which left only the newest record of each publisher,
     /// sorted.
-    swept: usize,
+    compacted_len: usize,
 }
 
 /// The state of one publisher at one version.
 #[derive(Debug)]
-struct Fate {
+struct PublisherState {
     /// The index of the service.
     service: usize,
     register_id: RegisterId,
@@ -81,16 +81,16 @@ impl Replay {
     /// Starts an empty replay.
     pub fn new(seed: Seed) -> Self {
         Self {
-            places: seed.table(),
+            indexes: seed.map(),
             services: Vec::new(),
-            piles: Vec::new(),
-            highest: DatumVersion::NOTHING_KNOWN,
+            buckets: Vec::new(),
+            highest: DatumVersion::UNKNOWN,
             records: 0,
         }
     }
 
     /// Adds a record. Only services whose ring hash passes `is_mine` are kept.
-    pub fn take(
+    pub fn add(
         &mut self,
         record: &Record<'_>,
         names: &mut Interner,
@@ -106,8 +106,8 @@ impl Replay {
                 service,
                 publisher,
             } => {
-                if let Some(service) = self.place(*service, *version, names, is_mine) {
-                    self.piles[service / Pile::SERVICES].add(Fate {
+                if let Some(service) = self.index_of(*service, *version, names, is_mine) {
+                    self.buckets[service / ReplayBucket::SERVICES].add(PublisherState {
                         service,
                         register_id: publisher.register_id().to_register_id(),
                         version: *version,
@@ -120,8 +120,8 @@ impl Replay {
                 service,
                 register_id,
             } => {
-                if let Some(service) = self.place(*service, *version, names, is_mine) {
-                    self.piles[service / Pile::SERVICES].add(Fate {
+                if let Some(service) = self.index_of(*service, *version, names, is_mine) {
+                    self.buckets[service / ReplayBucket::SERVICES].add(PublisherState {
                         service,
                         register_id: register_id.to_register_id(),
                         version: *version,
@@ -130,107 +130,110 @@ impl Replay {
                 }
             }
             Record::Empty { version, service } => {
-                if let Some(service) = self.place(*service, *version, names, is_mine)
-                    && *version == DatumVersion::NOTHING_KNOWN
+                if let Some(service) = self.index_of(*service, *version, names, is_mine)
+                    && *version == DatumVersion::UNKNOWN
                 {
-                    self.forget(service);
+                    self.drop_service(service);
                 }
             }
-            Record::Ceiling { .. } | Record::Sealed => {}
+            Record::VersionLimit { .. } | Record::Sealed => {}
         }
     }
 
-    fn forget(&mut self, service: usize) {
+    fn drop_service(&mut self, service: usize) {
         let (_, version) = &mut self.services[service];
-        *version = DatumVersion::NOTHING_KNOWN;
-        let fates = &mut self.piles[service / Pile::SERVICES].fates;
-        fates.retain(|fate| fate.service != service);
+        *version = DatumVersion::UNKNOWN;
+        let states = &mut self.buckets[service / ReplayBucket::SERVICES].states;
+        states.retain(|state| state.service != service);
     }
 
     /// Returns the final state, in an order that does not depend on the input order.
     pub fn finish(self) -> Replayed {
-        let unwanted = self.places.len() - self.services.len();
+        let skipped_services = self.indexes.len() - self.services.len();
         let service = |(data_info_id, version)| ReplayedService {
             data_info_id,
             version,
             publishers: Vec::new(),
         };
         let mut services: Vec<_> = self.services.into_iter().map(service).collect();
-        for mut pile in self.piles {
-            pile.sweep();
-            for run in pile
-                .fates
+        for mut bucket in self.buckets {
+            bucket.compact();
+            for run in bucket
+                .states
                 .chunk_by_mut(|one, other| one.service == other.service)
             {
-                let publishers = run.iter_mut().filter_map(|fate| fate.publisher.take());
+                let publishers = run.iter_mut().filter_map(|state| state.publisher.take());
                 services[run[0].service].publishers = publishers.collect();
             }
         }
-        services
-            .retain(|it| it.version != DatumVersion::NOTHING_KNOWN || !it.publishers.is_empty());
+        services.retain(|it| it.version != DatumVersion::UNKNOWN || !it.publishers.is_empty());
         services.sort_unstable_by(|one, other| one.data_info_id.cmp(&other.data_info_id));
         Replayed {
             services,
             highest: self.highest,
             records: self.records,
-            unwanted,
+            skipped_services,
         }
     }
 
     /// The index of a service, if it belongs to this shard. Raises its version to `version`.
-    fn place(
+    fn index_of(
         &mut self,
-        service: Service<'_>,
+        service: ServiceParts<'_>,
         version: DatumVersion,
         names: &mut Interner,
         is_mine: impl Fn(u64) -> bool,
     ) -> Option<usize> {
         let data_info_id = service.to_data_info_id(names);
-        let place = match self.places.get(&data_info_id) {
-            Some(place) => *place,
-            None => self.meet(data_info_id, is_mine),
+        let index = match self.indexes.get(&data_info_id) {
+            Some(index) => *index,
+            None => self.register(data_info_id, is_mine),
         }?;
-        let (_, highest) = &mut self.services[place];
+        let (_, highest) = &mut self.services[index];
         *highest = version.max(*highest);
-        Some(place)
+        Some(index)
     }
 
-    fn meet(&mut self, data_info_id: DataInfoId, is_mine: impl Fn(u64) -> bool) -> Option<usize> {
-        let place = is_mine(data_info_id.ring_hash()).then_some(self.services.len());
-        if place.is_some() {
+    fn register(
+        &mut self,
+        data_info_id: DataInfoId,
+        is_mine: impl Fn(u64) -> bool,
+    ) -> Option<usize> {
+        let index = is_mine(data_info_id.ring_hash()).then_some(self.services.len());
+        if index.is_some() {
             self.services
-                .push((data_info_id.clone(), DatumVersion::NOTHING_KNOWN));
-            let piles = self.services.len().div_ceil(Pile::SERVICES);
-            self.piles.resize_with(piles, Pile::default);
+                .push((data_info_id.clone(), DatumVersion::UNKNOWN));
+            let buckets = self.services.len().div_ceil(ReplayBucket::SERVICES);
+            self.buckets.resize_with(buckets, ReplayBucket::default);
         }
-        self.places.insert(data_info_id, place);
-        place
+        self.indexes.insert(data_info_id, index);
+        index
     }
 }
 
-impl Pile {
+impl ReplayBucket {
     const SERVICES: usize = if cfg!(test) { 2 } else { 32 };
     /// The minimum number of records worth a compaction.
-    const FIRST_SWEEP: usize = if cfg!(test) { 100 } else { 1 << 12 };
+    const COMPACTION_MIN: usize = if cfg!(test) { 100 } else { 1 << 12 };
 
-    fn add(&mut self, fate: Fate) {
-        self.fates.push(fate);
-        if self.fates.len() >= Self::FIRST_SWEEP.max(2 * self.swept) {
-            self.sweep();
+    fn add(&mut self, state: PublisherState) {
+        self.states.push(state);
+        if self.states.len() >= Self::COMPACTION_MIN.max(2 * self.compacted_len) {
+            self.compact();
         }
     }
 
     /// Keeps the newest record of each publisher. Removals are kept too, because an older put may
     /// still follow.
-    fn sweep(&mut self) {
-        self.fates.sort_by(Fate::newest_first);
-        self.fates
+    fn compact(&mut self) {
+        self.states.sort_by(PublisherState::newest_first);
+        self.states
             .dedup_by(|older, newer| older.key() == newer.key());
-        self.swept = self.fates.len();
+        self.compacted_len = self.states.len();
     }
 }
 
-impl Fate {
+impl PublisherState {
     fn key(&self) -> (usize, &RegisterId) {
         (self.service, &self.register_id)
     }
@@ -241,7 +244,9 @@ impl Fate {
         by_key.then_with(by_version).then_with(|| {
             // A snapshot also records a change of holder, which gets no new version.
             match (&self.publisher, &other.publisher) {
-                (Some(one), Some(other)) => Published::of(other).cmp(&Published::of(one)),
+                (Some(one), Some(other)) => {
+                    PublisherRecord::of(other).cmp(&PublisherRecord::of(one))
+                }
                 (one, other) => one.is_some().cmp(&other.is_some()),
             }
         })
@@ -254,44 +259,44 @@ mod tests {
 
     use super::*;
     use crate::data::journal::record::samples::{self, Random};
-    use crate::data::journal::record::{self, Entry, Told};
+    use crate::data::journal::record::{self, BatchEncoder, JournalEntry};
 
     const SEED: Seed = Seed(3);
 
     /// An owned record, encoded as a batch of its own.
-    type Line = Vec<u8>;
+    type OwnedRecord = Vec<u8>;
 
-    fn line(entry: &Entry<'_>) -> Line {
+    fn line(entry: &JournalEntry<'_>) -> OwnedRecord {
         let mut bytes = vec![1];
-        entry.encode(&mut Told::default(), &mut bytes);
+        entry.encode(&mut BatchEncoder::default(), &mut bytes);
         bytes
     }
 
-    fn replayed<'a>(lines: impl IntoIterator<Item = &'a Line>) -> Replayed {
+    fn replayed<'a>(lines: impl IntoIterator<Item = &'a OwnedRecord>) -> Replayed {
         replayed_if(lines, |_| true)
     }
 
     fn replayed_if<'a>(
-        lines: impl IntoIterator<Item = &'a Line>,
+        lines: impl IntoIterator<Item = &'a OwnedRecord>,
         is_mine: impl Fn(u64) -> bool + Copy,
     ) -> Replayed {
         let mut names = Interner::new(SEED);
         let mut replay = Replay::new(SEED);
         for line in lines {
-            record::read(line, |record| replay.take(&record, &mut names, is_mine)).unwrap();
+            record::read(line, |record| replay.add(&record, &mut names, is_mine)).unwrap();
         }
         replay.finish()
     }
 
     /// A model shard and its log: a record per change, version limits, and occasional snapshots.
-    struct Shard {
+    struct ModelShard {
         random: Random,
         version: u64,
         services: BTreeMap<DataInfoId, (DatumVersion, BTreeMap<RegisterId, Arc<Publisher>>)>,
-        lines: Vec<Line>,
+        lines: Vec<OwnedRecord>,
     }
 
-    impl Shard {
+    impl ModelShard {
         fn after(changes: usize, seed: u64) -> Self {
             let mut shard = Self {
                 random: Random(seed),
@@ -304,7 +309,9 @@ mod tests {
                     0 => shard.snapshot(),
                     1 => {
                         let version = DatumVersion::new(shard.version + 1);
-                        shard.lines.push(line(&Entry::Ceiling { version }));
+                        shard
+                            .lines
+                            .push(line(&JournalEntry::VersionLimit { version }));
                     }
                     _ => shard.change(),
                 }
@@ -326,12 +333,12 @@ mod tests {
                 let (datum, held) = known.expect("it is held");
                 *datum = version;
                 held.remove(&publisher.register_id);
-                let entry = Entry::removed(&data_info_id, &publisher.register_id, version);
+                let entry = JournalEntry::removed(&data_info_id, &publisher.register_id, version);
                 self.lines.push(line(&entry));
                 return;
             }
             self.lines
-                .push(line(&Entry::put(&data_info_id, &publisher, version)));
+                .push(line(&JournalEntry::put(&data_info_id, &publisher, version)));
             let (datum, held) = self
                 .services
                 .entry(data_info_id)
@@ -343,10 +350,11 @@ mod tests {
         fn snapshot(&mut self) {
             for (data_info_id, (version, held)) in &self.services {
                 if held.is_empty() {
-                    self.lines.push(line(&Entry::empty(data_info_id, *version)));
+                    self.lines
+                        .push(line(&JournalEntry::empty(data_info_id, *version)));
                 }
                 for publisher in held.values() {
-                    let entry = Entry::put(data_info_id, publisher, *version);
+                    let entry = JournalEntry::put(data_info_id, publisher, *version);
                     self.lines.push(line(&entry));
                 }
             }
@@ -364,7 +372,7 @@ mod tests {
         }
     }
 
-    fn shuffle(lines: &mut [&Line], random: &mut Random) {
+    fn shuffle(lines: &mut [&OwnedRecord], random: &mut Random) {
         for end in (1..lines.len()).rev() {
             lines.swap(end, random.below(end + 1));
         }
@@ -373,7 +381,7 @@ mod tests {
     #[test]
     fn any_order_with_any_repetition_is_what_the_shard_held() {
         for seed in 0..100 {
-            let shard = Shard::after(200, seed);
+            let shard = ModelShard::after(200, seed);
             let mut random = Random(!seed);
             let mut lines: Vec<_> = shard.lines.iter().collect();
             assert_eq!(replayed(lines.iter().copied()).services, shard.holds());
@@ -393,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_replaces_what_was_written_before_it() {
-        let mut shard = Shard::after(200, 7);
+        let mut shard = ModelShard::after(200, 7);
         shard.lines.clear();
         shard.snapshot();
 
@@ -406,11 +414,11 @@ mod tests {
         let [old, new] = [1, 2].map(|number| samples::publisher(&mut Random(1), number, 60));
         let (high, low) = (DatumVersion::new(9), DatumVersion::new(5));
         let entries = [
-            Entry::put(&other, &old, high),
-            Entry::put(&service, &old, high),
-            Entry::removed(&service, &new.register_id, high),
-            Entry::empty(&service, DatumVersion::NOTHING_KNOWN),
-            Entry::put(&service, &new, low),
+            JournalEntry::put(&other, &old, high),
+            JournalEntry::put(&service, &old, high),
+            JournalEntry::removed(&service, &new.register_id, high),
+            JournalEntry::empty(&service, DatumVersion::UNKNOWN),
+            JournalEntry::put(&service, &new, low),
         ];
         let lines = entries.map(|entry| line(&entry));
 
@@ -427,7 +435,7 @@ mod tests {
 
     #[test]
     fn each_shard_finds_its_own_among_the_records_of_all() {
-        let shard = Shard::after(200, 8);
+        let shard = ModelShard::after(200, 8);
 
         let odd = replayed_if(&shard.lines, |hash| hash % 2 == 1);
         let even = replayed_if(&shard.lines, |hash| hash % 2 == 0);
@@ -440,24 +448,24 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_version_is_that_of_a_ceiling_too() {
-        let ceiling = Entry::Ceiling {
+    fn the_highest_version_includes_version_limits() {
+        let limit = JournalEntry::VersionLimit {
             version: DatumVersion::new(900),
         };
 
-        assert_eq!(replayed(&[line(&ceiling)]).highest, DatumVersion::new(900));
-        assert_eq!(replayed(&[]).highest, DatumVersion::NOTHING_KNOWN);
+        assert_eq!(replayed(&[line(&limit)]).highest, DatumVersion::new(900));
+        assert_eq!(replayed(&[]).highest, DatumVersion::UNKNOWN);
     }
 
     #[test]
-    fn a_change_of_hands_has_no_version_and_the_newer_hand_wins() {
+    fn a_change_of_holder_has_no_version_and_the_newer_holder_wins() {
         let service = samples::service(1);
         let version = DatumVersion::new(5);
         let before = samples::publisher(&mut Random(1), 1, 60);
         let mut after = samples::publisher(&mut Random(1), 1, 60);
-        after.order.version += 1;
-        let lines =
-            [&before, &after].map(|publisher| line(&Entry::put(&service, publisher, version)));
+        after.precedence.version += 1;
+        let lines = [&before, &after]
+            .map(|publisher| line(&JournalEntry::put(&service, publisher, version)));
 
         for order in [[0, 1], [1, 0]] {
             let replayed = replayed(order.map(|index| &lines[index]));

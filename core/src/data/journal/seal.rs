@@ -2,16 +2,16 @@
 //! everything is fsynced.
 
 use super::Journal;
-use super::live::Live;
-use super::record::Entry;
-use super::snapshot::Snapshot;
+use super::live::ActiveSegment;
+use super::record::JournalEntry;
+use super::snapshot::JournalSnapshot;
 use crate::machine::Instant;
 
 /// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seal {
     Open,
-    Wanted,
+    Requested,
     Written,
     Done,
 }
@@ -23,13 +23,13 @@ impl Journal {
         if self.seal != Seal::Open {
             return;
         }
-        let is_failed = self.gate.condition.is_failed();
+        let is_failed = self.gate.health.is_failed();
         if is_failed {
-            self.gate.condition.retry_now(Instant::default());
-            self.mark.hasten();
+            self.gate.health.retry_now(Instant::default());
+            self.gap_marker.retry_now();
         }
-        self.seal = if is_failed || self.live.is_some() {
-            Seal::Wanted
+        self.seal = if is_failed || self.active.is_some() {
+            Seal::Requested
         } else {
             Seal::Done
         };
@@ -42,27 +42,27 @@ impl Journal {
 
     /// Appends the final record, if a shutdown has requested it.
     pub(super) fn append_seal(&mut self) {
-        let version = self.ceiling.version();
+        let version = self.version_limit.version();
         // A journal that may lack changes is not sealed, so that the next start continues the
         // recovery.
         let last = if self.is_complete() {
-            Entry::Sealed
+            JournalEntry::Sealed
         } else {
-            Entry::Ceiling { version }
+            JournalEntry::VersionLimit { version }
         };
-        if let (Seal::Wanted, Some(live)) = (self.seal, &mut self.live) {
-            live.append(&last, self.gate.written());
+        if let (Seal::Requested, Some(active)) = (self.seal, &mut self.active) {
+            active.append(&last, self.gate.written());
             self.seal = Seal::Written;
         }
     }
 
     /// Finishes the shutdown once everything is fsynced.
     pub(super) fn finish_seal(&mut self) {
-        let is_whole = |live: &Live| !live.has_pending() && !live.is_unsynced();
-        let former = self.snapshot.as_ref();
+        let is_synced = |active: &ActiveSegment| !active.has_pending() && !active.is_unsynced();
+        let snapshot = self.snapshot.as_ref();
         if self.seal == Seal::Written
-            && self.live.as_ref().is_some_and(is_whole)
-            && !former.is_some_and(Snapshot::awaits_medium)
+            && self.active.as_ref().is_some_and(is_synced)
+            && !snapshot.is_some_and(JournalSnapshot::has_unsynced_log)
         {
             self.seal = Seal::Done;
         }

@@ -21,8 +21,8 @@ mod scanner;
 mod tests;
 mod writer;
 
-pub use header::{Expected, Header, HeaderError};
-pub use scanner::{Scanned, Scanner, Tail, Why};
+pub use header::{ExpectedSegment, HeaderError, SegmentHeader};
+pub use scanner::{DamageKind, Scanned, Scanner, Tail};
 pub use writer::SegmentWriter;
 
 use crate::model::names::mix;
@@ -41,14 +41,14 @@ const _: () = assert!(BLOCK_BYTES <= 1 << 16, "a fragment's length has 2 bytes")
 
 /// Which part of a batch a fragment is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum FragmentKind {
     Full = 1,
     First = 2,
     Middle = 3,
     Last = 4,
 }
 
-impl Kind {
+impl FragmentKind {
     fn of(is_first: bool, is_last: bool) -> Self {
         match (is_first, is_last) {
             (true, true) => Self::Full,

@@ -9,18 +9,18 @@ use crate::machine::{Instant, Now};
 use crate::model::names::{Name, RegisterId};
 use crate::model::version::VersionClock;
 
-use super::condition::Condition;
-use super::live::Live;
+use super::condition::JournalHealth;
+use super::live::ActiveSegment;
 use super::manifest::Manifest;
-use super::record::Entry;
+use super::record::JournalEntry;
 use super::seal::Seal;
 use super::segment::SegmentWriter;
-use super::{DatumStore, File, Journal, Operation, Report};
+use super::{DataReport, DatumStore, DiskOperation, Journal, JournalFile};
 
 /// A snapshot in progress, or just the creation of this incarnation's first segment.
 #[derive(Debug)]
-pub(super) struct Snapshot {
-    stage: Stage,
+pub(super) struct JournalSnapshot {
+    stage: SnapshotStage,
     /// Only the active segment is new, and the existing segments stay.
     is_first_segment_only: bool,
     /// Some pushed changes are in no log, so later records are valid only together with the
@@ -29,16 +29,16 @@ pub(super) struct Snapshot {
     /// The snapshot is faster to fsync than the old log, which is therefore not fsynced any more.
     replaces_sync: bool,
     /// The number of the new active segment.
-    live: Option<u64>,
+    active: Option<u64>,
     writer: Option<(u64, SegmentWriter)>,
     written: u64,
-    cursor: Cursor,
+    cursor: SnapshotCursor,
     is_complete: bool,
 }
 
 /// The step that is next or in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum SnapshotStage {
     /// Write a manifest that lists the new active segment, or only reserves its number.
     Announce,
     /// Switch to the new segment as soon as nothing is pending for the old one.
@@ -50,7 +50,7 @@ enum Stage {
     /// Fsync the snapshot.
     SyncSnapshot,
     /// Wait until the regular fsync has covered the version limit in the active segment.
-    AwaitCeiling,
+    AwaitVersionLimit,
     /// Write a manifest that lists only the snapshot and the active segment.
     Replace,
     /// Write a manifest that confirms that this incarnation's first segment exists.
@@ -59,13 +59,13 @@ enum Stage {
 
 /// The position of the scan over all datums.
 #[derive(Clone, Debug, Default)]
-struct Cursor {
-    place: usize,
+struct SnapshotCursor {
+    index: usize,
     /// The last publisher written of the datum at this index.
     after: Option<(Name, RegisterId)>,
 }
 
-impl Snapshot {
+impl JournalSnapshot {
     /// The first job of a new journal: create a segment, and take a snapshot if requested.
     pub(super) fn of_first_segment(with_snapshot: bool) -> Self {
         Self {
@@ -76,14 +76,14 @@ impl Snapshot {
 
     fn new() -> Self {
         Self {
-            stage: Stage::Announce,
+            stage: SnapshotStage::Announce,
             is_first_segment_only: false,
             follows_gap: false,
             replaces_sync: false,
-            live: None,
+            active: None,
             writer: None,
             written: 0,
-            cursor: Cursor::default(),
+            cursor: SnapshotCursor::default(),
             is_complete: false,
         }
     }
@@ -94,28 +94,28 @@ impl Snapshot {
 
     /// Whether the active segment has yet to be replaced.
     pub(super) fn is_before_rotation(&self) -> bool {
-        matches!(self.stage, Stage::Announce | Stage::Rotate)
+        matches!(self.stage, SnapshotStage::Announce | SnapshotStage::Rotate)
     }
 
     /// Whether part of the log before the active segment may not be fsynced.
-    pub(super) fn awaits_medium(&self) -> bool {
-        self.replaces_sync || self.follows_gap || matches!(self.stage, Stage::SyncOld(_))
+    pub(super) fn has_unsynced_log(&self) -> bool {
+        self.replaces_sync || self.follows_gap || matches!(self.stage, SnapshotStage::SyncOld(_))
     }
 
     /// Whether the snapshot follows a gap and no manifest lists it or its active segment yet. With
     /// only the records after the gap, a restart would serve different content under a version that
     /// was already pushed.
     pub(super) fn closes_gap(&self) -> bool {
-        self.follows_gap && self.stage != Stage::Replace
+        self.follows_gap && self.stage != SnapshotStage::Replace
     }
 
     /// Whether everything that startup waits for is fsynced.
     pub(super) fn is_ready(&self) -> bool {
-        self.stage == Stage::Confirm
+        self.stage == SnapshotStage::Confirm
     }
 
     /// Whether this snapshot is the retry of a failed disk.
-    pub(super) fn makes_up(&self) -> bool {
+    pub(super) fn is_recovery(&self) -> bool {
         self.follows_gap
     }
 
@@ -126,16 +126,18 @@ impl Snapshot {
 
 impl Journal {
     /// Whether the snapshot's next step can run.
-    pub(super) fn may_go_on(&self, snapshot: &Snapshot) -> bool {
+    pub(super) fn can_advance(&self, snapshot: &JournalSnapshot) -> bool {
         match snapshot.stage {
-            Stage::Rotate => !self.live.as_ref().is_some_and(Live::has_pending),
-            Stage::SyncOld(old) => self.gate.turn().is_none_or(|turn| turn.segment != old),
-            Stage::AwaitCeiling => !self.ceiling.is_rising(),
-            Stage::Announce
-            | Stage::Write
-            | Stage::SyncSnapshot
-            | Stage::Replace
-            | Stage::Confirm => true,
+            SnapshotStage::Rotate => !self.active.as_ref().is_some_and(ActiveSegment::has_pending),
+            SnapshotStage::SyncOld(old) => {
+                self.gate.in_flight().is_none_or(|turn| turn.segment != old)
+            }
+            SnapshotStage::AwaitVersionLimit => !self.version_limit.is_pending(),
+            SnapshotStage::Announce
+            | SnapshotStage::Write
+            | SnapshotStage::SyncSnapshot
+            | SnapshotStage::Replace
+            | SnapshotStage::Confirm => true,
         }
     }
 
@@ -143,72 +145,75 @@ impl Journal {
         if self.snapshot.is_some() {
             return;
         }
-        let is_due = match self.gate.condition {
-            Condition::Failed { retry_at, .. } => retry_at <= now,
-            Condition::Healthy => {
+        let is_due = match self.gate.health {
+            JournalHealth::Failed { retry_at, .. } => retry_at <= now,
+            JournalHealth::Healthy => {
                 self.wants_snapshot
                     || self.is_log_long()
-                    || self.shelf.len() > limits::JOURNAL_SEGMENTS_MAX
+                    || self.segments.len() > limits::JOURNAL_SEGMENTS_MAX
                     || self.is_sync_due(now) && self.is_snapshot_cheaper()
             }
-            Condition::Off | Condition::Behind { .. } => false,
+            JournalHealth::Off | JournalHealth::Slow { .. } => false,
         };
-        let makes_up = self.gate.condition.is_failed();
-        if is_due && (self.seal == Seal::Open || makes_up && self.seal == Seal::Wanted) {
-            self.accounts.check(datums);
+        let is_recovery = self.gate.health.is_failed();
+        if is_due && (self.seal == Seal::Open || is_recovery && self.seal == Seal::Requested) {
+            self.usage.check(datums);
             self.wants_snapshot = false;
-            self.snapshot = Some(Snapshot {
-                follows_gap: makes_up,
-                ..Snapshot::new()
+            self.snapshot = Some(JournalSnapshot {
+                follows_gap: is_recovery,
+                ..JournalSnapshot::new()
             });
         }
     }
 
     fn is_log_long(&self) -> bool {
         let bytes = self.disk_bytes();
-        self.accounts.is_log_long(bytes, self.life.shards)
+        self.usage.is_log_long(bytes, self.options.shards)
     }
 
     /// Whether a snapshot would be much smaller than the part of the log that is not fsynced.
     pub(super) fn is_snapshot_cheaper(&self) -> bool {
-        let unsynced = self.live.as_ref().map_or(0, Live::unsynced_bytes);
-        self.accounts.is_rewrite_cheaper(unsynced)
+        let unsynced = self
+            .active
+            .as_ref()
+            .map_or(0, ActiveSegment::unsynced_bytes);
+        self.usage.is_rewrite_cheaper(unsynced)
     }
 
     /// The operation of the current stage, unless it has to wait.
-    pub(super) fn next_of_snapshot(&mut self, datums: &DatumStore) -> Option<Operation> {
+    pub(super) fn next_snapshot_operation(&mut self, datums: &DatumStore) -> Option<DiskOperation> {
         let mut snapshot = self.snapshot.take()?;
-        if !self.may_go_on(&snapshot) {
+        if !self.can_advance(&snapshot) {
             self.snapshot = Some(snapshot);
             return None;
         }
-        if snapshot.stage == Stage::AwaitCeiling {
+        if snapshot.stage == SnapshotStage::AwaitVersionLimit {
             snapshot.stage = if snapshot.is_first_segment_only {
-                Stage::Confirm
+                SnapshotStage::Confirm
             } else {
-                Stage::Replace
+                SnapshotStage::Replace
             };
         }
         let operation = match snapshot.stage {
-            Stage::Announce => {
-                let live = self.shelf.take_number();
-                snapshot.live = Some(live);
+            SnapshotStage::Announce => {
+                let active = self.segments.take_number();
+                snapshot.active = Some(active);
                 if !snapshot.follows_gap {
-                    self.shelf.name(live, 0);
+                    self.segments.list(active, 0);
                 }
                 Some(replace(&Manifest {
-                    is_last_to_begin: !snapshot.follows_gap,
-                    ..self.shelf.manifest()
+                    is_last_pending: !snapshot.follows_gap,
+                    ..self.segments.manifest()
                 }))
             }
-            Stage::Confirm => Some(replace(&self.shelf.manifest())),
-            Stage::Rotate | Stage::AwaitCeiling => None,
-            Stage::SyncOld(segment) => Some(sync(segment)),
-            Stage::Write => Some(self.write_slice(&mut snapshot, datums)),
-            Stage::SyncSnapshot => snapshot.segment().map(sync),
-            Stage::Replace => {
-                let left = snapshot.segment().into_iter().chain(snapshot.live);
-                Some(replace(&self.shelf.manifest_of(left)))
+            SnapshotStage::Confirm => Some(replace(&self.segments.manifest())),
+            SnapshotStage::Rotate | SnapshotStage::AwaitVersionLimit => None,
+            SnapshotStage::SyncOld(segment) => Some(sync(segment)),
+            SnapshotStage::Write => Some(self.write_slice(&mut snapshot, datums)),
+            SnapshotStage::SyncSnapshot => snapshot.segment().map(sync),
+            SnapshotStage::Replace => {
+                let left = snapshot.segment().into_iter().chain(snapshot.active);
+                Some(replace(&self.segments.manifest_of(left)))
             }
         };
         self.snapshot = Some(snapshot);
@@ -222,13 +227,15 @@ impl Journal {
             return;
         };
         snapshot.stage = match snapshot.stage {
-            Stage::Announce | Stage::Rotate => Stage::Rotate,
-            Stage::SyncOld(_) => Stage::Write,
-            Stage::Write if !snapshot.is_complete => Stage::Write,
-            Stage::Write => Stage::SyncSnapshot,
-            Stage::SyncSnapshot | Stage::AwaitCeiling => Stage::AwaitCeiling,
-            Stage::Replace => return self.finish_snapshot(snapshot),
-            Stage::Confirm => return,
+            SnapshotStage::Announce | SnapshotStage::Rotate => SnapshotStage::Rotate,
+            SnapshotStage::SyncOld(_) => SnapshotStage::Write,
+            SnapshotStage::Write if !snapshot.is_complete => SnapshotStage::Write,
+            SnapshotStage::Write => SnapshotStage::SyncSnapshot,
+            SnapshotStage::SyncSnapshot | SnapshotStage::AwaitVersionLimit => {
+                SnapshotStage::AwaitVersionLimit
+            }
+            SnapshotStage::Replace => return self.finish_snapshot(snapshot),
+            SnapshotStage::Confirm => return,
         };
         self.snapshot = Some(snapshot);
     }
@@ -239,45 +246,53 @@ impl Journal {
         let Some(snapshot) = &mut self.snapshot else {
             return;
         };
-        let has_pending = self.live.as_ref().is_some_and(Live::has_pending);
-        let (Stage::Rotate, false, Some(segment)) = (snapshot.stage, has_pending, snapshot.live)
+        let has_pending = self.active.as_ref().is_some_and(ActiveSegment::has_pending);
+        let (SnapshotStage::Rotate, false, Some(segment)) =
+            (snapshot.stage, has_pending, snapshot.active)
         else {
             return;
         };
-        let old = self.live.as_ref().map(|live| (live.segment(), live.len()));
+        let old = self
+            .active
+            .as_ref()
+            .map(|active| (active.segment(), active.len()));
         snapshot.stage = match old {
-            Some((old, _)) if !replaces_sync => Stage::SyncOld(old),
-            None if snapshot.is_first_segment_only => Stage::AwaitCeiling,
-            _ => Stage::Write,
+            Some((old, _)) if !replaces_sync => SnapshotStage::SyncOld(old),
+            None if snapshot.is_first_segment_only => SnapshotStage::AwaitVersionLimit,
+            _ => SnapshotStage::Write,
         };
         snapshot.replaces_sync = replaces_sync;
         if let Some((old, bytes)) = old {
-            self.shelf.name(old, bytes);
+            self.segments.list(old, bytes);
         }
-        self.accounts.on_log_begun();
-        let mut live = Live::new(&self.header(segment), versions.highest());
+        self.usage.on_log_restarted();
+        let mut active = ActiveSegment::new(&self.header(segment), versions.highest());
         // The version limits in the older segments are removed with them.
-        self.ceiling.raise(versions.reserve(now), &mut live);
-        self.live = Some(live);
+        self.version_limit.raise(versions.reserve(now), &mut active);
+        self.active = Some(active);
     }
 
     /// Cleans up a failed snapshot: its file is removed, unless a manifest may list it.
-    pub(super) fn give_up(&mut self, snapshot: Snapshot) {
+    pub(super) fn abort_snapshot(&mut self, snapshot: JournalSnapshot) {
         match snapshot.segment() {
-            Some(segment) if snapshot.stage == Stage::Replace => {
-                self.shelf.name(segment, snapshot.written)
+            Some(segment) if snapshot.stage == SnapshotStage::Replace => {
+                self.segments.list(segment, snapshot.written)
             }
-            Some(segment) => self.shelf.discard(segment),
+            Some(segment) => self.segments.discard(segment),
             None => {}
         }
     }
 
-    fn write_slice(&mut self, snapshot: &mut Snapshot, datums: &DatumStore) -> Operation {
+    fn write_slice(
+        &mut self,
+        snapshot: &mut JournalSnapshot,
+        datums: &DatumStore,
+    ) -> DiskOperation {
         let mut bytes = Vec::with_capacity(2 * limits::JOURNAL_SLICE_BYTES);
         let (segment, mut writer) = match snapshot.writer.take() {
             Some(writer) => writer,
             None => {
-                let segment = self.shelf.take_number();
+                let segment = self.segments.take_number();
                 (
                     segment,
                     SegmentWriter::new(&self.header(segment), &mut bytes),
@@ -290,63 +305,63 @@ impl Journal {
         let at = snapshot.written;
         snapshot.written += bytes.len() as u64;
         self.written_bytes += bytes.len() as u64;
-        Operation::Write {
-            file: File::Segment(segment),
+        DiskOperation::Write {
+            file: JournalFile::Segment(segment),
             at,
             bytes,
         }
     }
 
-    fn finish_snapshot(&mut self, snapshot: Snapshot) {
+    fn finish_snapshot(&mut self, snapshot: JournalSnapshot) {
         let written = snapshot.segment().map(|it| (it, snapshot.written));
-        let live = snapshot.live.map(|it| (it, 0));
-        self.shelf
-            .keep_only(written.into_iter().chain(live).collect());
-        if self.gate.condition.is_failed() {
-            self.gate.condition = Condition::Healthy;
-            self.reports.push(Report::JournalRecovered);
+        let active = snapshot.active.map(|it| (it, 0));
+        self.segments
+            .keep_only(written.into_iter().chain(active).collect());
+        if self.gate.health.is_failed() {
+            self.gate.health = JournalHealth::Healthy;
+            self.reports.push(DataReport::JournalRecovered);
         }
         if self.is_complete() {
-            self.mark.fade();
+            self.gap_marker.clear();
         }
     }
 }
 
-fn replace(manifest: &Manifest) -> Operation {
-    Operation::Replace {
-        file: File::Manifest,
+fn replace(manifest: &Manifest) -> DiskOperation {
+    DiskOperation::Replace {
+        file: JournalFile::Manifest,
         bytes: manifest.encode(),
     }
 }
 
-fn sync(segment: u64) -> Operation {
-    Operation::Sync {
-        file: File::Segment(segment),
+fn sync(segment: u64) -> DiskOperation {
+    DiskOperation::Sync {
+        file: JournalFile::Segment(segment),
     }
 }
 
 /// Appends datums until the slice is full. Returns true if none is left.
 fn append_slice(
-    cursor: &mut Cursor,
+    cursor: &mut SnapshotCursor,
     datums: &DatumStore,
     writer: &mut SegmentWriter,
     out: &mut Vec<u8>,
 ) -> bool {
-    while let Some((place, data_info_id, datum)) = datums.next_from(cursor.place) {
-        let after = cursor.after.take().filter(|_| place == cursor.place);
-        cursor.place = place;
+    while let Some((index, data_info_id, datum)) = datums.next_from(cursor.index) {
+        let after = cursor.after.take().filter(|_| index == cursor.index);
+        cursor.index = index;
         let version = datum.version();
         if datum.publishers().is_empty() && !datum.was_never_published() {
-            writer.append(&Entry::empty(data_info_id, version), out);
+            writer.append(&JournalEntry::empty(data_info_id, version), out);
         }
-        for publisher in datum.publishers().behind(after.as_ref()) {
-            writer.append(&Entry::put(data_info_id, publisher, version), out);
+        for publisher in datum.publishers().iter_after(after.as_ref()) {
+            writer.append(&JournalEntry::put(data_info_id, publisher, version), out);
             if out.len() >= limits::JOURNAL_SLICE_BYTES {
                 cursor.after = Some((Name::clone(&publisher.zone), publisher.register_id.clone()));
                 return false;
             }
         }
-        cursor.place = place + 1;
+        cursor.index = index + 1;
         if out.len() >= limits::JOURNAL_SLICE_BYTES {
             return false;
         }

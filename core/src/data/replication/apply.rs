@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::replication::Step;
+use crate::cluster::replication::ReplicationEntry;
 use crate::cluster::slots::Slot;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
@@ -22,19 +22,19 @@ impl<'a> ReplicaWriter<'a> {
     }
 
     /// Sets the version of a service and, if the step has one, the state of a registration.
-    pub(super) fn apply(&mut self, now: Instant, step: Step) {
+    pub(super) fn apply(&mut self, now: Instant, step: ReplicationEntry) {
         let (state, id, version) = (&mut *self.state, &step.data_info_id, step.version);
         state.versions.raise(version);
         let datum = state.datums.get_or_insert(id);
         // An empty service may never get a publisher record. If it were unknown after a restart,
         // it would get a version that subscribers ignore.
         if datum.publishers().is_empty() && version > datum.version() {
-            state.journal.renewed(id, version);
+            state.journal.append_version(id, version);
         }
-        datum.follow(version);
+        datum.set_replicated_version(version);
         if let Some(registration) = step.registration {
             let register_id = registration.register_id;
-            let (old, new) = datum.paste_claims(&register_id, registration.claims);
+            let (old, new) = datum.import_claims(&register_id, registration.claims);
             state.stored.replace(old.as_deref(), new.as_deref());
             if let Some(new) = new.as_ref().filter(|it| it.awaits_client()) {
                 state.retention.add_awaited(new, &mut state.capacity);
@@ -44,11 +44,11 @@ impl<'a> ReplicaWriter<'a> {
             }
             match (old, new) {
                 (old, Some(new)) => state.journal.put(id, &new, old.as_deref(), version),
-                (Some(old), None) => state.journal.removed(id, &old, version),
+                (Some(old), None) => state.journal.remove(id, &old, version),
                 (None, None) => {}
             }
             if let Some(tombstone) = registration.tombstone {
-                state.tombstones.bury(now, id, &register_id, tombstone);
+                state.tombstones.insert(now, id, &register_id, tombstone);
             }
         }
         state.schedule_expiry(now, id);
@@ -59,14 +59,14 @@ impl<'a> ReplicaWriter<'a> {
     /// The journal records puts and removals rather than a reset, so that a torn write loses no
     /// publisher that stays. A service is reset first only if its version goes back, which can
     /// happen if this node owned it.
-    pub(super) fn replace_slot(&mut self, now: Instant, slot: Slot, steps: Vec<Step>) {
-        let version_of = |step: &Step| (step.data_info_id.clone(), step.version);
+    pub(super) fn replace_slot(&mut self, now: Instant, slot: Slot, steps: Vec<ReplicationEntry>) {
+        let version_of = |step: &ReplicationEntry| (step.data_info_id.clone(), step.version);
         let versions: BTreeMap<_, _> = steps.iter().map(version_of).collect();
         let mut continued = Vec::new();
         for (data_info_id, old) in self.take_slot(slot) {
             match versions.get(&data_info_id) {
                 Some(&version) if version >= old.version() => continued.push((data_info_id, old)),
-                _ => self.state.journal.forgotten(&data_info_id),
+                _ => self.state.journal.drop_service(&data_info_id),
             }
         }
         steps.into_iter().for_each(|step| self.apply(now, step));
@@ -76,7 +76,7 @@ impl<'a> ReplicaWriter<'a> {
             for removed in listed.filter(|id| new.find(id).is_none()) {
                 self.state
                     .journal
-                    .gone(&data_info_id, removed, new.version());
+                    .append_removal(&data_info_id, removed, new.version());
             }
         }
     }
@@ -84,7 +84,7 @@ impl<'a> ReplicaWriter<'a> {
     /// Drops the datums of a slot from memory and from the journal.
     pub(super) fn drop_slot(&mut self, slot: Slot) {
         for (data_info_id, _) in self.take_slot(slot) {
-            self.state.journal.forgotten(&data_info_id);
+            self.state.journal.drop_service(&data_info_id);
         }
     }
 
@@ -92,15 +92,15 @@ impl<'a> ReplicaWriter<'a> {
     fn take_slot(&mut self, slot: Slot) -> Vec<(DataInfoId, Datum)> {
         let state = &mut *self.state;
         let mut taken = Vec::new();
-        for data_info_id in state.datums.of_slot(slot) {
+        for data_info_id in state.datums.ids_in_slot(slot) {
             state.cancel_expiry(&data_info_id);
             let Some(datum) = state.datums.remove(&data_info_id) else {
                 continue;
             };
-            state.stored.take(datum.publishers());
+            state.stored.subtract(datum.publishers());
             state.retention.remove_datum(&datum, &mut state.capacity);
             for publisher in datum.publishers().iter() {
-                state.journal.discount(&data_info_id, publisher);
+                state.journal.uncount(&data_info_id, publisher);
             }
             taken.push((data_info_id, datum));
         }

@@ -12,60 +12,60 @@ use crate::model::names::NodeId;
 
 /// The snapshots to send, by node.
 #[derive(Debug, Default)]
-pub(super) struct Backlog(BTreeMap<NodeId, Queue>);
+pub(super) struct SnapshotBacklog(BTreeMap<NodeId, PeerSnapshotQueue>);
 
 #[derive(Debug, Default)]
-struct Queue {
+struct PeerSnapshotQueue {
     /// Snapshots that a message to a session waits for.
     urgent: BTreeSet<Slot>,
-    others: BTreeSet<Slot>,
+    paced: BTreeSet<Slot>,
     /// When the next paced snapshot may be sent.
-    others_at: Instant,
-    under_way: BTreeMap<Slot, Copying>,
-    bytes: usize,
+    next_paced_at: Instant,
+    in_flight: BTreeMap<Slot, InFlightSnapshot>,
+    in_flight_bytes: usize,
 }
 
 /// A snapshot that was sent and is not acknowledged.
 #[derive(Debug)]
-struct Copying {
+struct InFlightSnapshot {
     attempt: u64,
     bytes: usize,
     /// When it stops counting as in flight. The owner detects the loss by other means.
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Backlog {
+impl SnapshotBacklog {
     /// Queues a snapshot for a node, replacing any that is queued or in flight for the slot.
     pub(super) fn add(&mut self, node: NodeId, slot: Slot, is_urgent: bool) {
         let queue = self.0.entry(node).or_default();
-        queue.forget(slot);
+        queue.remove(slot);
         if is_urgent {
             queue.urgent.insert(slot)
         } else {
-            queue.others.insert(slot)
+            queue.paced.insert(slot)
         };
     }
 
     /// Makes the queued snapshots of a slot urgent.
-    pub(super) fn hurry(&mut self, slot: Slot) {
+    pub(super) fn prioritize(&mut self, slot: Slot) {
         for queue in self.0.values_mut() {
-            if queue.others.remove(&slot) {
+            if queue.paced.remove(&slot) {
                 queue.urgent.insert(slot);
             }
         }
     }
 
     /// Takes the next snapshot that may be sent.
-    pub(super) fn next(&mut self, now: Instant) -> Option<(NodeId, Slot)> {
+    pub(super) fn pop_ready(&mut self, now: Instant) -> Option<(NodeId, Slot)> {
         self.0.iter_mut().find_map(|(&node, queue)| {
-            queue.give_up_late(now);
+            queue.expire_in_flight(now);
             if !queue.has_room() {
                 return None;
             }
             let urgent = queue.urgent.pop_first();
             let next = urgent.or_else(|| {
-                if queue.others_at <= now {
-                    queue.others.pop_first()
+                if queue.next_paced_at <= now {
+                    queue.paced.pop_first()
                 } else {
                     None
                 }
@@ -75,7 +75,7 @@ impl Backlog {
     }
 
     /// Records that a snapshot was sent.
-    pub(super) fn sent(
+    pub(super) fn on_sent(
         &mut self,
         now: Instant,
         node: NodeId,
@@ -84,35 +84,35 @@ impl Backlog {
         bytes: usize,
     ) {
         let queue = self.0.entry(node).or_default();
-        let until = now + limits::COPY_ARRIVES_WITHIN;
-        let copying = Copying {
+        let deadline = now + limits::SLOT_SNAPSHOT_TIMEOUT;
+        let snapshot = InFlightSnapshot {
             attempt,
             bytes,
-            until,
+            deadline,
         };
-        let pause = bytes as u64 * 1_000_000 / limits::COPIES_BYTES_PER_SECOND;
-        queue.others_at = queue.others_at.max(now) + Duration::from_micros(pause);
-        queue.bytes += bytes;
-        queue.under_way.insert(slot, copying);
+        let pause = bytes as u64 * 1_000_000 / limits::SLOT_SNAPSHOT_BYTES_PER_SECOND;
+        queue.next_paced_at = queue.next_paced_at.max(now) + Duration::from_micros(pause);
+        queue.in_flight_bytes += bytes;
+        queue.in_flight.insert(slot, snapshot);
     }
 
     /// Records that a snapshot was acknowledged.
-    pub(super) fn arrived(&mut self, node: NodeId, slot: Slot, attempt: u64) {
+    pub(super) fn on_ack(&mut self, node: NodeId, slot: Slot, attempt: u64) {
         if let Some(queue) = self.0.get_mut(&node)
             && queue
-                .under_way
+                .in_flight
                 .get(&slot)
                 .is_some_and(|it| it.attempt == attempt)
         {
-            queue.forget(slot);
+            queue.remove(slot);
         }
     }
 
     /// Drops the snapshots of a slot for all nodes that do not match.
-    pub(super) fn keep(&mut self, slot: Slot, is_meant: impl Fn(NodeId) -> bool) {
+    pub(super) fn retain(&mut self, slot: Slot, matches: impl Fn(NodeId) -> bool) {
         self.0.retain(|&node, queue| {
-            if !is_meant(node) {
-                queue.forget(slot);
+            if !matches(node) {
+                queue.remove(slot);
             }
             !queue.is_empty()
         });
@@ -123,9 +123,9 @@ impl Backlog {
         let waiting = self.0.values().filter(|queue| queue.is_waiting());
         let next = waiting.filter_map(|queue| {
             if !queue.has_room() {
-                queue.under_way.values().map(|it| it.until).min()
+                queue.in_flight.values().map(|it| it.deadline).min()
             } else if queue.urgent.is_empty() {
-                Some(queue.others_at)
+                Some(queue.next_paced_at)
             } else {
                 Some(Instant::default())
             }
@@ -134,31 +134,31 @@ impl Backlog {
     }
 }
 
-impl Queue {
+impl PeerSnapshotQueue {
     fn is_waiting(&self) -> bool {
-        !self.urgent.is_empty() || !self.others.is_empty()
+        !self.urgent.is_empty() || !self.paced.is_empty()
     }
 
     fn has_room(&self) -> bool {
-        self.bytes < limits::COPIES_UNDER_WAY_BYTES
+        self.in_flight_bytes < limits::SLOT_SNAPSHOTS_IN_FLIGHT_BYTES
     }
 
     fn is_empty(&self) -> bool {
-        !self.is_waiting() && self.under_way.is_empty()
+        !self.is_waiting() && self.in_flight.is_empty()
     }
 
-    fn forget(&mut self, slot: Slot) {
+    fn remove(&mut self, slot: Slot) {
         self.urgent.remove(&slot);
-        self.others.remove(&slot);
-        if let Some(copying) = self.under_way.remove(&slot) {
-            self.bytes -= copying.bytes;
+        self.paced.remove(&slot);
+        if let Some(snapshot) = self.in_flight.remove(&slot) {
+            self.in_flight_bytes -= snapshot.bytes;
         }
     }
 
-    fn give_up_late(&mut self, now: Instant) {
+    fn expire_in_flight(&mut self, now: Instant) {
         if !self.has_room() {
-            self.under_way.retain(|_, copying| copying.until > now);
-            self.bytes = self.under_way.values().map(|it| it.bytes).sum();
+            self.in_flight.retain(|_, snapshot| snapshot.deadline > now);
+            self.in_flight_bytes = self.in_flight.values().map(|it| it.bytes).sum();
         }
     }
 }
@@ -168,35 +168,35 @@ mod tests {
     use super::*;
 
     const NODE: NodeId = NodeId(1);
-    const HALF: usize = limits::COPIES_UNDER_WAY_BYTES / 2;
+    const HALF: usize = limits::SLOT_SNAPSHOTS_IN_FLIGHT_BYTES / 2;
 
-    fn send(backlog: &mut Backlog, now: Instant, bytes: usize) -> Option<u16> {
-        let (node, slot) = backlog.next(now)?;
-        backlog.sent(now, node, slot, 1, bytes);
+    fn send(backlog: &mut SnapshotBacklog, now: Instant, bytes: usize) -> Option<u16> {
+        let (node, slot) = backlog.pop_ready(now)?;
+        backlog.on_sent(now, node, slot, 1, bytes);
         Some(slot.0)
     }
 
     #[test]
-    fn so_much_is_under_way_at_a_time_and_what_is_waited_for_goes_first() {
-        let (mut backlog, now) = (Backlog::default(), Instant::default());
+    fn bytes_in_flight_are_limited_and_urgent_snapshots_go_first() {
+        let (mut backlog, now) = (SnapshotBacklog::default(), Instant::default());
         (0..5).for_each(|slot| backlog.add(NODE, Slot(slot), slot > 1));
-        backlog.hurry(Slot(1));
+        backlog.prioritize(Slot(1));
 
         assert_eq!(send(&mut backlog, now, HALF), Some(1));
         assert_eq!(send(&mut backlog, now, HALF), Some(2));
         assert_eq!(send(&mut backlog, now, HALF), None);
-        backlog.arrived(NODE, Slot(2), 0);
+        backlog.on_ack(NODE, Slot(2), 0);
         assert_eq!(
             send(&mut backlog, now, HALF),
             None,
             "an earlier copy arrived"
         );
 
-        backlog.arrived(NODE, Slot(2), 1);
+        backlog.on_ack(NODE, Slot(2), 1);
         assert_eq!(backlog.next_timeout(), Some(now));
         assert_eq!(send(&mut backlog, now, HALF), Some(3));
         let late = backlog.next_timeout().expect("two wait");
-        assert_eq!(late, now + limits::COPY_ARRIVES_WITHIN);
+        assert_eq!(late, now + limits::SLOT_SNAPSHOT_TIMEOUT);
         assert_eq!(send(&mut backlog, late, HALF), Some(4));
         assert_eq!(send(&mut backlog, late, 0), None, "nobody waits for it");
         let at = backlog.next_timeout().expect("one waits");
@@ -205,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_goes_at_a_slow_pace() {
-        let (mut backlog, now) = (Backlog::default(), Instant::default());
+    fn snapshots_that_are_not_urgent_are_paced() {
+        let (mut backlog, now) = (SnapshotBacklog::default(), Instant::default());
         (0..3).for_each(|slot| backlog.add(NODE, Slot(slot), false));
         let (mut sent, mut at) = (0, now);
 
@@ -219,22 +219,22 @@ mod tests {
         let before_last = (sent - HALF / 2) as u64;
         let pace = before_last * 1_000_000 / u64::try_from(at.since(now).as_micros()).unwrap();
         assert!(
-            pace.abs_diff(limits::COPIES_BYTES_PER_SECOND) < 40_000,
+            pace.abs_diff(limits::SLOT_SNAPSHOT_BYTES_PER_SECOND) < 40_000,
             "{pace}"
         );
     }
 
     #[test]
-    fn whoever_is_to_get_nothing_more_takes_no_room() {
-        let (mut backlog, now) = (Backlog::default(), Instant::default());
+    fn a_dropped_snapshot_frees_its_share_of_the_window() {
+        let (mut backlog, now) = (SnapshotBacklog::default(), Instant::default());
         (0..3).for_each(|slot| backlog.add(NODE, Slot(slot), true));
         assert_eq!(send(&mut backlog, now, 2 * HALF), Some(0));
 
-        backlog.keep(Slot(0), |_| false);
-        backlog.keep(Slot(1), |_| false);
+        backlog.retain(Slot(0), |_| false);
+        backlog.retain(Slot(1), |_| false);
 
         assert_eq!(send(&mut backlog, now, HALF), Some(2));
-        backlog.keep(Slot(2), |_| false);
+        backlog.retain(Slot(2), |_| false);
         assert!(backlog.0.is_empty());
     }
 }

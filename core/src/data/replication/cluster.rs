@@ -5,15 +5,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToSession;
-use crate::cluster::peer_message::{Content, Parcel};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::Position;
-use crate::cluster::slots::{Counter, Row, Slot, Table};
+use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::machine::Instant;
-use crate::model::names::{CoreId, DataInfoId, Incarnation, Member, NodeId, RegisterId};
+use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 
-use super::backlog::Backlog;
-use super::ownership::{Mode, Ownership, Streams};
-use super::replica::Copied;
+use super::backlog::SnapshotBacklog;
+use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
+use super::replica::ReplicaProgress;
 use crate::data::Effect;
 use crate::data::outbox::PendingInterest;
 use crate::data::retention::Retention;
@@ -21,16 +21,16 @@ use crate::data::topology::Topology;
 
 /// Identifies a shard within the cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct ShardIdentity {
     /// This node and core.
-    pub me: Member,
+    pub me: NodeCore,
     /// The incarnation of this process.
     pub incarnation: Incarnation,
     /// The number of data cores on this node.
     pub cores: u16,
 }
 
-impl Place {
+impl ShardIdentity {
     /// The core of this node that handles a slot.
     pub fn core_of(&self, slot: Slot) -> CoreId {
         slot.core(self.cores)
@@ -40,16 +40,16 @@ impl Place {
 /// The state that a shard has only in a cluster.
 #[derive(Debug)]
 pub(in crate::data) struct ShardCluster {
-    pub(super) identity: Place,
-    pub(super) table: Arc<Table>,
+    pub(super) identity: ShardIdentity,
+    pub(super) table: Arc<SlotTable>,
     /// One entry for each slot of this core.
     roles: Vec<SlotRoles>,
     /// Slots with changes that were not sent to replicas yet.
     pub(super) dirty: BTreeSet<Slot>,
     /// Snapshots waiting to be sent.
-    pub(super) backlog: Backlog,
+    pub(super) backlog: SnapshotBacklog,
     /// Peer messages that wait for a newer table.
-    pub(super) deferred: VecDeque<(NodeId, Parcel)>,
+    pub(super) deferred: VecDeque<(NodeId, PeerMessage)>,
     /// Slots whose replica data arrived before the table that assigns them to this node.
     pub(super) replicated_early: BTreeSet<Slot>,
     /// Slots that this node does not need any more, but may still have data of.
@@ -66,7 +66,7 @@ pub(in crate::data) struct ShardCluster {
 #[derive(Debug, Default)]
 pub(super) struct SlotRoles {
     pub(super) owned: Option<Ownership>,
-    pub(super) replica: Option<Copied>,
+    pub(super) replica: Option<ReplicaProgress>,
     pub(super) handover: Option<SlotHandover>,
 }
 
@@ -74,22 +74,22 @@ pub(super) struct SlotRoles {
 #[derive(Debug)]
 pub(super) struct SlotHandover {
     /// The epoch that ended.
-    pub(super) epoch: Counter,
+    pub(super) epoch: Epoch,
     pub(super) next_owner: NodeId,
     /// The end of the stream.
     pub(super) position: Position,
-    pub(super) streams: Streams,
+    pub(super) streams: ReplicaStreams,
 }
 
 impl ShardCluster {
-    pub(in crate::data) fn new(identity: Place, table: Arc<Table>) -> Self {
+    pub(in crate::data) fn new(identity: ShardIdentity, table: Arc<SlotTable>) -> Self {
         let slots = usize::from(table.count().get()).div_ceil(usize::from(identity.cores));
         Self {
             identity,
             table,
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
             dirty: BTreeSet::new(),
-            backlog: Backlog::default(),
+            backlog: SnapshotBacklog::default(),
             deferred: VecDeque::new(),
             replicated_early: BTreeSet::new(),
             released: BTreeSet::new(),
@@ -115,9 +115,9 @@ impl ShardCluster {
             return Some(Instant::default());
         }
         let resyncing = self.resyncing.iter();
-        let retries = resyncing.filter_map(|&slot| match self.owned(slot)?.mode {
-            Mode::Declaring { ask_at, .. } => Some(ask_at),
-            Mode::Following { .. } | Mode::Complete => None,
+        let retries = resyncing.filter_map(|&slot| match self.owned(slot)?.phase {
+            OwnerPhase::Resyncing { retry_at, .. } => Some(retry_at),
+            OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
         retries.chain(graces).chain(snapshots).min()
@@ -125,14 +125,14 @@ impl ShardCluster {
 
     /// The slots that belong to this core.
     pub(super) fn local_slots(&self) -> impl Iterator<Item = Slot> + use<> {
-        let Place { me, cores, .. } = self.identity;
+        let ShardIdentity { me, cores, .. } = self.identity;
         let slots = self.table.count().slots();
         slots.filter(move |slot| slot.core(cores) == me.core)
     }
 
     /// Whether the slot exists and belongs to this core.
     pub(super) fn is_local(&self, slot: Slot) -> bool {
-        let Place { me, cores, .. } = self.identity;
+        let ShardIdentity { me, cores, .. } = self.identity;
         slot.0 < self.table.count().get() && slot.core(cores) == me.core
     }
 
@@ -164,16 +164,16 @@ impl ShardCluster {
 
     /// Releases a slot that another node owns, unless this node replicates it or may have the only
     /// data that is left.
-    pub(super) fn release_unless_needed(&mut self, slot: Slot, row: &Row, is_up: bool) {
-        let (me, table_version) = (self.identity.me.node, self.table.epoch());
+    pub(super) fn release_unless_needed(&mut self, slot: Slot, row: &SlotRow, is_up: bool) {
+        let (me, table_version) = (self.identity.me.node, self.table.version());
         let roles = self.roles_mut(slot);
-        let assigned_in = roles.replica.as_ref().map(|replica| replica.given_by);
+        let assigned_in = roles.replica.as_ref().map(|replica| replica.assigned_in);
         if is_up && assigned_in > Some(table_version) {
             self.replicated_early.insert(slot);
             return;
         }
-        let is_replica = is_up && row.is_copied_by(me);
-        if !is_replica && !row.is_kept_by(me) && roles.handover.is_none() {
+        let is_replica = is_up && row.has_replica_on(me);
+        if !is_replica && !row.has_previous_replica_on(me) && roles.handover.is_none() {
             roles.replica = None;
             self.released.insert(slot);
         }
@@ -184,7 +184,7 @@ impl ShardCluster {
         let me = self.identity.me.node;
         let is_unrecovered = |slot: &Slot| {
             let row = self.table.row(*slot);
-            !row.is_complete || row.is_kept_by(me)
+            !row.is_complete || row.has_previous_replica_on(me)
         };
         let last = self.unrecovered.filter(is_unrecovered);
         self.unrecovered = last.or_else(|| self.local_slots().find(is_unrecovered));
@@ -206,8 +206,8 @@ impl ShardCluster {
         &self,
         node: NodeId,
         slot: Slot,
-        epoch: Counter,
-        content: Content,
+        epoch: Epoch,
+        content: PeerPayload,
     ) -> Effect {
         self.to_node(node, self.identity.incarnation, slot, epoch, content)
     }
@@ -218,42 +218,39 @@ impl ShardCluster {
         node: NodeId,
         incarnation: Incarnation,
         slot: Slot,
-        epoch: Counter,
-        content: Content,
+        epoch: Epoch,
+        content: PeerPayload,
     ) -> Effect {
-        let message = Box::new(Parcel {
+        let message = Box::new(PeerMessage {
             slot,
-            counter: epoch,
+            epoch,
             incarnation,
-            epoch: self.table.epoch(),
+            table_version: self.table.version(),
             content,
         });
-        Effect::ToNode {
-            node,
-            parcel: message,
-        }
+        Effect::ToNode { node, message }
     }
 
     /// Asks the session on another node to resync a slot, unless it is down.
     pub(super) fn request_resync(&self, slot: Slot, node: NodeId) -> Option<Effect> {
         let incarnation = self.table.session(node)?;
-        let epoch = self.table.row(slot).counter;
-        Some(self.to_node(node, incarnation, slot, epoch, Content::DeclareWanted))
+        let epoch = self.table.row(slot).epoch;
+        Some(self.to_node(node, incarnation, slot, epoch, PeerPayload::ResyncRequest))
     }
 
     /// A message from the slot's owner to a session on any node, unless that session is down.
     pub(super) fn to_session(
         &self,
         slot: Slot,
-        session: Member,
+        session: NodeCore,
         message: ToSession,
     ) -> Option<Effect> {
         if session.node == self.identity.me.node {
             return Some(Effect::ToSession { session, message });
         }
-        let epoch = self.owned(slot)?.counter;
+        let epoch = self.owned(slot)?.epoch;
         let incarnation = self.table.session(session.node)?;
-        let content = Content::ToSession(message);
+        let content = PeerPayload::ToSession(message);
         Some(self.to_node(session.node, incarnation, slot, epoch, content))
     }
 }
@@ -267,7 +264,7 @@ impl Topology for ShardCluster {
 
     fn epoch_of(&self, data_info_id: &DataInfoId) -> Option<u64> {
         let owned = self.owned(self.table.slot_of(data_info_id))?;
-        Some(owned.counter.0)
+        Some(owned.epoch.0)
     }
 
     fn is_complete(&self, data_info_id: &DataInfoId) -> bool {
@@ -284,7 +281,7 @@ impl Topology for ShardCluster {
             return false;
         }
         let owned = self.owned(self.table.slot_of(data_info_id));
-        owned.is_some_and(|owned| owned.is_declaring() && !owned.is_whole)
+        owned.is_some_and(|owned| owned.is_resyncing() && !owned.was_first_replica)
     }
 
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {
@@ -302,16 +299,18 @@ impl Topology for ShardCluster {
         let Some(owned) = self.owned_mut(slot).filter(|it| !it.is_complete()) else {
             return Some(interest);
         };
-        let pending = &mut owned.asking;
+        let pending = &mut owned.pending_interests;
         pending.retain(|it| !it.matches(interest.session, &interest.data_info_id));
         // Bounded by the services that sessions watch: each session has one request per service.
         pending.push(interest);
         None
     }
 
-    fn cancel_interest(&mut self, session: Member, data_info_id: &DataInfoId) {
+    fn cancel_interest(&mut self, session: NodeCore, data_info_id: &DataInfoId) {
         if let Some(owned) = self.owned_mut(self.table.slot_of(data_info_id)) {
-            owned.asking.retain(|it| !it.matches(session, data_info_id));
+            owned
+                .pending_interests
+                .retain(|it| !it.matches(session, data_info_id));
         }
     }
 
@@ -320,14 +319,14 @@ impl Topology for ShardCluster {
         let Some(owned) = self.owned_mut(slot).filter(|it| it.has_notice_waiting()) else {
             return false;
         };
-        owned.untold.insert(data_info_id.clone());
+        owned.deferred_notices.insert(data_info_id.clone());
         true
     }
 
     fn send(
         &mut self,
         slot: Option<Slot>,
-        session: Member,
+        session: NodeCore,
         message: ToSession,
         out: &mut Vec<Effect>,
     ) {
@@ -337,9 +336,9 @@ impl Topology for ShardCluster {
         let Some(owned) = self.owned_mut(slot).filter(|it| it.is_complete()) else {
             return;
         };
-        match owned.say(session, message) {
+        match owned.send_or_queue(session, message) {
             Some(message) => out.extend(self.to_session(slot, session, message)),
-            None => self.backlog.hurry(slot),
+            None => self.backlog.prioritize(slot),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::digest::{Digest, Digests};
+use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::slots::Slot;
 use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
@@ -30,7 +30,12 @@ impl<'a> DigestChecker<'a> {
     }
 
     /// Checks a session's periodic digests of several slots.
-    pub(super) fn on_digests(&mut self, node: NodeId, digests: &Digests, out: &mut Vec<Effect>) {
+    pub(super) fn on_digests(
+        &mut self,
+        node: NodeId,
+        digests: &SlotDigests,
+        out: &mut Vec<Effect>,
+    ) {
         let cluster = &mut *self.cluster;
         let Some(incarnation) = cluster.table.session(node) else {
             return;
@@ -44,7 +49,7 @@ impl<'a> DigestChecker<'a> {
         let slots: BTreeSet<_> = self.datums.slots().chain(reported).collect();
         for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
             if !cluster.is_complete_owner(slot)
-                || digest_of(self.datums, slot, node, incarnation) == digests.of(slot)
+                || digest_of(self.datums, slot, node, incarnation) == digests.get(slot)
             {
                 continue;
             }
@@ -63,7 +68,7 @@ impl<'a> DigestChecker<'a> {
         &self,
         slot: Slot,
         node: NodeId,
-        digest: Digest,
+        digest: ClaimDigest,
         out: &mut Vec<Effect>,
     ) {
         if let Some(incarnation) = self.cluster.table.session(node)
@@ -75,13 +80,16 @@ impl<'a> DigestChecker<'a> {
 }
 
 /// The digest of a session's claims in a slot.
-fn digest_of(datums: &DatumStore, slot: Slot, node: NodeId, incarnation: Incarnation) -> Digest {
+fn digest_of(
+    datums: &DatumStore,
+    slot: Slot,
+    node: NodeId,
+    incarnation: Incarnation,
+) -> ClaimDigest {
     let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
-    let mut digest = Digest::default();
+    let mut digest = ClaimDigest::default();
     for datum in datums.in_slot(slot) {
-        let claims = datum
-            .declared_claims()
-            .filter(|claim| is_session(claim.holder));
+        let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
         claims.for_each(|claim| digest += claim);
     }
     digest

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::replication::{CopiedClaim, CopiedRegistration, Step};
-use crate::cluster::resync::{Declare, Shown};
+use crate::cluster::replication::{ReplicatedClaim, ReplicatedRegistration, ReplicationEntry};
+use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::Slot;
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
 use super::apply::ReplicaWriter;
@@ -37,8 +37,8 @@ impl<'a> Reconciler<'a> {
         slot: Slot,
         node: NodeId,
         incarnation: Incarnation,
-        resync: Declare,
-    ) -> Vec<Shown> {
+        resync: Resync,
+    ) -> Vec<VisibleList> {
         for (data_info_id, register_id, tombstone) in resync.removed {
             self.apply_tombstone(now, &data_info_id, &register_id, tombstone);
         }
@@ -58,7 +58,7 @@ impl<'a> Reconciler<'a> {
                 writer.remove(now, data_info_id, register_id, &removal);
             }
         }
-        resync.shown
+        resync.visible
     }
 
     /// Applies a removal that another owner has handled.
@@ -67,17 +67,17 @@ impl<'a> Reconciler<'a> {
         now: Now,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-        tombstone: Order,
+        tombstone: Precedence,
     ) {
         let writer = &mut self.writer;
         let tombstones = &mut writer.state.tombstones;
         if tombstones.find(data_info_id, register_id) >= Some(tombstone) {
             return;
         }
-        let highest = tombstones.bury(now.monotonic, data_info_id, register_id, tombstone);
+        let highest = tombstones.insert(now.monotonic, data_info_id, register_id, tombstone);
         writer.topology.mark_dirty(data_info_id, Some(register_id));
         if let Some(datum) = writer.state.datums.get_mut(data_info_id) {
-            let change = datum.forbid(register_id, highest);
+            let change = datum.apply_tombstone(register_id, highest);
             writer.commit(now, data_info_id, change);
         }
     }
@@ -85,8 +85,8 @@ impl<'a> Reconciler<'a> {
     /// Fills in what this node lacks from a list that subscribers hold. Its publishers may belong
     /// to dead sessions, or their clients may be reconnecting. `inherited` is the version that
     /// this node had at the takeover.
-    pub(super) fn adopt(&mut self, now: Now, list: Shown, inherited: DatumVersion) {
-        let Shown {
+    pub(super) fn adopt(&mut self, now: Now, list: VisibleList, inherited: DatumVersion) {
+        let VisibleList {
             data_info_id,
             version,
             publishers,
@@ -98,7 +98,7 @@ impl<'a> Reconciler<'a> {
         let is_alive =
             |holder: Holder| table.session(holder.node) == Some(Incarnation(holder.incarnation));
         // The service must exist even if it ends up empty, so that its subscribers are notified.
-        let step = Step {
+        let step = ReplicationEntry {
             data_info_id: data_info_id.clone(),
             version,
             registration: None,
@@ -122,12 +122,12 @@ impl<'a> Reconciler<'a> {
                 .state
                 .tombstones
                 .find(&data_info_id, &register_id);
-            if tombstone.is_some_and(|it| it.forbids_version_of(publisher.order)) {
+            if tombstone.is_some_and(|it| it.supersedes_version_of(publisher.precedence)) {
                 continue;
             }
             if is_alive(publisher.holder) {
                 publisher = Arc::new(Publisher {
-                    holder: Holder::SOMEBODY,
+                    holder: Holder::UNKNOWN,
                     ..Publisher::clone(&publisher)
                 });
             }
@@ -144,17 +144,17 @@ impl<'a> Reconciler<'a> {
         now: Now,
         data_info_id: &DataInfoId,
         register_id: RegisterId,
-        edit: impl FnOnce(&mut Vec<CopiedClaim>),
+        edit: impl FnOnce(&mut Vec<ReplicatedClaim>),
     ) {
         let datum = self.writer.state.datums.get_or_insert(data_info_id);
-        let mut claims = datum.copy_claims(&register_id);
+        let mut claims = datum.export_claims(&register_id);
         edit(&mut claims);
-        let registration = CopiedRegistration {
+        let registration = ReplicatedRegistration {
             register_id,
             tombstone: None,
             claims,
         };
-        let step = Step {
+        let step = ReplicationEntry {
             data_info_id: data_info_id.clone(),
             // In the journal, this must rank above what sessions have resynced meanwhile.
             version: self.writer.next_version(now, data_info_id),
@@ -165,17 +165,18 @@ impl<'a> Reconciler<'a> {
 }
 
 /// Adds a claim for an adopted publisher, unless a claim that is at least as new covers it.
-fn add_unless_superseded(claims: &mut Vec<CopiedClaim>, publisher: Arc<Publisher>) {
+fn add_unless_superseded(claims: &mut Vec<ReplicatedClaim>, publisher: Arc<Publisher>) {
     let is_same_session =
-        |it: &CopiedClaim| it.publisher.holder.is_of_same_session(publisher.holder);
-    let supersedes = |it: &CopiedClaim| {
-        it.publisher.order >= publisher.order && (is_same_session(it) || publisher.awaits_client())
+        |it: &ReplicatedClaim| it.publisher.holder.is_same_session(publisher.holder);
+    let supersedes = |it: &ReplicatedClaim| {
+        it.publisher.precedence >= publisher.precedence
+            && (is_same_session(it) || publisher.awaits_client())
     };
     if !claims.iter().any(supersedes) {
         claims.retain(|it| !it.publisher.awaits_client() && !is_same_session(it));
-        claims.push(CopiedClaim {
+        claims.push(ReplicatedClaim {
             publisher,
-            is_forbidden: false,
+            is_superseded: false,
             is_held: false,
         });
     }

@@ -3,47 +3,47 @@
 //! A snapshot is applied only when all its parts have arrived. Until then the old data stays,
 //! because it may be the only data left.
 
-use crate::cluster::replication::{Lost, Position, Step, ToReplica};
-use crate::cluster::slots::{Counter, Epoch};
+use crate::cluster::replication::{Position, ReplicationEntry, ReplicationGap, ToReplica};
+use crate::cluster::slots::{Epoch, TableVersion};
 use crate::model::names::NodeId;
 
 /// A replica's progress in the stream of one owner.
 #[derive(Debug)]
-pub(super) struct Copied {
+pub(super) struct ReplicaProgress {
     owner: NodeId,
-    pub(super) counter: Counter,
+    pub(super) epoch: Epoch,
     /// The newest table version in which the owner saw this node as a replica. This node may not
     /// have that table yet.
-    pub(super) given_by: Epoch,
+    pub(super) assigned_in: TableVersion,
     attempt: u64,
     /// The position up to which everything has arrived.
     position: Option<Position>,
-    staged: Vec<Step>,
+    staged: Vec<ReplicationEntry>,
     parts: u32,
 }
 
 /// The result of receiving a replication message.
 #[derive(Debug, PartialEq)]
-pub(super) enum Received {
+pub(super) enum ReplicaUpdate {
     /// There is nothing to apply: the message is stale, or more parts follow.
     Nothing,
     /// A complete snapshot, which replaces the slot.
-    Whole(Vec<Step>),
+    Snapshot(Vec<ReplicationEntry>),
     /// Changes to apply.
-    Changes(Vec<Step>),
+    Changes(Vec<ReplicationEntry>),
     /// The changes were applied before.
-    Known,
+    Duplicate,
     /// The stream has a gap.
-    Lost(Lost),
+    Gap(ReplicationGap),
 }
 
-impl Copied {
+impl ReplicaProgress {
     /// Starts with nothing received.
-    pub(super) fn new(owner: NodeId, counter: Counter) -> Self {
+    pub(super) fn new(owner: NodeId, epoch: Epoch) -> Self {
         Self {
             owner,
-            counter,
-            given_by: Epoch::default(),
+            epoch,
+            assigned_in: TableVersion::default(),
             attempt: 0,
             position: None,
             staged: Vec::new(),
@@ -52,8 +52,8 @@ impl Copied {
     }
 
     /// Whether this is the stream of this owner and epoch.
-    pub(super) fn is_of(&self, owner: NodeId, counter: Counter) -> bool {
-        (self.owner, self.counter) == (owner, counter)
+    pub(super) fn follows(&self, owner: NodeId, epoch: Epoch) -> bool {
+        (self.owner, self.epoch) == (owner, epoch)
     }
 
     /// The attempt and the position reached, once a snapshot is complete.
@@ -62,21 +62,21 @@ impl Copied {
     }
 
     /// Whether everything up to this position has arrived.
-    pub(super) fn has(&self, position: Position) -> bool {
+    pub(super) fn has_reached(&self, position: Position) -> bool {
         self.position >= Some(position)
     }
 
     /// Handles a message from the owner, and returns what to apply.
-    pub(super) fn receive(&mut self, message: ToReplica) -> Received {
+    pub(super) fn receive(&mut self, message: ToReplica) -> ReplicaUpdate {
         match message {
-            ToReplica::Part {
+            ToReplica::SnapshotPart {
                 attempt,
                 number,
-                steps,
+                entries,
                 through,
             } => {
                 if attempt < self.attempt {
-                    return Received::Nothing;
+                    return ReplicaUpdate::Nothing;
                 }
                 if number == 0 {
                     self.attempt = attempt;
@@ -85,29 +85,31 @@ impl Copied {
                     self.parts = 0;
                 }
                 if (attempt, number) != (self.attempt, self.parts) {
-                    return Received::Lost(Lost { attempt });
+                    return ReplicaUpdate::Gap(ReplicationGap { attempt });
                 }
                 self.parts += 1;
-                self.staged.extend(steps);
+                self.staged.extend(entries);
                 self.position = through;
                 match through {
-                    Some(_) => Received::Whole(std::mem::take(&mut self.staged)),
-                    None => Received::Nothing,
+                    Some(_) => ReplicaUpdate::Snapshot(std::mem::take(&mut self.staged)),
+                    None => ReplicaUpdate::Nothing,
                 }
             }
-            ToReplica::Steps {
+            ToReplica::Entries {
                 attempt,
                 after,
                 to,
-                steps,
+                entries,
             } => match self.position {
-                _ if attempt < self.attempt => Received::Nothing,
-                Some(position) if attempt == self.attempt && to <= position => Received::Known,
+                _ if attempt < self.attempt => ReplicaUpdate::Nothing,
+                Some(position) if attempt == self.attempt && to <= position => {
+                    ReplicaUpdate::Duplicate
+                }
                 Some(position) if attempt == self.attempt && after <= position => {
                     self.position = Some(to);
-                    Received::Changes(steps)
+                    ReplicaUpdate::Changes(entries)
                 }
-                _ => Received::Lost(Lost { attempt }),
+                _ => ReplicaUpdate::Gap(ReplicationGap { attempt }),
             },
         }
     }
@@ -117,66 +119,69 @@ impl Copied {
 mod tests {
     use super::*;
 
-    fn copy() -> Copied {
-        Copied::new(NodeId(1), Counter(1))
+    fn new_replica() -> ReplicaProgress {
+        ReplicaProgress::new(NodeId(1), Epoch(1))
     }
 
     fn part(attempt: u64, number: u32, through: Option<u64>) -> ToReplica {
-        ToReplica::Part {
+        ToReplica::SnapshotPart {
             attempt,
             number,
-            steps: Vec::new(),
+            entries: Vec::new(),
             through: through.map(Position),
         }
     }
 
     fn steps(attempt: u64, after: u64, to: u64) -> ToReplica {
-        ToReplica::Steps {
+        ToReplica::Entries {
             attempt,
             after: Position(after),
             to: Position(to),
-            steps: Vec::new(),
+            entries: Vec::new(),
         }
     }
 
     #[test]
-    fn a_copy_counts_once_all_of_it_is_there() {
-        let mut copy = copy();
+    fn a_snapshot_applies_once_all_its_parts_have_arrived() {
+        let mut replica = new_replica();
 
-        assert_eq!(copy.receive(part(1, 0, None)), Received::Nothing);
-        assert_eq!(copy.progress(), None);
+        assert_eq!(replica.receive(part(1, 0, None)), ReplicaUpdate::Nothing);
+        assert_eq!(replica.progress(), None);
         assert_eq!(
-            copy.receive(part(1, 1, Some(5))),
-            Received::Whole(Vec::new())
+            replica.receive(part(1, 1, Some(5))),
+            ReplicaUpdate::Snapshot(Vec::new())
         );
 
-        assert_eq!(copy.progress(), Some((1, Position(5))));
-        assert_eq!(copy.receive(steps(1, 5, 6)), Received::Changes(Vec::new()));
-        assert!(copy.has(Position(6)) && !copy.has(Position(7)));
+        assert_eq!(replica.progress(), Some((1, Position(5))));
+        assert_eq!(
+            replica.receive(steps(1, 5, 6)),
+            ReplicaUpdate::Changes(Vec::new())
+        );
+        assert!(replica.has_reached(Position(6)) && !replica.has_reached(Position(7)));
     }
 
     #[test]
-    fn what_does_not_fit_is_lost_and_what_is_known_is_known() {
-        let mut copy = copy();
-        let lost = |attempt| Received::Lost(Lost { attempt });
-        assert_eq!(copy.receive(steps(1, 0, 1)), lost(1));
-        assert_eq!(copy.receive(part(1, 1, Some(5))), lost(1));
-        copy.receive(part(2, 0, Some(5)));
+    fn gaps_and_duplicates_are_detected() {
+        let mut replica = new_replica();
+        let gap = |attempt| ReplicaUpdate::Gap(ReplicationGap { attempt });
+        assert_eq!(replica.receive(steps(1, 0, 1)), gap(1));
+        assert_eq!(replica.receive(part(1, 1, Some(5))), gap(1));
+        replica.receive(part(2, 0, Some(5)));
 
-        assert_eq!(copy.receive(steps(2, 6, 7)), lost(2));
-        assert_eq!(copy.receive(steps(2, 4, 5)), Received::Known);
-        assert_eq!(copy.receive(steps(1, 5, 6)), Received::Nothing);
-        assert_eq!(copy.progress(), Some((2, Position(5))));
+        assert_eq!(replica.receive(steps(2, 6, 7)), gap(2));
+        assert_eq!(replica.receive(steps(2, 4, 5)), ReplicaUpdate::Duplicate);
+        assert_eq!(replica.receive(steps(1, 5, 6)), ReplicaUpdate::Nothing);
+        assert_eq!(replica.progress(), Some((2, Position(5))));
     }
 
     #[test]
-    fn a_copy_that_begins_anew_has_nothing_until_it_is_whole() {
-        let mut copy = copy();
-        copy.receive(part(1, 0, Some(5)));
+    fn a_restarted_stream_has_no_progress_until_its_snapshot_is_complete() {
+        let mut replica = new_replica();
+        replica.receive(part(1, 0, Some(5)));
 
-        copy.receive(part(2, 0, None));
+        replica.receive(part(2, 0, None));
 
-        assert_eq!(copy.progress(), None);
-        assert_eq!(copy.receive(part(1, 0, Some(9))), Received::Nothing);
+        assert_eq!(replica.progress(), None);
+        assert_eq!(replica.receive(part(1, 0, Some(9))), ReplicaUpdate::Nothing);
     }
 }

@@ -3,9 +3,11 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::peer_message::Content;
-use crate::cluster::replication::{CopiedRegistration, Lost, Position, Step, ToReplica};
-use crate::cluster::slots::{Counter, OwnerReport, Slot};
+use crate::cluster::peer_message::PeerPayload;
+use crate::cluster::replication::{
+    Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, ToReplica,
+};
+use crate::cluster::slots::{Epoch, OwnerReport, Slot};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeId, RegisterId};
@@ -13,7 +15,7 @@ use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
 
 use super::cluster::ShardCluster;
-use super::ownership::{Ownership, Stream};
+use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::datums::DatumStore;
 use crate::data::{Effect, ShardState};
@@ -43,16 +45,16 @@ impl<'a> StreamSender<'a> {
             self.send_changes(slot, out);
             self.release_replicated(slot, out);
         }
-        while let Some((node, slot)) = self.cluster.backlog.next(now) {
+        while let Some((node, slot)) = self.cluster.backlog.pop_ready(now) {
             let Some(owned) = self.cluster.owned_mut(slot).filter(|it| it.is_complete()) else {
                 continue;
             };
-            let (epoch, through) = (owned.counter, owned.position());
-            if let Some(stream) = owned.streams.send(node) {
+            let (epoch, through) = (owned.epoch, owned.position());
+            if let Some(stream) = owned.streams.mark_snapshot_sent(node) {
                 let bytes = self.send_snapshot(slot, epoch, through, stream, out);
                 self.cluster
                     .backlog
-                    .sent(now, node, slot, stream.attempt, bytes);
+                    .on_sent(now, node, slot, stream.attempt, bytes);
             }
         }
     }
@@ -67,22 +69,22 @@ impl<'a> StreamSender<'a> {
         else {
             return;
         };
-        let (after, dirty) = owned.step();
-        let (to, epoch) = (owned.position(), owned.counter);
-        let streams: Vec<Stream> = owned.streams.sent().copied().collect();
+        let (after, dirty) = owned.advance();
+        let (to, epoch) = (owned.position(), owned.epoch);
+        let streams: Vec<ReplicaStream> = owned.streams.active().copied().collect();
         if streams.is_empty() {
             return;
         }
-        let steps: Vec<Step> = dirty
+        let steps: Vec<ReplicationEntry> = dirty
             .into_iter()
             .map(|(data_info_id, register_id)| self.export(data_info_id, register_id))
             .collect();
         for stream in streams {
-            let content = Content::ToReplica(ToReplica::Steps {
+            let content = PeerPayload::ToReplica(ToReplica::Entries {
                 attempt: stream.attempt,
                 after,
                 to,
-                steps: steps.clone(),
+                entries: steps.clone(),
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
@@ -92,7 +94,9 @@ impl<'a> StreamSender<'a> {
     /// has caught up.
     pub(super) fn release_replicated(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let cluster = &mut *self.cluster;
-        while let Some((session, message)) = cluster.owned_mut(slot).and_then(Ownership::pop_said) {
+        while let Some((session, message)) =
+            cluster.owned_mut(slot).and_then(Ownership::pop_replicated)
+        {
             out.extend(cluster.to_session(slot, session, message));
         }
         let Some(owned) = cluster.owned_mut(slot) else {
@@ -100,10 +104,11 @@ impl<'a> StreamSender<'a> {
         };
         if !owned.has_notice_waiting() {
             // Bounded by the datums: each is either queued or deferred.
-            self.changed.extend(std::mem::take(&mut owned.untold));
+            self.changed
+                .extend(std::mem::take(&mut owned.deferred_notices));
         }
-        if let Some(in_sync) = owned.find_level(slot) {
-            out.push(Effect::ToMeta(OwnerReport::Level(in_sync)));
+        if let Some(in_sync) = owned.poll_learner_in_sync(slot) {
+            out.push(Effect::ToMeta(OwnerReport::InSync(in_sync)));
         }
     }
 
@@ -116,15 +121,21 @@ impl<'a> StreamSender<'a> {
         position: Position,
         out: &mut Vec<Effect>,
     ) {
-        self.cluster.backlog.arrived(node, slot, attempt);
+        self.cluster.backlog.on_ack(node, slot, attempt);
         if let Some(owned) = self.cluster.owned_mut(slot) {
-            owned.streams.on_has(node, attempt, position);
+            owned.streams.on_ack(node, attempt, position);
             self.release_replicated(slot, out);
         }
     }
 
     /// A replica reports a gap in its stream.
-    pub(super) fn on_gap(&mut self, node: NodeId, slot: Slot, gap: Lost, out: &mut Vec<Effect>) {
+    pub(super) fn on_gap(
+        &mut self,
+        node: NodeId,
+        slot: Slot,
+        gap: ReplicationGap,
+        out: &mut Vec<Effect>,
+    ) {
         let roles = self.cluster.roles(slot);
         let owned = roles.owned.as_ref().filter(|owned| owned.is_complete());
         let handed_over = roles.handover.as_ref().map(|handover| &handover.streams);
@@ -142,14 +153,14 @@ impl<'a> StreamSender<'a> {
         if let Some(owned) = &mut roles.owned
             && owned.is_complete()
         {
-            let restarted = owned.streams.begin(node);
+            let restarted = owned.streams.restart(node);
             self.cluster.queue_snapshots(slot, restarted);
         } else if let Some(handover) = &mut roles.handover
             && handover.next_owner == node
         {
             let (epoch, through) = (handover.epoch, handover.position);
-            handover.streams.begin(node);
-            if let Some(stream) = handover.streams.send(node) {
+            handover.streams.restart(node);
+            if let Some(stream) = handover.streams.mark_snapshot_sent(node) {
                 self.send_snapshot(slot, epoch, through, stream, out);
             }
             self.send_seal(slot, out);
@@ -160,7 +171,7 @@ impl<'a> StreamSender<'a> {
     pub(super) fn send_seal(&self, slot: Slot, out: &mut Vec<Effect>) {
         if let Some(handover) = &self.cluster.roles(slot).handover {
             let (node, position) = (handover.next_owner, handover.position);
-            let content = Content::Sealed { position };
+            let content = PeerPayload::Sealed { position };
             out.push(self.cluster.to_peer(node, slot, handover.epoch, content));
         }
     }
@@ -169,20 +180,20 @@ impl<'a> StreamSender<'a> {
     fn send_snapshot(
         &self,
         slot: Slot,
-        epoch: Counter,
+        epoch: Epoch,
         through: Position,
-        stream: Stream,
+        stream: ReplicaStream,
         out: &mut Vec<Effect>,
     ) -> usize {
         let (mut parts, bytes) = self.snapshot_parts(slot);
         let last = parts.pop().unwrap_or_default();
-        let parts = parts.into_iter().map(|steps| (steps, None));
+        let parts = parts.into_iter().map(|entries| (entries, None));
         let parts = parts.chain([(last, Some(through))]);
-        for (number, (steps, through)) in (0..).zip(parts) {
-            let content = Content::ToReplica(ToReplica::Part {
+        for (number, (entries, through)) in (0..).zip(parts) {
+            let content = PeerPayload::ToReplica(ToReplica::SnapshotPart {
                 attempt: stream.attempt,
                 number,
-                steps,
+                entries,
                 through,
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
@@ -191,20 +202,22 @@ impl<'a> StreamSender<'a> {
     }
 
     /// Splits the slot into parts of bounded length and size. Also returns the total cost in bytes.
-    fn snapshot_parts(&self, slot: Slot) -> (Vec<Vec<Step>>, usize) {
+    fn snapshot_parts(&self, slot: Slot) -> (Vec<Vec<ReplicationEntry>>, usize) {
         let mut parts = vec![Vec::new()];
-        let (mut part_bytes, mut total_bytes) = (0, limits::COPY_BYTES_MIN);
-        for data_info_id in self.datums.of_slot(slot) {
+        let (mut part_bytes, mut total_bytes) = (0, limits::SLOT_SNAPSHOT_BYTES_MIN);
+        for data_info_id in self.datums.ids_in_slot(slot) {
             let ids = self.register_ids_of(&data_info_id);
             for register_id in [None].into_iter().chain(ids.into_iter().map(Some)) {
                 let step = self.export(data_info_id.clone(), register_id);
                 let claims = step.registration.iter().flat_map(|it| &it.claims);
                 let bytes: usize = claims.map(|it| it.publisher.pushed_bytes()).sum();
                 part_bytes += bytes;
-                total_bytes += bytes + limits::COPY_STEP_BYTES;
+                total_bytes += bytes + limits::SLOT_SNAPSHOT_ENTRY_BYTES;
                 let part = parts.last_mut().expect("there is one from the beginning");
                 part.push(step);
-                if part.len() >= limits::COPY_PART_STEPS || part_bytes >= limits::COPY_PART_BYTES {
+                if part.len() >= limits::SLOT_SNAPSHOT_PART_ENTRIES
+                    || part_bytes >= limits::SLOT_SNAPSHOT_PART_BYTES
+                {
                     parts.push(Vec::new());
                     part_bytes = 0;
                 }
@@ -217,22 +230,26 @@ impl<'a> StreamSender<'a> {
     fn register_ids_of(&self, data_info_id: &DataInfoId) -> Vec<RegisterId> {
         let datum = self.datums.get(data_info_id);
         let mut ids = datum.map_or_else(Vec::new, Datum::register_ids);
-        ids.extend(self.tombstones.of(data_info_id).cloned());
+        ids.extend(self.tombstones.ids_of(data_info_id).cloned());
         ids.sort_unstable();
         ids.dedup();
         ids
     }
 
     /// The current state of a registration, or with `None` only the version of its service.
-    fn export(&self, data_info_id: DataInfoId, register_id: Option<RegisterId>) -> Step {
+    fn export(
+        &self,
+        data_info_id: DataInfoId,
+        register_id: Option<RegisterId>,
+    ) -> ReplicationEntry {
         let datum = self.datums.get(&data_info_id);
-        let registration = register_id.map(|register_id| CopiedRegistration {
+        let registration = register_id.map(|register_id| ReplicatedRegistration {
             tombstone: self.tombstones.find(&data_info_id, &register_id),
-            claims: datum.map_or_else(Vec::new, |datum| datum.copy_claims(&register_id)),
+            claims: datum.map_or_else(Vec::new, |datum| datum.export_claims(&register_id)),
             register_id,
         });
-        Step {
-            version: datum.map_or(DatumVersion::NOTHING_KNOWN, Datum::version),
+        ReplicationEntry {
+            version: datum.map_or(DatumVersion::UNKNOWN, Datum::version),
             data_info_id,
             registration,
         }

@@ -5,18 +5,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToData;
-use crate::cluster::peer_message::Content;
+use crate::cluster::peer_message::PeerPayload;
 use crate::cluster::replication::Position;
-use crate::cluster::resync::{Declare, Shown};
-use crate::cluster::slots::{Complete, Epoch, OwnerReport, Slot};
+use crate::cluster::resync::{Resync, VisibleList};
+use crate::cluster::slots::{OwnerReport, Slot, TableVersion, TakeoverReport};
 use crate::limits;
 use crate::machine::Now;
-use crate::model::names::{Member, NodeId};
+use crate::model::names::{NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
 use super::cluster::{ShardCluster, SlotHandover};
 use super::digests::DigestChecker;
-use super::ownership::{Mode, Ownership, Said};
+use super::ownership::{OwnerPhase, Ownership, SessionInput};
 use super::reconcile::Reconciler;
 use super::streams::StreamSender;
 use crate::data::{Effect, ShardState, ShardWriter};
@@ -49,24 +49,24 @@ impl<'a> TakeoverHandler<'a> {
         &mut self,
         now: Now,
         slot: Slot,
-        session: Member,
-        input: Said,
+        session: NodeCore,
+        input: SessionInput,
         out: &mut Vec<Effect>,
     ) {
         let Some(owned) = self.cluster.owned_mut(slot) else {
             return;
         };
-        let is_admitted = match (&owned.mode, &input) {
-            (Mode::Complete, _)
-            | (_, Said::Told(ToData::Interest { .. } | ToData::NoInterest { .. }))
-            | (Mode::Declaring { .. }, Said::Declared(_)) => true,
-            (Mode::Declaring { .. } | Mode::Following { .. }, _) => false,
+        let is_admitted = match (&owned.phase, &input) {
+            (OwnerPhase::Complete, _)
+            | (_, SessionInput::Request(ToData::Interest { .. } | ToData::NoInterest { .. }))
+            | (OwnerPhase::Resyncing { .. }, SessionInput::Resync(_)) => true,
+            (OwnerPhase::Resyncing { .. } | OwnerPhase::Following { .. }, _) => false,
         };
         match input {
-            input if !is_admitted => owned.hold(session, input),
-            Said::Told(request) => self.writer().on_request(now, session, request, out),
-            Said::Declared(resync) => self.on_resync(now, slot, session.node, resync, out),
-            Said::Summed(digest) => {
+            input if !is_admitted => owned.queue_input(session, input),
+            SessionInput::Request(request) => self.writer().on_request(now, session, request, out),
+            SessionInput::Resync(resync) => self.on_resync(now, slot, session.node, resync, out),
+            SessionInput::Digest(digest) => {
                 let checker = DigestChecker::new(self.state, self.cluster);
                 checker.on_slot_digest(slot, session.node, digest, out);
             }
@@ -79,7 +79,7 @@ impl<'a> TakeoverHandler<'a> {
         &mut self,
         now: Now,
         slot: Slot,
-        previous_version: Epoch,
+        previous_version: TableVersion,
         out: &mut Vec<Effect>,
     ) {
         let (identity, table) = (self.cluster.identity, Arc::clone(&self.cluster.table));
@@ -88,14 +88,14 @@ impl<'a> TakeoverHandler<'a> {
             .node(me)
             .is_some_and(|node| node.incarnation == identity.incarnation);
         let is_owner = is_up && row.owner == me;
-        let owned_epoch = self.cluster.owned(slot).map(|owned| owned.counter);
-        if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.counter) {
+        let owned_epoch = self.cluster.owned(slot).map(|owned| owned.epoch);
+        if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
             self.give_up(slot, out);
         }
         let roles = self.cluster.roles_mut(slot);
         roles
             .handover
-            .take_if(|it| row.from != Some(me) || row.counter != it.epoch.next());
+            .take_if(|it| row.handoff_from != Some(me) || row.epoch != it.epoch.next());
         if !is_owner {
             return self.cluster.release_unless_needed(slot, row, is_up);
         }
@@ -103,30 +103,30 @@ impl<'a> TakeoverHandler<'a> {
             let replica = roles.replica.as_ref();
             let has_replica = replica.is_some_and(|replica| replica.progress().is_some());
             let mut owned = Ownership::new(now.monotonic, row, has_replica);
-            if !row.is_whole {
+            if !row.is_clean_takeover {
                 let datums = &self.state.datums;
-                let ids = datums.of_slot(slot).into_iter();
+                let ids = datums.ids_in_slot(slot).into_iter();
                 let versions = ids.filter_map(|id| datums.get(&id).map(|it| (id, it.version())));
                 owned.inherited = versions.collect();
             }
             owned
         });
-        owned.keepers.follow(row);
+        owned.previous_replicas.apply_row(row);
         let mut queued = VecDeque::new();
-        if owned.is_following() && row.from.is_none() {
+        if owned.is_following() && row.handoff_from.is_none() {
             // The previous owner failed during the handover. The sessions' resyncs are in flight
             // or queued.
-            owned.mode = Mode::declaring(now.monotonic);
-            queued = owned.take_held();
+            owned.phase = OwnerPhase::resyncing(now.monotonic);
+            queued = owned.take_queued_input();
         }
-        let started = owned.streams.follow(row, &table, previous_version);
+        let started = owned.streams.apply_row(row, &table, previous_version);
         if owned.is_complete() {
             self.cluster
                 .backlog
-                .keep(slot, |node| row.is_copied_by(node));
+                .retain(slot, |node| row.has_replica_on(node));
             self.cluster.queue_snapshots(slot, started);
             self.sender().release_replicated(slot, out);
-        } else if owned.is_declaring() {
+        } else if owned.is_resyncing() {
             roles.replica = None;
             self.cluster.resyncing.insert(slot);
             self.query_previous_replicas(slot, out);
@@ -143,29 +143,32 @@ impl<'a> TakeoverHandler<'a> {
         let (me, row) = (self.cluster.identity.me.node, self.cluster.table.row(slot));
         let next_owner = row.owner;
         let is_handover = self.cluster.owned(slot).is_some_and(|owned| {
-            owned.is_complete() && row.from == Some(me) && row.counter == owned.counter.next()
+            owned.is_complete() && row.handoff_from == Some(me) && row.epoch == owned.epoch.next()
         });
         if is_handover {
             self.sender().send_changes(slot, out);
         }
         self.cluster.dirty.remove(&slot);
         self.cluster.resyncing.remove(&slot);
-        self.cluster.backlog.keep(slot, |_| false);
+        self.cluster.backlog.retain(slot, |_| false);
         let roles = self.cluster.roles_mut(slot);
         let Some(owned) = roles.owned.take() else {
             return;
         };
-        let has_snapshot = owned.streams.sent().any(|stream| stream.node == next_owner);
+        let has_snapshot = owned
+            .streams
+            .active()
+            .any(|stream| stream.node == next_owner);
         roles.handover = is_handover.then(|| SlotHandover {
-            epoch: owned.counter,
+            epoch: owned.epoch,
             next_owner,
             position: owned.position(),
             streams: owned.streams,
         });
         self.state.outbox.discard_slot(slot, &self.cluster.table);
-        for data_info_id in self.state.datums.of_slot(slot) {
+        for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
-                datum.fall_silent();
+                datum.clear_interests();
             }
         }
         if is_handover && has_snapshot {
@@ -184,7 +187,7 @@ impl<'a> TakeoverHandler<'a> {
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned_mut(slot)
-            && let Mode::Following { sealed } = &mut owned.mode
+            && let OwnerPhase::Following { sealed } = &mut owned.phase
         {
             *sealed = Some(position);
             self.complete_if_handed_over(now, slot, out);
@@ -195,8 +198,8 @@ impl<'a> TakeoverHandler<'a> {
     pub(super) fn complete_if_handed_over(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
         let roles = self.cluster.roles(slot);
         if let Some(owned) = &roles.owned
-            && let Mode::Following { sealed: Some(end) } = owned.mode
-            && roles.replica.as_ref().is_some_and(|it| it.has(end))
+            && let OwnerPhase::Following { sealed: Some(end) } = owned.phase
+            && roles.replica.as_ref().is_some_and(|it| it.has_reached(end))
         {
             self.complete(now, slot, out);
         }
@@ -207,7 +210,7 @@ impl<'a> TakeoverHandler<'a> {
         now: Now,
         slot: Slot,
         node: NodeId,
-        resync: Declare,
+        resync: Resync,
         out: &mut Vec<Effect>,
     ) {
         let Some(incarnation) = self.cluster.table.session(node) else {
@@ -217,12 +220,10 @@ impl<'a> TakeoverHandler<'a> {
             .reconciler()
             .apply_resync(now, slot, node, incarnation, resync);
         if let Some(owned) = self.cluster.owned_mut(slot)
-            && let Mode::Declaring {
-                declared: resynced, ..
-            } = &mut owned.mode
+            && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
         {
             resynced.insert(node, incarnation);
-            owned.compare(lists);
+            owned.merge_reported_lists(lists);
             self.complete_if_resynced(now, slot, out);
         }
     }
@@ -233,12 +234,12 @@ impl<'a> TakeoverHandler<'a> {
         let Some(owned) = self.cluster.owned_mut(slot) else {
             return;
         };
-        let epoch = owned.counter;
+        let epoch = owned.epoch;
         let newest = owned.inherited.values().max().copied();
-        let above = newest.unwrap_or(DatumVersion::NOTHING_KNOWN);
-        for node in owned.keepers.take_unasked(&table) {
+        let above = newest.unwrap_or(DatumVersion::UNKNOWN);
+        for node in owned.previous_replicas.take_unqueried(&table) {
             if let Some(incarnation) = table.node(node).map(|node| node.incarnation) {
-                let content = Content::KeptWanted { above };
+                let content = PeerPayload::RecoveryRequest { above };
                 out.push(
                     self.cluster
                         .to_node(node, incarnation, slot, epoch, content),
@@ -253,21 +254,21 @@ impl<'a> TakeoverHandler<'a> {
         now: Now,
         node: NodeId,
         slot: Slot,
-        lists: Vec<Shown>,
+        lists: Vec<VisibleList>,
         out: &mut Vec<Effect>,
     ) {
         if let Some(owned) = self.cluster.owned_mut(slot)
-            && owned.is_declaring()
+            && owned.is_resyncing()
         {
-            owned.compare(lists);
-            owned.keepers.hear(node);
+            owned.merge_reported_lists(lists);
+            owned.previous_replicas.on_response(node);
             self.complete_if_resynced(now, slot, out);
         }
     }
 
     fn complete_if_resynced(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
         let owned = self.cluster.owned(slot);
-        if owned.is_some_and(|owned| owned.has_all_there_is(now.monotonic, &self.cluster.table)) {
+        if owned.is_some_and(|owned| owned.has_all_responses(now.monotonic, &self.cluster.table)) {
             self.complete(now, slot, out);
         }
     }
@@ -276,14 +277,14 @@ impl<'a> TakeoverHandler<'a> {
     /// streams, and handles the queued input.
     fn complete(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
         let owned = self.cluster.owned_mut(slot);
-        for (list, inherited) in owned.map_or_else(Vec::new, Ownership::take_shown) {
+        for (list, inherited) in owned.map_or_else(Vec::new, Ownership::take_reported_lists) {
             self.reconciler().adopt(now, list, inherited);
         }
-        for data_info_id in self.state.datums.of_slot(slot) {
+        for data_info_id in self.state.datums.ids_in_slot(slot) {
             self.writer().renew(now, &data_info_id);
             // The holds of the previous owner get a full interval here.
             if let Some(datum) = self.state.datums.get_mut(&data_info_id)
-                && datum.is_held()
+                && datum.has_held()
             {
                 self.state
                     .protection
@@ -301,11 +302,11 @@ impl<'a> TakeoverHandler<'a> {
             return;
         };
         let queued = owned.complete();
-        state.outbox.interests.append(&mut owned.asking);
-        let restarted = owned.streams.begin_all();
-        let report = Complete {
+        state.outbox.interests.append(&mut owned.pending_interests);
+        let restarted = owned.streams.restart_all();
+        let report = TakeoverReport {
             slot,
-            counter: owned.counter,
+            epoch: owned.epoch,
         };
         out.push(Effect::ToMeta(OwnerReport::Complete(report)));
         cluster.queue_snapshots(slot, restarted);
@@ -327,20 +328,17 @@ impl<'a> TakeoverHandler<'a> {
                 timed_out.push(slot);
                 continue;
             }
-            let Mode::Declaring {
-                ask_at: retry_at, ..
-            } = &mut owned.mode
-            else {
+            let OwnerPhase::Resyncing { retry_at, .. } = &mut owned.phase else {
                 continue;
             };
             if *retry_at > now.monotonic {
                 continue;
             }
-            *retry_at = now.monotonic + limits::DECLARE_ASKED_EVERY;
-            owned.keepers.ask_again();
+            *retry_at = now.monotonic + limits::RESYNC_REQUEST_INTERVAL;
+            owned.previous_replicas.reset_queried();
             retried.push(slot);
             let owned = cluster.owned(slot).into_iter();
-            let pending = owned.flat_map(|owned| owned.mode.undeclared(&cluster.table));
+            let pending = owned.flat_map(|owned| owned.phase.pending_sessions(&cluster.table));
             let remote = pending.filter(|&node| node != cluster.identity.me.node);
             out.extend(remote.filter_map(|node| cluster.request_resync(slot, node)));
         }

@@ -14,48 +14,48 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{DataInfoId, Member};
+use crate::model::names::{DataInfoId, NodeCore};
 use crate::model::version::DatumVersion;
 
 use crate::data::datum::Datum;
 
 /// The awaited services and the deadlines.
 #[derive(Debug)]
-pub(in crate::data) struct Awaiting {
+pub(in crate::data) struct RestartGrace {
     /// The services that had publishers. They are popped one by one when the period ends.
     services: Vec<DataInfoId>,
     replayed: usize,
     grace: Duration,
     /// `None` until clients can reach the shard.
-    until: Option<Instant>,
-    extended_until_max: Instant,
+    deadline: Option<Instant>,
+    deadline_max: Instant,
     is_extended: bool,
     is_over: bool,
-    withheld: Option<Withheld>,
+    withheld: Option<WithheldLists>,
 }
 
 /// The requests for withheld lists.
 #[derive(Debug)]
-struct Withheld {
-    until: Option<Instant>,
-    asking: BTreeMap<DataInfoId, Asking>,
+struct WithheldLists {
+    deadline: Option<Instant>,
+    waiters: BTreeMap<DataInfoId, ListWaiters>,
 }
 
 /// The sessions that requested a list, with the version that each has.
-pub(in crate::data) type Asking = BTreeMap<Member, DatumVersion>;
+pub(in crate::data) type ListWaiters = BTreeMap<NodeCore, DatumVersion>;
 
 /// One step of ending the grace period.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::data) enum End {
+pub(in crate::data) enum GraceStep {
     /// The period is extended, because too many publishers are missing.
     Extended,
     /// The publishers of this service that are still awaited must be removed.
     Expired(DataInfoId),
     /// All services are settled.
-    Over,
+    Finished,
 }
 
-impl Awaiting {
+impl RestartGrace {
     /// Awaits `publishers` publishers of `services` for `grace`, counted from `start`.
     pub(in crate::data) fn new(
         grace: Duration,
@@ -63,16 +63,16 @@ impl Awaiting {
         publishers: usize,
         is_complete: bool,
     ) -> Self {
-        let withheld = (!is_complete).then(|| Withheld {
-            until: None,
-            asking: BTreeMap::new(),
+        let withheld = (!is_complete).then(|| WithheldLists {
+            deadline: None,
+            waiters: BTreeMap::new(),
         });
         Self {
             services,
             replayed: publishers,
             grace,
-            until: None,
-            extended_until_max: Instant::default(),
+            deadline: None,
+            deadline_max: Instant::default(),
             is_extended: false,
             is_over: false,
             withheld,
@@ -80,11 +80,11 @@ impl Awaiting {
     }
 
     /// Starts the timers, because clients can reach the shard.
-    pub(in crate::data) fn begin(&mut self, now: Instant) {
-        self.until = Some(now + self.grace);
-        self.extended_until_max = now + self.grace.max(limits::RETURN_GRACE_MAX);
+    pub(in crate::data) fn start(&mut self, now: Instant) {
+        self.deadline = Some(now + self.grace);
+        self.deadline_max = now + self.grace.max(limits::RESTART_GRACE_MAX);
         if let Some(withheld) = &mut self.withheld {
-            withheld.until = Some(now + limits::WITHHELD_AFTER_POWER_LOSS);
+            withheld.deadline = Some(now + limits::WITHHELD_AFTER_POWER_LOSS);
         }
     }
 
@@ -102,13 +102,13 @@ impl Awaiting {
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
         self.withheld
             .as_ref()
-            .map_or(self.until, |withheld| withheld.until)
+            .map_or(self.deadline, |withheld| withheld.deadline)
     }
 
     /// Whether this list is withheld. That includes an unknown service, which may have been lost
     /// entirely.
     pub(in crate::data) fn withholds(&self, datum: &Datum) -> bool {
-        self.withheld.is_some() && !datum.is_whole_again
+        self.withheld.is_some() && !datum.has_recovered
     }
 
     /// Whether any list may be withheld.
@@ -117,40 +117,47 @@ impl Awaiting {
     }
 
     /// Queues a request for a withheld list.
-    pub(in crate::data) fn withhold_answer(
+    pub(in crate::data) fn defer_interest(
         &mut self,
-        session: Member,
+        session: NodeCore,
         data_info_id: DataInfoId,
         have: DatumVersion,
     ) {
         if let Some(withheld) = &mut self.withheld {
-            let asking = withheld.asking.entry(data_info_id).or_default();
-            asking.insert(session, have);
+            let waiters = withheld.waiters.entry(data_info_id).or_default();
+            waiters.insert(session, have);
         }
     }
 
     /// Drops a queued request.
-    pub(in crate::data) fn no_answer(&mut self, session: Member, data_info_id: &DataInfoId) {
+    pub(in crate::data) fn cancel_interest(
+        &mut self,
+        session: NodeCore,
+        data_info_id: &DataInfoId,
+    ) {
         if let Some(withheld) = &mut self.withheld
-            && let Some(asking) = withheld.asking.get_mut(data_info_id)
+            && let Some(waiters) = withheld.waiters.get_mut(data_info_id)
         {
-            asking.remove(&session);
+            waiters.remove(&session);
         }
     }
 
     /// Takes the requests for a list whose publishers are all back.
-    pub(in crate::data) fn release(&mut self, data_info_id: &DataInfoId) -> Option<Asking> {
-        self.withheld.as_mut()?.asking.remove(data_info_id)
+    pub(in crate::data) fn release(&mut self, data_info_id: &DataInfoId) -> Option<ListWaiters> {
+        self.withheld.as_mut()?.waiters.remove(data_info_id)
     }
 
     /// After the timeout, takes the next withheld list and its requests. Ends the withholding when
     /// none is left.
-    pub(in crate::data) fn release_next(&mut self, now: Instant) -> Option<(DataInfoId, Asking)> {
+    pub(in crate::data) fn release_next(
+        &mut self,
+        now: Instant,
+    ) -> Option<(DataInfoId, ListWaiters)> {
         let withheld = self
             .withheld
             .as_mut()
-            .filter(|withheld| withheld.until.is_some_and(|until| until <= now))?;
-        let next = withheld.asking.pop_first();
+            .filter(|withheld| withheld.deadline.is_some_and(|deadline| deadline <= now))?;
+        let next = withheld.waiters.pop_first();
         if next.is_none() {
             self.withheld = None;
         }
@@ -159,22 +166,26 @@ impl Awaiting {
 
     /// The next step of ending the period, given the number of publishers still awaited. Returns
     /// `None` before the deadline, and while lists are withheld.
-    pub(in crate::data) fn end(&mut self, now: Instant, left: usize) -> Option<End> {
-        let until = self.until.filter(|until| *until <= now)?;
+    pub(in crate::data) fn poll_end(&mut self, now: Instant, missing: usize) -> Option<GraceStep> {
+        let deadline = self.deadline.filter(|deadline| *deadline <= now)?;
         if self.withheld.is_some() {
             return None;
         }
-        if !self.is_over && self.is_most_missing(left) && until < self.extended_until_max {
-            let longer = (until + self.grace).max(now);
-            self.until = Some(longer.min(self.extended_until_max));
+        if !self.is_over && self.is_most_missing(missing) && deadline < self.deadline_max {
+            let longer = (deadline + self.grace).max(now);
+            self.deadline = Some(longer.min(self.deadline_max));
             self.is_extended = true;
-            return Some(End::Extended);
+            return Some(GraceStep::Extended);
         }
         self.is_over = true;
-        Some(self.services.pop().map_or(End::Over, End::Expired))
+        Some(
+            self.services
+                .pop()
+                .map_or(GraceStep::Finished, GraceStep::Expired),
+        )
     }
 
-    fn is_most_missing(&self, left: usize) -> bool {
-        self.replayed >= limits::RETURNING_FEW && left * 2 > self.replayed
+    fn is_most_missing(&self, missing: usize) -> bool {
+        self.replayed >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > self.replayed
     }
 }

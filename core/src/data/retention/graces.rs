@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
 
 use crate::data::datum::Datum;
-use crate::data::report::Report;
+use crate::data::report::DataReport;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 
@@ -51,24 +51,24 @@ impl GracePeriods {
         &mut self,
         now: Instant,
         return_grace: Duration,
-        table: &Table,
+        table: &SlotTable,
         datums: impl Iterator<Item = &'a Datum>,
     ) {
         let (mut down, mut awaited) = (BTreeSet::new(), 0);
         for datum in datums {
-            awaited += datum.awaiting as usize;
+            awaited += datum.awaited_count as usize;
             down.extend(datum.claims().map(|claim| session_of(claim.holder)));
         }
         down.retain(|&(node, incarnation)| table.session(node) != Some(incarnation));
-        down.remove(&session_of(Holder::NOBODY));
+        down.remove(&session_of(Holder::RESTORED));
         for session in down {
             self.start(session, now + limits::GRACE);
         }
         if awaited > 0 {
-            self.start(session_of(Holder::NOBODY), now + return_grace);
+            self.start(session_of(Holder::RESTORED), now + return_grace);
             let replayed = self.replayed.get_or_insert(ReplayedGrace {
                 awaited: 0,
-                deadline_max: now + return_grace.max(limits::RETURN_GRACE_MAX),
+                deadline_max: now + return_grace.max(limits::RESTART_GRACE_MAX),
             });
             replayed.awaited += awaited;
         }
@@ -76,7 +76,7 @@ impl GracePeriods {
 
     /// A session that is up in the same incarnation was never down: a cluster that restarted from
     /// an older table did not know it yet.
-    pub(super) fn cancel_for_live_sessions(&mut self, table: &Table) {
+    pub(super) fn cancel_for_live_sessions(&mut self, table: &SlotTable) {
         self.deadlines
             .retain(|&(node, incarnation), _| table.session(node) != Some(incarnation));
     }
@@ -94,17 +94,21 @@ impl GracePeriods {
 
     /// Extends the grace period of replayed publishers if most are missing, which points to a
     /// network fault.
-    fn try_extend(&mut self, now: Instant, grace: Duration, missing: usize) -> Option<Report> {
+    fn try_extend(&mut self, now: Instant, grace: Duration, missing: usize) -> Option<DataReport> {
         let ReplayedGrace {
             awaited,
             deadline_max,
         } = self.replayed?;
-        let is_most_missing = awaited >= limits::RETURNING_FEW && missing * 2 > awaited;
+        let is_most_missing =
+            awaited >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > awaited;
         if !is_most_missing || now >= deadline_max {
             return None;
         }
-        self.start(session_of(Holder::NOBODY), (now + grace).min(deadline_max));
-        Some(Report::ReturnExtended { missing, awaited })
+        self.start(
+            session_of(Holder::RESTORED),
+            (now + grace).min(deadline_max),
+        );
+        Some(DataReport::RestartGraceExtended { missing, awaited })
     }
 }
 
@@ -123,7 +127,7 @@ impl<T: Topology> GraceHandler<'_, T> {
         mut expired: Vec<SessionIncarnation>,
         out: &mut Vec<Effect>,
     ) {
-        let replayed = session_of(Holder::NOBODY);
+        let replayed = session_of(Holder::RESTORED);
         if expired.contains(&replayed) {
             out.push(Effect::Report(self.expire_replayed(now)));
             expired.retain(|session| *session != replayed);
@@ -142,10 +146,14 @@ impl<T: Topology> GraceHandler<'_, T> {
     }
 
     /// Removes the replayed publishers that have not come back, or extends their grace period.
-    fn expire_replayed(&mut self, now: Now) -> Report {
+    fn expire_replayed(&mut self, now: Now) -> DataReport {
         let state = &mut *self.writer.state;
         let mut missing = Vec::new();
-        for data_info_id in self.slots.iter().flat_map(|&it| state.datums.of_slot(it)) {
+        for data_info_id in self
+            .slots
+            .iter()
+            .flat_map(|&it| state.datums.ids_in_slot(it))
+        {
             let datum = state.datums.get(&data_info_id);
             let awaited = datum.into_iter().flat_map(Datum::awaited);
             let awaited: Vec<_> = awaited.map(|it| it.register_id.clone()).collect();
@@ -165,6 +173,6 @@ impl<T: Topology> GraceHandler<'_, T> {
                 .restart()
                 .remove_all(now, &data_info_id, register_ids);
         }
-        Report::ReturnOver { removed, awaited }
+        DataReport::RestartGraceEnded { removed, awaited }
     }
 }

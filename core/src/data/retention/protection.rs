@@ -99,7 +99,7 @@ pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, no
         let Some(datum) = datum.filter(|datum| datum.held_until() == Some(deadline)) else {
             continue;
         };
-        let contested = datum.contested();
+        let contested = datum.contested_ids();
         for change in datum.end_holds() {
             writer.commit(now, &data_info_id, change);
         }

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use super::awaiting::{Asking, Awaiting, End};
+use super::awaiting::{GraceStep, ListWaiters, RestartGrace};
 use crate::data::datum::Datum;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::outbox::PendingInterest;
-use crate::data::report::Report;
+use crate::data::report::DataReport;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardState, ShardWriter};
 
@@ -30,9 +30,9 @@ pub(in crate::data) fn restore(
         let data_info_id = service.data_info_id;
         // One update per service: all cores share the memory budget, and they start together.
         let weights = service.publishers.iter().map(|it| it.weight());
-        state.capacity.await_back(weights.sum());
+        state.capacity.reserve_for_awaited(weights.sum());
         for publisher in &service.publishers {
-            state.journal.put_unseen(&data_info_id, publisher, None);
+            state.journal.count_unlogged(&data_info_id, publisher, None);
         }
         let datum = Datum::replayed(service.version, service.publishers);
         state.stored.add(datum.publishers());
@@ -52,7 +52,7 @@ pub(in crate::data) fn restore(
         retention.renew_cursor = Some(0);
     }
     if publishers > 0 || !is_complete {
-        retention.restart_grace = Some(Awaiting::new(grace, awaited, publishers, is_complete));
+        retention.restart_grace = Some(RestartGrace::new(grace, awaited, publishers, is_complete));
     }
 }
 
@@ -60,18 +60,18 @@ pub(in crate::data) fn restore(
 pub(in crate::data) fn find_awaited(
     state: &ShardState,
     topology: &impl Topology,
-    clients: &Clients,
+    clients: &ClientSelector,
 ) -> Vec<(DataInfoId, Vec<RegisterId>)> {
     let mut found = Vec::new();
     if state.retention.awaited_count == 0 {
         return found;
     }
     for (data_info_id, datum) in state.datums.iter() {
-        if datum.awaiting == 0 || !topology.may_remove(data_info_id) {
+        if datum.awaited_count == 0 || !topology.may_remove(data_info_id) {
             continue;
         }
         let awaited = datum.awaited();
-        let matching = awaited.filter(|it| clients.have(it.address.into(), &it.app));
+        let matching = awaited.filter(|it| clients.matches(it.address.into(), &it.app));
         let register_ids: Vec<_> = matching.map(|it| it.register_id.clone()).collect();
         if !register_ids.is_empty() {
             found.push((data_info_id.clone(), register_ids));
@@ -102,7 +102,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         if publisher.awaits_client()
             && let Some(datum) = state.datums.get_mut(data_info_id)
         {
-            datum.awaiting += 1;
+            datum.awaited_count += 1;
             state.retention.add_awaited(publisher, &mut state.capacity);
         }
     }
@@ -115,17 +115,17 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         publisher: &Publisher,
     ) {
         let state = &mut *self.writer.state;
-        state.capacity.settle(publisher.weight());
+        state.capacity.release_awaited(publisher.weight());
         let Some(datum) = state.datums.get_mut(data_info_id) else {
             return;
         };
         state.retention.awaited_count -= 1;
-        datum.awaiting -= 1;
-        datum.is_whole_again = datum.awaiting == 0;
-        if !datum.is_whole_again {
+        datum.awaited_count -= 1;
+        datum.has_recovered = datum.awaited_count == 0;
+        if !datum.has_recovered {
             return;
         }
-        datum.forget_former_lives();
+        datum.drop_predecessor_index();
         if let Some(grace) = &mut state.retention.restart_grace
             && let Some(waiters) = grace.release(data_info_id)
         {
@@ -158,7 +158,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                 return;
             } else {
                 state.retention.renew_cursor = None;
-                state.journal.be_complete();
+                state.journal.mark_complete();
             }
         }
     }
@@ -187,16 +187,22 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                 return;
             }
             let (missing, awaited) = (retention.awaited_count, grace.replayed());
-            match grace.end(now.monotonic, missing) {
+            match grace.poll_end(now.monotonic, missing) {
                 None => return,
-                Some(End::Extended) => {
-                    out.push(Effect::Report(Report::ReturnExtended { missing, awaited }));
+                Some(GraceStep::Extended) => {
+                    out.push(Effect::Report(DataReport::RestartGraceExtended {
+                        missing,
+                        awaited,
+                    }));
                 }
-                Some(End::Expired(data_info_id)) => self.expire(now, &data_info_id),
-                Some(End::Over) => {
+                Some(GraceStep::Expired(data_info_id)) => self.expire(now, &data_info_id),
+                Some(GraceStep::Finished) => {
                     retention.restart_grace = None;
                     let removed = retention.expired_count;
-                    out.push(Effect::Report(Report::ReturnOver { removed, awaited }));
+                    out.push(Effect::Report(DataReport::RestartGraceEnded {
+                        removed,
+                        awaited,
+                    }));
                 }
             }
         }
@@ -214,7 +220,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     }
 
     /// Removes the publishers that await one of `clients`, at an operator's request.
-    pub(in crate::data) fn expel(&mut self, now: Now, clients: &Clients) {
+    pub(in crate::data) fn expel(&mut self, now: Now, clients: &ClientSelector) {
         let awaited = find_awaited(self.writer.state, self.writer.topology, clients);
         for (data_info_id, register_ids) in awaited {
             self.remove_all(now, &data_info_id, register_ids);
@@ -230,14 +236,14 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     ) {
         for register_id in register_ids {
             if let Some(datum) = self.writer.state.datums.get_mut(data_info_id) {
-                let change = datum.take_out(&register_id);
+                let change = datum.remove_listed(&register_id);
                 self.writer.commit(now, data_info_id, change);
             }
         }
     }
 
     /// Queues the responses to the sessions that requested a withheld list.
-    fn release_list(&mut self, now: Now, data_info_id: &DataInfoId, waiters: Asking) {
+    fn release_list(&mut self, now: Now, data_info_id: &DataInfoId, waiters: ListWaiters) {
         self.renew_if_uncertain(now, data_info_id);
         let interests = waiters.into_iter().map(|(session, have)| PendingInterest {
             session,

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{Shard, closed, id, publisher, unregistered};
+use super::{TestShard, closed, id, publisher, unregistered};
 use crate::cluster::exchange::{Denial, Removal, ToSession};
 use crate::model::names::{NodeId, RegisterId};
-use crate::model::publisher::{Order, Publisher};
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
 /// A claim from a session on `node`, with the given client timestamp and connection stamp.
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
     let mut publisher = publisher("a", version, 1, text);
     publisher.holder.node = NodeId(node);
-    publisher.order = Order {
+    publisher.precedence = Precedence {
         version,
         timestamp,
         stamp,
@@ -23,29 +23,29 @@ fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Pub
 fn ended(publisher: &Publisher) -> Removal {
     Removal {
         holder: publisher.holder,
-        order: publisher.order,
+        precedence: publisher.precedence,
         ..closed(1, 1)
     }
 }
 
-fn taken_back(publisher: &Publisher) -> Removal {
+fn unregistration_of(publisher: &Publisher) -> Removal {
     let mut removal = ended(publisher);
-    removal.order.version += 1;
+    removal.precedence.version += 1;
     removal.may_return = false;
     removal
 }
 
 /// The node whose claim is listed.
-fn shown(shard: &Shard) -> Option<u64> {
+fn listed_node(shard: &TestShard) -> Option<u64> {
     let datum = shard.data.datum(&id("s"))?;
     let publisher = datum.find(&RegisterId::new("a"))?;
     Some(publisher.holder.node.0)
 }
 
 /// The tombstones given as reasons for refusals in this turn.
-fn refused(shard: &mut Shard) -> Vec<Order> {
-    let said = shard.turn();
-    let done = said.into_iter().filter_map(|(_, message)| match message {
+fn refused(shard: &mut TestShard) -> Vec<Precedence> {
+    let sent = shard.turn();
+    let done = sent.into_iter().filter_map(|(_, message)| match message {
         ToSession::Done {
             refused: Some(Denial::Removed(by)),
             ..
@@ -56,21 +56,21 @@ fn refused(shard: &mut Shard) -> Vec<Order> {
 }
 
 #[test]
-fn the_highest_order_is_shown_whatever_comes_first() {
+fn the_highest_precedence_is_listed_in_any_arrival_order() {
     let claims = [(1, 1, 5, 9), (2, 2, 1, 1), (3, 1, 7, 7)];
     for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2]] {
-        let mut shard = Shard::new();
+        let mut shard = TestShard::new();
         for (node, version, timestamp, stamp) in order.map(|index| claims[index]) {
             shard.put(claim(node, version, timestamp, stamp, "x"));
         }
-        assert_eq!(shown(&shard), Some(2));
+        assert_eq!(listed_node(&shard), Some(2));
     }
 }
 
 #[test]
-fn a_client_that_moves_is_safe_whatever_the_clocks_say() {
+fn a_client_that_moves_is_safe_regardless_of_clocks() {
     for (timestamp, stamp) in [(1, 1), (1, 9), (9, 1), (9, 9), (5, 5)] {
-        let mut shard = Shard::new();
+        let mut shard = TestShard::new();
         let old = claim(1, 1, 5, 5, "x");
         shard.put(claim(1, 1, 5, 5, "x"));
         shard.turn();
@@ -79,38 +79,35 @@ fn a_client_that_moves_is_safe_whatever_the_clocks_say() {
         shard.put(claim(2, 1, timestamp, stamp, "x"));
         shard.remove("a", ended(&old));
 
-        assert_eq!(shown(&shard), Some(2));
+        assert_eq!(listed_node(&shard), Some(2));
         assert_eq!(shard.version(), version, "nobody sees a difference");
         assert!(refused(&mut shard).is_empty());
     }
 }
 
 #[test]
-fn the_next_claim_takes_the_place_in_the_same_change() {
-    let mut shard = Shard::new();
+fn the_next_claim_is_listed_in_the_same_change() {
+    let mut shard = TestShard::new();
     let new = claim(2, 2, 9, 9, "two");
     shard.put(claim(1, 2, 5, 5, "two, too"));
     shard.put(claim(2, 2, 9, 9, "two"));
-    shard.interest(
-        super::SESSION,
-        crate::model::version::DatumVersion::NOTHING_KNOWN,
-    );
+    shard.interest(super::SESSION, crate::model::version::DatumVersion::UNKNOWN);
     shard.turn();
 
     shard.remove("a", ended(&new));
 
-    let said = shard.turn();
-    let changes = said.iter().filter_map(|(_, message)| match message {
+    let sent = shard.turn();
+    let changes = sent.iter().filter_map(|(_, message)| match message {
         ToSession::Notice { changes, .. } => Some(changes.len()),
         _ => None,
     });
     assert_eq!(changes.collect::<Vec<_>>(), [1]);
-    assert_eq!(shown(&shard), Some(1));
+    assert_eq!(listed_node(&shard), Some(1));
 }
 
 #[test]
 fn a_close_takes_out_only_what_its_session_claims() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     let old = claim(1, 1, 9, 9, "x");
     shard.put(claim(1, 1, 9, 9, "x"));
     shard.put(claim(2, 1, 1, 1, "x"));
@@ -118,45 +115,50 @@ fn a_close_takes_out_only_what_its_session_claims() {
     shard.remove("a", ended(&old));
     shard.remove("a", ended(&old));
 
-    assert_eq!(shown(&shard), Some(2));
+    assert_eq!(listed_node(&shard), Some(2));
 }
 
 #[test]
-fn what_was_taken_back_is_not_shown_for_a_half_open_connection_of_lower_version() {
-    let mut shard = Shard::new();
+fn an_unregistration_hides_a_half_open_connection_of_lower_version() {
+    let mut shard = TestShard::new();
     shard.put(claim(1, 1, 5, 5, "x"));
     shard.put(claim(2, 1, 6, 6, "x"));
 
-    shard.remove("a", taken_back(&claim(2, 1, 6, 6, "x")));
+    shard.remove("a", unregistration_of(&claim(2, 1, 6, 6, "x")));
 
-    assert_eq!(shown(&shard), None);
+    assert_eq!(listed_node(&shard), None);
     shard.put(claim(1, 1, 9, 9, "x"));
-    assert_eq!(shown(&shard), None);
-    let by = claim(2, 2, 6, 6, "").order;
+    assert_eq!(listed_node(&shard), None);
+    let by = claim(2, 2, 6, 6, "").precedence;
     assert_eq!(refused(&mut shard), [by]);
     shard.put(claim(1, 3, 9, 9, "x"));
-    assert_eq!(shown(&shard), Some(1));
+    assert_eq!(listed_node(&shard), Some(1));
 }
 
 #[test]
-fn what_comes_late_and_is_older_by_both_clocks_is_refused() {
-    let mut shard = Shard::new();
+fn a_late_claim_that_is_older_by_both_clocks_is_refused() {
+    let mut shard = TestShard::new();
     let new = claim(1, 1, 9, 9, "x");
     shard.put(claim(1, 1, 9, 9, "x"));
     shard.remove("a", ended(&new));
 
-    for (timestamp, stamp, is_shown) in [(5, 5, false), (5, 9, true), (9, 5, true), (5, 10, true)] {
+    for (timestamp, stamp, is_listed) in [(5, 5, false), (5, 9, true), (9, 5, true), (5, 10, true)]
+    {
         let late = claim(2, 1, timestamp, stamp, "x");
         shard.put(claim(2, 1, timestamp, stamp, "x"));
-        assert_eq!(shown(&shard).is_some(), is_shown, "{timestamp} {stamp}");
+        assert_eq!(
+            listed_node(&shard).is_some(),
+            is_listed,
+            "{timestamp} {stamp}"
+        );
         shard.remove("a", ended(&late));
     }
-    assert_eq!(refused(&mut shard), [new.order]);
+    assert_eq!(refused(&mut shard), [new.precedence]);
 }
 
 #[test]
-fn what_takes_the_place_of_a_claim_of_its_session_did_not_come_late() {
-    let mut shard = Shard::new();
+fn a_claim_that_replaces_one_of_its_session_is_not_late() {
+    let mut shard = TestShard::new();
     let other = claim(2, 1, 9, 9, "x");
     shard.put(claim(1, 1, 9, 8, "x"));
     shard.put(claim(2, 1, 9, 9, "x"));
@@ -164,13 +166,13 @@ fn what_takes_the_place_of_a_claim_of_its_session_did_not_come_late() {
 
     shard.put(claim(1, 1, 3, 3, "x"));
 
-    assert_eq!(shown(&shard), Some(1));
+    assert_eq!(listed_node(&shard), Some(1));
     assert!(refused(&mut shard).is_empty());
 }
 
 #[test]
-fn three_words_of_one_version_and_time_are_three_words() {
-    let mut shard = Shard::new();
+fn three_requests_with_one_version_and_time_all_apply() {
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 1, "one"));
     shard.remove("a", unregistered(1, 1));
 
@@ -182,7 +184,7 @@ fn three_words_of_one_version_and_time_are_three_words() {
 
 #[test]
 fn a_successor_is_there_in_the_same_change() {
-    let mut shard = Shard::new();
+    let mut shard = TestShard::new();
     shard.put(publisher("a", 1, 9, "x"));
     shard.turn();
     let version = shard.version();
@@ -198,8 +200,8 @@ fn a_successor_is_there_in_the_same_change() {
 }
 
 #[test]
-fn a_session_that_lives_anew_claims_once_what_it_declares_and_names_as_successor() {
-    let mut shard = Shard::new();
+fn a_publisher_that_is_both_resynced_and_a_successor_has_one_claim() {
+    let mut shard = TestShard::new();
     let mut successor = publisher("a", 1, 2, "x");
     successor.holder.incarnation += 1;
     shard.put(successor.clone());
@@ -215,8 +217,8 @@ fn a_session_that_lives_anew_claims_once_what_it_declares_and_names_as_successor
 }
 
 #[test]
-fn claims_that_were_never_shown_leave_nothing_behind() {
-    let mut shard = Shard::new();
+fn claims_that_were_never_listed_leave_nothing_behind() {
+    let mut shard = TestShard::new();
     shard.remove("a", unregistered(5, 1));
     let late = claim(2, 1, 1, 1, "x");
     shard.put(claim(2, 1, 1, 1, "x"));
@@ -229,7 +231,7 @@ fn claims_that_were_never_shown_leave_nothing_behind() {
 
 #[test]
 fn a_shard_whose_versions_are_used_up_keeps_serving() {
-    let mut shard = Shard::above(DatumVersion::MAX);
+    let mut shard = TestShard::above(DatumVersion::MAX);
 
     shard.put(publisher("p", 1, 1, "one"));
     shard.turn();

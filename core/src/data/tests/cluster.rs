@@ -9,20 +9,21 @@ mod invalid;
 mod sessions;
 
 use super::{id, order, publisher};
-use crate::cluster::digest::{Digest, Digests};
+use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::exchange::{Removal, ToData, ToSession, Token};
 use crate::cluster::link::Roles;
-use crate::cluster::peer_message::{Content, Parcel};
-use crate::cluster::resync::Declare;
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::resync::Resync;
 use crate::cluster::slots::{
-    Epoch, Follower, Keeper, Kept, Node, NodeState, Row, SessionNode, Slot, Table,
+    Completeness, NodeState, PreviousReplica, SessionNode, Slot, SlotFollower, SlotRow, SlotTable,
+    SlotTableNode, TableVersion,
 };
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
-use crate::data::{Data, Effect, Event, OwnerReport, Place};
+use crate::data::{Data, Effect, Event, OwnerReport, ShardIdentity};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::model::names::{CoreId, Incarnation, Member, NodeId, RegisterId};
+use crate::model::names::{CoreId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
 use crate::model::version::DatumVersion;
 use crate::support::tables::Seed;
@@ -32,58 +33,58 @@ const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 const ALL: [NodeId; 3] = [A, B, C];
 /// The incarnation of every process, unless a test starts another.
-const LIFE: Incarnation = Incarnation(7);
+const INCARNATION: Incarnation = Incarnation(7);
 
-struct Nodes {
-    datas: Vec<Data>,
+struct TestDataNodes {
+    shards: Vec<Data>,
     now: Now,
-    epoch: u64,
-    row: Row,
-    lives: Vec<(NodeId, Incarnation)>,
+    table_version: u64,
+    row: SlotRow,
+    incarnations: Vec<(NodeId, Incarnation)>,
     /// Messages in flight: sender, receiver, message.
-    net: VecDeque<(NodeId, NodeId, Box<Parcel>)>,
+    net: VecDeque<(NodeId, NodeId, Box<PeerMessage>)>,
     /// Messages to sessions: owner, session, message.
-    said: Vec<(NodeId, NodeId, ToSession)>,
+    to_sessions: Vec<(NodeId, NodeId, ToSession)>,
     reports: Vec<OwnerReport>,
     /// The sessions that were asked to resync.
-    asked: Vec<NodeId>,
+    resync_requests: Vec<NodeId>,
 }
 
-impl Nodes {
+impl TestDataNodes {
     /// `A` owns the slot, and `B` is the first replica. All sessions have sent an empty resync.
     fn new() -> Self {
         let mut nodes = Self {
-            datas: Vec::new(),
+            shards: Vec::new(),
             now: Now {
                 monotonic: Instant(1),
                 wall_ms: 1_800_000_000_000,
             },
-            epoch: 0,
-            row: Row {
+            table_version: 0,
+            row: SlotRow {
                 first_replica: Some(B),
-                ..Row::of(A)
+                ..SlotRow::owned_by(A)
             },
-            lives: ALL.map(|node| (node, LIFE)).into(),
+            incarnations: ALL.map(|node| (node, INCARNATION)).into(),
             net: VecDeque::new(),
-            said: Vec::new(),
+            to_sessions: Vec::new(),
             reports: Vec::new(),
-            asked: Vec::new(),
+            resync_requests: Vec::new(),
         };
         for node in ALL {
-            let data = Data::new(Seed(1), DatumVersion::NOTHING_KNOWN, Journal::off());
-            nodes.datas.push(data);
-            nodes.join(node, LIFE);
+            let data = Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off());
+            nodes.shards.push(data);
+            nodes.join(node, INCARNATION);
         }
         for session in ALL {
-            nodes.declare(session, Vec::new());
+            nodes.resync(session, Vec::new());
         }
         nodes.deliver();
         nodes
     }
 
     fn join(&mut self, node: NodeId, incarnation: Incarnation) {
-        let place = Place {
-            me: Member {
+        let identity = ShardIdentity {
+            me: NodeCore {
                 node,
                 core: CoreId(0),
             },
@@ -92,67 +93,78 @@ impl Nodes {
         };
         let (now, table) = (self.now, self.table());
         let mut out = Vec::new();
-        self.data_mut(node).join(now, place, table, &mut out);
-        self.take(node, out);
+        self.data_mut(node).join(now, identity, table, &mut out);
+        self.collect(node, out);
     }
 
-    fn table(&self) -> Arc<Table> {
-        let nodes = self.lives.iter().map(|&(id, incarnation)| Node {
-            id,
-            incarnation,
-            roles: Roles::ALL,
-            weight: 1,
-            state: NodeState::Working,
-            remembers: true,
-        });
+    fn table(&self) -> Arc<SlotTable> {
+        let nodes = self
+            .incarnations
+            .iter()
+            .map(|&(id, incarnation)| SlotTableNode {
+                id,
+                incarnation,
+                roles: Roles::ALL,
+                weight: 1,
+                state: NodeState::Working,
+                has_previous_data: true,
+            });
         let sessions = self
-            .lives
+            .incarnations
             .iter()
             .map(|&(node, incarnation)| SessionNode { node, incarnation });
-        let epoch = Epoch {
+        let epoch = TableVersion {
             generation: 0,
-            number: self.epoch,
+            number: self.table_version,
         };
         let rows = vec![self.row.clone(); 2];
-        Arc::new(Table::new(epoch, nodes.collect(), sessions.collect(), rows))
+        Arc::new(SlotTable::new(
+            epoch,
+            nodes.collect(),
+            sessions.collect(),
+            rows,
+        ))
     }
 
     /// Commits a table, and delivers it to the given nodes.
-    fn commit(&mut self, learn: &[NodeId], change: impl FnOnce(&mut Row)) {
+    fn commit(&mut self, learn: &[NodeId], change: impl FnOnce(&mut SlotRow)) {
         change(&mut self.row);
-        self.epoch += 1;
+        self.table_version += 1;
         for &node in learn {
             let table = self.table();
-            self.tell(node, Event::Table(table));
+            self.handle(node, Event::Table(table));
         }
     }
 
     fn data(&self, node: NodeId) -> &Data {
-        &self.datas[node.0 as usize - 1]
+        &self.shards[node.0 as usize - 1]
     }
 
     fn data_mut(&mut self, node: NodeId) -> &mut Data {
-        &mut self.datas[node.0 as usize - 1]
+        &mut self.shards[node.0 as usize - 1]
     }
 
-    fn tell(&mut self, node: NodeId, event: Event) {
+    fn handle(&mut self, node: NodeId, event: Event) {
         let (now, mut out) = (self.now, Vec::new());
         self.data_mut(node).handle(now, event, &mut out);
-        self.take(node, out);
+        self.collect(node, out);
     }
 
-    fn take(&mut self, node: NodeId, effects: Vec<Effect>) {
+    fn collect(&mut self, node: NodeId, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::ToSession { session, message } => {
-                    self.said.push((node, session.node, message));
+                    self.to_sessions.push((node, session.node, message));
                 }
-                Effect::ToNode { node: to, parcel } => match &parcel.content {
-                    Content::ToSession(message) => {
-                        self.said.push((node, to, message.clone()));
+                Effect::ToNode {
+                    node: to,
+                    message: peer_message,
+                } => match &peer_message.content {
+                    PeerPayload::ToSession(message) => {
+                        self.to_sessions.push((node, to, message.clone()));
                     }
-                    Content::DeclareWanted => self.asked.push(to),
-                    _ => self.net.push_back((node, to, parcel)),
+                    PeerPayload::ResyncRequest => self.resync_requests.push(to),
+                    _ => self.net.push_back((node, to, peer_message)),
                 },
                 Effect::ToMeta(report) => self.reports.push(report),
                 effect => panic!("there is no disk: {effect:?}"),
@@ -163,14 +175,20 @@ impl Nodes {
     fn turn(&mut self, node: NodeId) {
         let (now, mut out) = (self.now, Vec::new());
         self.data_mut(node).handle_timeout(now, &mut out);
-        self.take(node, out);
+        self.collect(node, out);
     }
 
     /// Ends the turn on all nodes, and delivers messages until none is left.
     fn deliver(&mut self) {
         ALL.into_iter().for_each(|node| self.turn(node));
-        while let Some((from, to, parcel)) = self.net.pop_front() {
-            self.tell(to, Event::FromNode { node: from, parcel });
+        while let Some((from, to, peer_message)) = self.net.pop_front() {
+            self.handle(
+                to,
+                Event::FromNode {
+                    node: from,
+                    message: peer_message,
+                },
+            );
             self.turn(to);
         }
     }
@@ -180,49 +198,49 @@ impl Nodes {
     }
 
     /// Sends a message from a node's session to an owner.
-    fn say(&mut self, session: NodeId, owner: NodeId, content: Content) {
+    fn send(&mut self, session: NodeId, owner: NodeId, content: PeerPayload) {
         let (slot, member) = (
             self.slot(),
-            Member {
+            NodeCore {
                 node: session,
                 core: CoreId(0),
             },
         );
         let event = match content {
-            Content::ToData(message) if session == owner => Event::FromSession {
+            PeerPayload::ToData(message) if session == owner => Event::FromSession {
                 session: member,
                 message,
             },
-            Content::Declare(declare) if session == owner => Event::Declared {
+            PeerPayload::Resync(resync) if session == owner => Event::Resync {
                 session: member,
                 slot,
-                declare: Box::new(declare),
+                resync: Box::new(resync),
             },
             content => {
-                let lives = self.lives.iter().find(|(node, _)| *node == session);
-                let parcel = Parcel {
+                let incarnations = self.incarnations.iter().find(|(node, _)| *node == session);
+                let peer_message = PeerMessage {
                     slot,
-                    counter: self.row.counter,
-                    incarnation: lives.map_or(LIFE, |&(_, life)| life),
-                    epoch: self.table().epoch(),
+                    epoch: self.row.epoch,
+                    incarnation: incarnations.map_or(INCARNATION, |&(_, incarnation)| incarnation),
+                    table_version: self.table().version(),
                     content,
                 };
                 Event::FromNode {
                     node: session,
-                    parcel: Box::new(parcel),
+                    message: Box::new(peer_message),
                 }
             }
         };
-        self.tell(owner, event);
+        self.handle(owner, event);
     }
 
-    fn declare(&mut self, session: NodeId, claims: Vec<Publisher>) {
+    fn resync(&mut self, session: NodeId, claims: Vec<Publisher>) {
         let claims = claims.into_iter().map(|it| (id("s"), Arc::new(it)));
-        let declare = Declare {
+        let resync = Resync {
             claims: claims.collect(),
-            ..Declare::default()
+            ..Resync::default()
         };
-        self.say(session, self.row.owner, Content::Declare(declare));
+        self.send(session, self.row.owner, PeerPayload::Resync(resync));
     }
 
     fn put(&mut self, session: NodeId, owner: NodeId, register_id: &str, version: i64) {
@@ -231,7 +249,7 @@ impl Nodes {
             publisher: Arc::new(published(session, register_id, version)),
             token: Token(version as u64),
         };
-        self.say(session, owner, Content::ToData(put));
+        self.send(session, owner, PeerPayload::ToData(put));
     }
 
     fn close(&mut self, session: NodeId, register_id: &str, version: i64) {
@@ -241,35 +259,35 @@ impl Nodes {
             register_id: RegisterId::new(register_id),
             removal: Box::new(Removal {
                 holder: published.holder,
-                order: published.order,
+                precedence: published.precedence,
                 may_return: true,
                 successor: None,
             }),
             token: Token(99),
         };
-        self.say(session, self.row.owner, Content::ToData(remove));
+        self.send(session, self.row.owner, PeerPayload::ToData(remove));
     }
 
     /// Sends a session's digests for a range of slots.
-    fn compare(&mut self, session: NodeId, slots: [Slot; 2], published: &[Publisher]) {
-        let mut digest = Digest::default();
+    fn send_digests(&mut self, session: NodeId, slots: [Slot; 2], published: &[Publisher]) {
+        let mut digest = ClaimDigest::default();
         published.iter().for_each(|publisher| digest += publisher);
-        let digests = Digests {
+        let digests = SlotDigests {
             core: CoreId(0),
             cores: 1,
             first: slots[0],
             last: slots[1],
             slots: vec![(self.slot(), digest)],
         };
-        self.say(session, self.row.owner, Content::Digests(digests));
+        self.send(session, self.row.owner, PeerPayload::Digests(digests));
     }
 
     fn interest(&mut self, session: NodeId) {
         let interest = ToData::Interest {
             data_info_id: id("s"),
-            have: DatumVersion::NOTHING_KNOWN,
+            have: DatumVersion::UNKNOWN,
         };
-        self.say(session, self.row.owner, Content::ToData(interest));
+        self.send(session, self.row.owner, PeerPayload::ToData(interest));
     }
 
     fn stored(&self, node: NodeId) -> Vec<String> {
@@ -282,8 +300,8 @@ impl Nodes {
 
     /// The tokens that this owner has acknowledged. Clears the recorded messages.
     fn done(&mut self, owner: NodeId) -> Vec<u64> {
-        let said = std::mem::take(&mut self.said).into_iter();
-        let done = said.filter_map(|(from, _, message)| match message {
+        let sent = std::mem::take(&mut self.to_sessions).into_iter();
+        let done = sent.filter_map(|(from, _, message)| match message {
             ToSession::Done { token, .. } if from == owner => Some(token.0),
             _ => None,
         });
@@ -292,10 +310,10 @@ impl Nodes {
 
     /// `A` is down, and `B` takes over.
     fn a_is_down(&mut self, learn: &[NodeId]) {
-        self.lives.retain(|(node, _)| *node != A);
+        self.incarnations.retain(|(node, _)| *node != A);
         self.commit(learn, |row| {
             row.owner = B;
-            row.counter = row.counter.next();
+            row.epoch = row.epoch.next();
             row.first_replica = None;
         });
     }
@@ -303,9 +321,9 @@ impl Nodes {
 
 /// A shard recovered from the journal of a killed process.
 fn replayed(version: i64) -> Data {
-    let mut data = Data::new(Seed(1), DatumVersion::NOTHING_KNOWN, Journal::off());
+    let mut data = Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off());
     let publisher = Publisher {
-        holder: Holder::NOBODY,
+        holder: Holder::RESTORED,
         ..published(C, "p", version)
     };
     let service = ReplayedService {
@@ -322,37 +340,37 @@ fn published(session: NodeId, register_id: &str, version: i64) -> Publisher {
     Publisher {
         holder: Holder {
             node: session,
-            incarnation: LIFE.0,
+            incarnation: INCARNATION.0,
             ..publisher.holder
         },
-        order: order(version, 1),
+        precedence: order(version, 1),
         ..publisher
     }
 }
 
 #[test]
-fn a_registration_is_answered_and_told_once_the_first_replica_has_it() {
-    let mut nodes = Nodes::new();
+fn a_registration_is_acknowledged_and_pushed_once_the_first_replica_has_it() {
+    let mut nodes = TestDataNodes::new();
     nodes.interest(C);
     nodes.deliver();
-    nodes.said.clear();
+    nodes.to_sessions.clear();
 
     nodes.put(C, A, "p", 1);
     nodes.turn(A);
-    assert!(nodes.said.is_empty());
+    assert!(nodes.to_sessions.is_empty());
     nodes.deliver();
 
-    assert_eq!(nodes.said.len(), 2, "an answer and a notice");
+    assert_eq!(nodes.to_sessions.len(), 2, "an answer and a notice");
     assert_eq!(nodes.stored(B), ["p"]);
     assert_eq!(nodes.done(A), [1]);
 }
 
 #[test]
 fn changes_behind_a_notice_that_waits_are_one_notice() {
-    let mut nodes = Nodes::new();
+    let mut nodes = TestDataNodes::new();
     nodes.interest(C);
     nodes.deliver();
-    nodes.said.clear();
+    nodes.to_sessions.clear();
 
     for version in 1..10 {
         nodes.put(C, A, "p", version);
@@ -362,26 +380,26 @@ fn changes_behind_a_notice_that_waits_are_one_notice() {
 
     let is_notice =
         |(_, _, message): &&(_, _, ToSession)| matches!(message, ToSession::Notice { .. });
-    assert_eq!(nodes.said.iter().filter(is_notice).count(), 2);
+    assert_eq!(nodes.to_sessions.iter().filter(is_notice).count(), 2);
 }
 
 #[test]
-fn an_owner_answers_nobody_before_all_sessions_have_declared() {
-    let mut nodes = Nodes::new();
+fn an_owner_sends_nothing_before_all_sessions_have_resynced() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.put(A, A, "gone", 1);
     nodes.deliver();
-    nodes.said.clear();
+    nodes.to_sessions.clear();
     nodes.reports.clear();
 
     nodes.a_is_down(&[B, C]);
     nodes.interest(B);
     nodes.put(B, B, "q", 2);
-    nodes.declare(B, Vec::new());
+    nodes.resync(B, Vec::new());
     nodes.deliver();
-    assert!(nodes.said.is_empty() && nodes.reports.is_empty());
+    assert!(nodes.to_sessions.is_empty() && nodes.reports.is_empty());
 
-    nodes.declare(C, vec![published(C, "p", 1)]);
+    nodes.resync(C, vec![published(C, "p", 1)]);
     nodes.deliver();
 
     assert!(matches!(nodes.reports[..], [OwnerReport::Complete(_)]));
@@ -390,16 +408,16 @@ fn an_owner_answers_nobody_before_all_sessions_have_declared() {
 }
 
 #[test]
-fn a_silent_session_is_waited_for_only_by_who_may_lack_something() {
+fn only_an_owner_that_may_lack_updates_waits_for_a_silent_session() {
     for is_whole in [true, false] {
-        let mut nodes = Nodes::new();
+        let mut nodes = TestDataNodes::new();
         nodes.put(C, A, "p", 1);
         nodes.deliver();
-        nodes.row.is_whole = is_whole;
+        nodes.row.is_clean_takeover = is_whole;
         nodes.a_is_down(&[B, C]);
-        nodes.declare(B, Vec::new());
+        nodes.resync(B, Vec::new());
 
-        nodes.now.monotonic = nodes.now.monotonic + limits::DECLARE_TIMEOUT;
+        nodes.now.monotonic = nodes.now.monotonic + limits::RESYNC_TIMEOUT;
         nodes.deliver();
 
         assert_eq!(nodes.data(B).is_complete(&id("s")), is_whole);
@@ -408,48 +426,50 @@ fn a_silent_session_is_waited_for_only_by_who_may_lack_something() {
 }
 
 /// All nodes were killed. `B` is back and owns the slot. `A`, which had newer data, is still down.
-fn killed() -> Nodes {
-    let mut nodes = Nodes::new();
-    nodes.datas = vec![replayed(2), replayed(1), replayed(1)];
-    let has = Kept::All;
-    nodes.row = Row {
-        is_whole: false,
+fn killed() -> TestDataNodes {
+    let mut nodes = TestDataNodes::new();
+    nodes.shards = vec![replayed(2), replayed(1), replayed(1)];
+    let completeness = Completeness::All;
+    nodes.row = SlotRow {
+        is_clean_takeover: false,
         is_complete: false,
-        keepers: [A, B].map(|node| Keeper { node, has }).into(),
-        ..Row::of(B)
+        previous_replicas: [A, B]
+            .map(|node| PreviousReplica { node, completeness })
+            .into(),
+        ..SlotRow::owned_by(B)
     };
-    nodes.lives.retain(|(node, _)| *node != A);
-    nodes.join(B, LIFE);
-    nodes.join(C, LIFE);
+    nodes.incarnations.retain(|(node, _)| *node != A);
+    nodes.join(B, INCARNATION);
+    nodes.join(C, INCARNATION);
     for session in [B, C] {
-        nodes.declare(session, Vec::new());
+        nodes.resync(session, Vec::new());
     }
     nodes.deliver();
     nodes
 }
 
 #[test]
-fn after_all_were_killed_an_owner_shows_what_any_of_them_told_last() {
+fn after_all_nodes_were_killed_an_owner_serves_the_newest_list_of_any() {
     let mut nodes = killed();
     assert!(!nodes.data(B).is_complete(&id("s")), "A may have more");
 
-    nodes.lives.push((A, LIFE));
-    nodes.join(A, LIFE);
+    nodes.incarnations.push((A, INCARNATION));
+    nodes.join(A, INCARNATION);
     nodes.commit(&ALL, |_| {});
-    nodes.declare(A, Vec::new());
+    nodes.resync(A, Vec::new());
     nodes.deliver();
 
     assert!(nodes.data(B).is_complete(&id("s")));
     let datum = nodes.data(B).datum(&id("s")).expect("it was replayed");
-    let shown = datum.publishers().iter().map(|it| it.order.version);
-    assert_eq!(shown.collect::<Vec<_>>(), [2]);
+    let listed = datum.publishers().iter().map(|it| it.precedence.version);
+    assert_eq!(listed.collect::<Vec<_>>(), [2]);
 }
 
 #[test]
-fn who_had_a_slot_and_stays_away_is_not_waited_for_long() {
+fn the_wait_for_a_previous_replica_times_out() {
     let mut nodes = killed();
 
-    nodes.now.monotonic = nodes.now.monotonic + limits::KEEPERS_AWAITED;
+    nodes.now.monotonic = nodes.now.monotonic + limits::PREVIOUS_REPLICA_TIMEOUT;
     nodes.deliver();
 
     assert!(nodes.data(B).is_complete(&id("s")));
@@ -457,10 +477,10 @@ fn who_had_a_slot_and_stays_away_is_not_waited_for_long() {
 
 #[test]
 fn versions_grow_over_a_takeover_and_name_the_ownership() {
-    let mut nodes = Nodes::new();
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.deliver();
-    let version = |nodes: &Nodes, node| {
+    let version = |nodes: &TestDataNodes, node| {
         let datum = nodes.data(node).datum(&id("s"));
         datum.expect("it is there").version()
     };
@@ -469,8 +489,8 @@ fn versions_grow_over_a_takeover_and_name_the_ownership() {
     assert_eq!(version(&nodes, B), before);
 
     nodes.a_is_down(&[B, C]);
-    nodes.declare(B, Vec::new());
-    nodes.declare(C, vec![published(C, "p", 1)]);
+    nodes.resync(B, Vec::new());
+    nodes.resync(C, vec![published(C, "p", 1)]);
     nodes.deliver();
 
     assert!(version(&nodes, B) > before);
@@ -478,10 +498,10 @@ fn versions_grow_over_a_takeover_and_name_the_ownership() {
 }
 
 #[test]
-fn an_owner_that_is_declared_down_and_lives_tells_nothing_new() {
-    let mut nodes = Nodes::new();
+fn a_running_owner_that_was_declared_down_sends_nothing_new() {
+    let mut nodes = TestDataNodes::new();
     nodes.a_is_down(&[B]);
-    nodes.lives.push((A, LIFE));
+    nodes.incarnations.push((A, INCARNATION));
 
     nodes.put(A, A, "p", 1);
     nodes.deliver();
@@ -492,16 +512,16 @@ fn an_owner_that_is_declared_down_and_lives_tells_nothing_new() {
 
 #[test]
 fn a_planned_move_hands_everything_over() {
-    let mut nodes = Nodes::new();
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.turn(A);
-    nodes.said.clear();
+    nodes.to_sessions.clear();
 
     nodes.commit(&ALL, |row| {
         row.owner = B;
-        row.from = Some(A);
+        row.handoff_from = Some(A);
         row.first_replica = Some(A);
-        row.counter = row.counter.next();
+        row.epoch = row.epoch.next();
     });
     nodes.put(C, B, "q", 2);
     assert!(nodes.done(B).is_empty());
@@ -513,21 +533,21 @@ fn a_planned_move_hands_everything_over() {
 }
 
 #[test]
-fn a_seal_that_a_cut_takes_is_sent_again() {
-    let mut nodes = Nodes::new();
+fn a_seal_lost_with_a_link_is_sent_again() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.turn(A);
     nodes.reports.clear();
     nodes.commit(&ALL, |row| {
         row.owner = B;
-        row.from = Some(A);
+        row.handoff_from = Some(A);
         row.first_replica = Some(A);
-        row.counter = row.counter.next();
+        row.epoch = row.epoch.next();
     });
     nodes.net.clear();
 
-    nodes.tell(A, Event::Linked(B));
-    nodes.tell(B, Event::Linked(A));
+    nodes.handle(A, Event::Linked(B));
+    nodes.handle(B, Event::Linked(A));
     nodes.deliver();
 
     assert!(matches!(nodes.reports[..], [OwnerReport::Complete(_)]));
@@ -535,25 +555,25 @@ fn a_seal_that_a_cut_takes_is_sent_again() {
 }
 
 #[test]
-fn what_sessions_declare_counts_when_the_last_owner_dies_before_its_seal() {
-    let mut nodes = Nodes::new();
+fn resyncs_apply_when_the_previous_owner_dies_before_its_seal() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.deliver();
     nodes.commit(&[B, C], |row| {
         row.owner = B;
-        row.from = Some(A);
+        row.handoff_from = Some(A);
         row.first_replica = Some(A);
-        row.counter = row.counter.next();
+        row.epoch = row.epoch.next();
     });
     nodes.reports.clear();
-    nodes.declare(C, vec![published(C, "p", 1)]);
-    nodes.declare(B, Vec::new());
+    nodes.resync(C, vec![published(C, "p", 1)]);
+    nodes.resync(B, Vec::new());
     nodes.deliver();
     assert!(nodes.reports.is_empty());
 
-    nodes.lives.retain(|(node, _)| *node != A);
+    nodes.incarnations.retain(|(node, _)| *node != A);
     nodes.commit(&[B, C], |row| {
-        row.from = None;
+        row.handoff_from = None;
         row.first_replica = None;
     });
     nodes.deliver();
@@ -564,26 +584,26 @@ fn what_sessions_declare_counts_when_the_last_owner_dies_before_its_seal() {
 
 #[test]
 fn a_learner_that_has_everything_is_reported_and_waited_for() {
-    let mut nodes = Nodes::new();
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.deliver();
     nodes.reports.clear();
 
     nodes.commit(&ALL, |row| {
-        row.followers.push(Follower {
+        row.followers.push(SlotFollower {
             node: C,
-            since: Epoch::default(),
+            since: TableVersion::default(),
             is_learner: true,
         });
     });
     nodes.deliver();
 
-    let [OwnerReport::Level(level)] = nodes.reports[..] else {
+    let [OwnerReport::InSync(in_sync)] = nodes.reports[..] else {
         panic!("{:?}", nodes.reports);
     };
-    assert_eq!((level.learner, level.incarnation), (C, LIFE));
+    assert_eq!((in_sync.learner, in_sync.incarnation), (C, INCARNATION));
     assert_eq!(nodes.stored(C), ["p"]);
-    nodes.said.clear();
+    nodes.to_sessions.clear();
     nodes.put(A, A, "q", 2);
     nodes.turn(A);
     nodes.net.retain(|(_, to, _)| *to != C);
@@ -592,8 +612,8 @@ fn a_learner_that_has_everything_is_reported_and_waited_for() {
 }
 
 #[test]
-fn a_copy_that_a_cut_left_behind_begins_anew() {
-    let mut nodes = Nodes::new();
+fn a_stream_with_a_gap_restarts() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
     nodes.turn(A);
     nodes.net.clear();
@@ -605,28 +625,28 @@ fn a_copy_that_a_cut_left_behind_begins_anew() {
 }
 
 #[test]
-fn a_removal_is_copied_with_what_it_forbids() {
-    let mut nodes = Nodes::new();
+fn a_removal_is_replicated_with_its_tombstone() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 2);
     nodes.close(C, "p", 2);
     nodes.deliver();
     assert!(nodes.stored(B).is_empty());
 
     nodes.a_is_down(&[B, C]);
-    nodes.declare(C, Vec::new());
-    nodes.declare(B, vec![published(B, "p", 1)]);
+    nodes.resync(C, Vec::new());
+    nodes.resync(B, vec![published(B, "p", 1)]);
     nodes.deliver();
 
     assert!(nodes.stored(B).is_empty(), "an older claim comes late");
 }
 
 #[test]
-fn a_copy_that_comes_before_its_table_outlives_the_tables_in_between() {
-    let mut nodes = Nodes::new();
+fn a_snapshot_that_arrives_before_its_table_survives_the_tables_in_between() {
+    let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
-    let learns = |since| Follower {
+    let learns = |since| SlotFollower {
         node: C,
-        since: Epoch {
+        since: TableVersion {
             generation: 0,
             number: since,
         },
@@ -640,7 +660,7 @@ fn a_copy_that_comes_before_its_table_outlives_the_tables_in_between() {
     nodes.commit(&[A, B], |row| row.followers = vec![learns(3)]);
     nodes.deliver();
 
-    nodes.tell(C, Event::Table(out));
+    nodes.handle(C, Event::Table(out));
     nodes.deliver();
     assert_eq!(nodes.stored(C), ["p"]);
 

@@ -4,19 +4,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::*;
-use crate::data::Report;
+use crate::data::DataReport;
 use crate::data::journal::manifest::Manifest;
 use crate::data::journal::replay::{Replay, Replayed};
-use crate::data::journal::segment::{Expected, Scanned, Scanner, Tail};
-use crate::data::journal::{Durability, Failure, File, Former, Lane, Life, Operation};
-use crate::model::clients::Clients;
+use crate::data::journal::segment::{ExpectedSegment, Scanned, Scanner, Tail};
+use crate::data::journal::{
+    DiskFailure, DiskOperation, DiskQueue, Durability, ExistingLog, JournalFile, JournalOptions,
+};
+use crate::model::clients::ClientSelector;
 use crate::model::names::Interner;
 
 /// The files in the page cache, and on stable storage.
 #[derive(Clone)]
-pub(super) struct Disk {
-    pub(super) kernel: BTreeMap<File, Vec<u8>>,
-    pub(super) medium: BTreeMap<File, Vec<u8>>,
+pub(super) struct ShardTestDisk {
+    pub(super) page_cache: BTreeMap<JournalFile, Vec<u8>>,
+    pub(super) stable: BTreeMap<JournalFile, Vec<u8>>,
     pub(super) is_full: bool,
     /// When the disk is full, even an empty file does not fit.
     pub(super) is_strict: bool,
@@ -24,11 +26,11 @@ pub(super) struct Disk {
     synced_bytes: usize,
 }
 
-impl Default for Disk {
+impl Default for ShardTestDisk {
     fn default() -> Self {
         Self {
-            kernel: BTreeMap::new(),
-            medium: BTreeMap::new(),
+            page_cache: BTreeMap::new(),
+            stable: BTreeMap::new(),
             is_full: false,
             is_strict: false,
             capacity: usize::MAX,
@@ -37,46 +39,47 @@ impl Default for Disk {
     }
 }
 
-impl Disk {
-    fn perform(&mut self, operation: Operation) -> (Result<(), Failure>, Vec<u8>) {
-        let is_small = matches!(&operation, Operation::Replace { bytes, .. } if bytes.is_empty());
+impl ShardTestDisk {
+    fn perform(&mut self, operation: DiskOperation) -> (Result<(), DiskFailure>, Vec<u8>) {
+        let is_small =
+            matches!(&operation, DiskOperation::Replace { bytes, .. } if bytes.is_empty());
         let is_full = match &operation {
-            Operation::Remove { .. } | Operation::Sync { .. } => self.is_full,
-            Operation::Write { bytes, .. } | Operation::Replace { bytes, .. } => {
+            DiskOperation::Remove { .. } | DiskOperation::Sync { .. } => self.is_full,
+            DiskOperation::Write { bytes, .. } | DiskOperation::Replace { bytes, .. } => {
                 self.is_full || self.bytes() + bytes.len() > self.capacity
             }
         };
         let needs_none = if self.is_strict {
-            matches!(operation, Operation::Remove { .. })
+            matches!(operation, DiskOperation::Remove { .. })
         } else {
-            is_small || matches!(operation, Operation::Remove { .. })
+            is_small || matches!(operation, DiskOperation::Remove { .. })
         };
         if is_full && !needs_none {
-            let said = "no space left".to_owned();
-            return (Err(Failure { is_full, said }), Vec::new());
+            let message = "no space left".to_owned();
+            return (Err(DiskFailure { is_full, message }), Vec::new());
         }
         match operation {
-            Operation::Write { file, at, bytes } => {
-                let content = self.kernel.entry(file).or_default();
+            DiskOperation::Write { file, at, bytes } => {
+                let content = self.page_cache.entry(file).or_default();
                 let at = usize::try_from(at).expect("small");
                 content.resize(content.len().max(at + bytes.len()), 0);
                 content[at..at + bytes.len()].copy_from_slice(&bytes);
                 return (Ok(()), bytes);
             }
-            Operation::Sync { file } => {
-                let content = self.kernel.get(&file).cloned().unwrap_or_default();
-                let known = self.medium.get(&file).map_or(0, Vec::len);
-                self.synced_bytes += content.len() - known;
-                self.medium.insert(file, content);
+            DiskOperation::Sync { file } => {
+                let content = self.page_cache.get(&file).cloned().unwrap_or_default();
+                let already_synced = self.stable.get(&file).map_or(0, Vec::len);
+                self.synced_bytes += content.len() - already_synced;
+                self.stable.insert(file, content);
             }
-            Operation::Replace { file, bytes } => {
-                self.kernel.insert(file, bytes.clone());
-                self.medium.insert(file, bytes);
+            DiskOperation::Replace { file, bytes } => {
+                self.page_cache.insert(file, bytes.clone());
+                self.stable.insert(file, bytes);
             }
-            Operation::Remove { files } => {
+            DiskOperation::Remove { files } => {
                 for file in files {
-                    self.kernel.remove(&file);
-                    self.medium.remove(&file);
+                    self.page_cache.remove(&file);
+                    self.stable.remove(&file);
                 }
             }
         }
@@ -84,29 +87,29 @@ impl Disk {
     }
 
     fn bytes(&self) -> usize {
-        self.kernel.values().map(Vec::len).sum()
+        self.page_cache.values().map(Vec::len).sum()
     }
 }
 
 /// A shard whose disk operations complete when `work` is called.
-pub(super) struct Node {
+pub(super) struct JournaledShard {
     pub(super) data: Data,
     pub(super) now: Now,
-    pub(super) disk: Disk,
-    asked: VecDeque<(Lane, Operation)>,
-    said: Vec<ToSession>,
-    pub(super) reports: Vec<Report>,
+    pub(super) disk: ShardTestDisk,
+    pending: VecDeque<(DiskQueue, DiskOperation)>,
+    sent: Vec<ToSession>,
+    pub(super) reports: Vec<DataReport>,
 }
 
 pub(super) const BOOT: [u8; 16] = [1; 16];
 /// Enough shards to make each one's share of the disk small.
 const SHARDS: u16 = 64;
 
-impl Node {
+impl JournaledShard {
     /// A ready node on an empty disk.
     pub(super) fn new() -> Self {
         Self::start(
-            Disk::default(),
+            ShardTestDisk::default(),
             now(),
             BOOT,
             Durability::Interval(Duration::from_secs(1)),
@@ -114,7 +117,12 @@ impl Node {
     }
 
     /// Starts a node from the contents of a disk.
-    pub(super) fn start(disk: Disk, now: Now, boot_id: [u8; 16], durability: Durability) -> Self {
+    pub(super) fn start(
+        disk: ShardTestDisk,
+        now: Now,
+        boot_id: [u8; 16],
+        durability: Durability,
+    ) -> Self {
         let mut node = Self::prepare(disk, now, boot_id, durability);
         node.data.serve(now.monotonic);
         node.settle();
@@ -122,9 +130,14 @@ impl Node {
     }
 
     /// A node that clients cannot reach yet.
-    pub(super) fn prepare(disk: Disk, now: Now, boot_id: [u8; 16], durability: Durability) -> Self {
-        let (former, replayed) = replay(&disk);
-        let life = Life {
+    pub(super) fn prepare(
+        disk: ShardTestDisk,
+        now: Now,
+        boot_id: [u8; 16],
+        durability: Durability,
+    ) -> Self {
+        let (existing, replayed) = replay(&disk);
+        let options = JournalOptions {
             durability,
             cluster: 0,
             shard: 0,
@@ -132,19 +145,19 @@ impl Node {
             boot_id,
         };
         let floor = replayed.highest;
-        let mut data = Data::new(Seed(1), floor, Journal::new(life, former, floor));
-        data.recover(now.monotonic, limits::RETURN_GRACE, replayed.services);
+        let mut data = Data::new(Seed(1), floor, Journal::new(options, existing, floor));
+        data.recover(now.monotonic, limits::RESTART_GRACE, replayed.services);
         let mut node = Self {
             data,
             now,
             disk,
-            asked: VecDeque::new(),
-            said: Vec::new(),
+            pending: VecDeque::new(),
+            sent: Vec::new(),
             reports: Vec::new(),
         };
         while !node.data.journal().is_ready() {
             node.turn();
-            let is_waiting = !node.asked.is_empty() || node.data.journal().is_ready();
+            let is_waiting = !node.pending.is_empty() || node.data.journal().is_ready();
             assert!(
                 is_waiting,
                 "it waits for nothing: {:?}",
@@ -158,7 +171,7 @@ impl Node {
 
     /// Kills and restarts the process shortly after the last change. The page cache survives.
     pub(super) fn kill(mut self) -> Self {
-        self.pass(limits::JOURNAL_GATHER_MAX);
+        self.advance(limits::JOURNAL_GATHER_MAX);
         self.kill_at_once()
     }
 
@@ -173,8 +186,8 @@ impl Node {
 
     /// Cuts the power and restarts. Only fsynced data survives.
     pub(super) fn cut_power(self) -> Self {
-        let disk = Disk {
-            kernel: self.disk.medium.clone(),
+        let disk = ShardTestDisk {
+            page_cache: self.disk.stable.clone(),
             ..self.disk
         };
         Self::start(
@@ -188,23 +201,23 @@ impl Node {
     pub(super) fn handle(&mut self, event: Event) {
         let mut out = Vec::new();
         self.data.handle(self.now, event, &mut out);
-        self.take(out);
+        self.collect(out);
     }
 
     pub(super) fn turn(&mut self) {
         let mut out = Vec::new();
         self.data.handle_timeout(self.now, &mut out);
-        self.take(out);
+        self.collect(out);
     }
 
-    pub(super) fn take(&mut self, effects: Vec<Effect>) {
+    pub(super) fn collect(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::ToSession { message, .. } => self.said.push(message),
-                Effect::Disk { lane, operation } => {
-                    let is_busy = self.asked.iter().any(|(busy, _)| *busy == lane);
-                    assert!(!is_busy, "two operations in {lane:?}");
-                    self.asked.push_back((lane, operation));
+                Effect::ToSession { message, .. } => self.sent.push(message),
+                Effect::Disk { queue, operation } => {
+                    let is_busy = self.pending.iter().any(|(busy, _)| *busy == queue);
+                    assert!(!is_busy, "two operations in {queue:?}");
+                    self.pending.push_back((queue, operation));
                 }
                 Effect::Report(report) => self.reports.push(report),
                 effect => panic!("a node alone talks to no other: {effect:?}"),
@@ -214,24 +227,24 @@ impl Node {
 
     /// Completes the pending disk operations.
     pub(super) fn work(&mut self) {
-        (0..self.asked.len()).for_each(|_| self.work_once());
+        (0..self.pending.len()).for_each(|_| self.work_once());
     }
 
     /// Runs one turn and one disk operation. Returns false if nothing is due.
     pub(super) fn step(&mut self) -> bool {
         self.turn();
         let next = self.data.next_timeout();
-        let is_due = !self.asked.is_empty() || next.is_some_and(|at| at <= self.now.monotonic);
+        let is_due = !self.pending.is_empty() || next.is_some_and(|at| at <= self.now.monotonic);
         self.work_once();
         is_due
     }
 
     /// Completes the next disk operation, if there is one.
     fn work_once(&mut self) {
-        if let Some((lane, operation)) = self.asked.pop_front() {
+        if let Some((queue, operation)) = self.pending.pop_front() {
             let (result, buffer) = self.disk.perform(operation);
             self.handle(Event::Disk {
-                lane,
+                queue,
                 result,
                 buffer,
             });
@@ -244,14 +257,14 @@ impl Node {
             self.turn();
             self.work();
             let next = self.data.next_timeout();
-            if self.asked.is_empty() && next.is_none_or(|at| at > self.now.monotonic) {
+            if self.pending.is_empty() && next.is_none_or(|at| at > self.now.monotonic) {
                 return;
             }
         }
         panic!("it never rests: {:?}", self.data.journal());
     }
 
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         self.now.monotonic = self.now.monotonic + time;
         self.now.wall_ms += time.as_millis() as u64;
         self.settle();
@@ -269,7 +282,7 @@ impl Node {
     }
 
     pub(super) fn interest(&mut self, service: &str) {
-        let have = DatumVersion::NOTHING_KNOWN;
+        let have = DatumVersion::UNKNOWN;
         let data_info_id = id(service);
         self.handle(Event::FromSession {
             session: SESSION,
@@ -277,7 +290,7 @@ impl Node {
         });
     }
 
-    pub(super) fn expel(&mut self, clients: Clients) {
+    pub(super) fn expel(&mut self, clients: ClientSelector) {
         self.handle(Event::Expel(clients));
     }
 
@@ -294,8 +307,8 @@ impl Node {
     }
 
     /// The notices and snapshots since the last call, each as its version and number of entries.
-    pub(super) fn told(&mut self) -> Vec<(DatumVersion, usize)> {
-        let told = self.said.drain(..).filter_map(|said| match said {
+    pub(super) fn take_pushed(&mut self) -> Vec<(DatumVersion, usize)> {
+        let pushed = self.sent.drain(..).filter_map(|message| match message {
             ToSession::Notice { to, changes, .. } => Some((to, changes.len())),
             ToSession::Snapshot {
                 version,
@@ -304,7 +317,7 @@ impl Node {
             } => Some((version, publishers.len())),
             ToSession::Done { .. } | ToSession::Unchanged { .. } => None,
         });
-        told.collect()
+        pushed.collect()
     }
 
     pub(super) fn version(&self, service: &str) -> DatumVersion {
@@ -324,33 +337,33 @@ pub(super) fn now() -> Now {
     }
 }
 
-pub(super) fn replay(disk: &Disk) -> (Former, Replayed) {
+pub(super) fn replay(disk: &ShardTestDisk) -> (ExistingLog, Replayed) {
     let mut replay = Replay::new(Seed(1));
     let mut names = Interner::new(Seed(1));
-    let there = disk.kernel.keys().filter_map(|file| match *file {
-        File::Segment(segment) => Some(segment),
-        File::Manifest | File::Gap => None,
+    let there = disk.page_cache.keys().filter_map(|file| match *file {
+        JournalFile::Segment(segment) => Some(segment),
+        JournalFile::Manifest | JournalFile::Gap => None,
     });
-    let manifest = disk.kernel.get(&File::Manifest);
+    let manifest = disk.page_cache.get(&JournalFile::Manifest);
     let is_lost = manifest.is_none() && there.clone().next().is_some();
     let manifest = match manifest {
         Some(bytes) => Manifest::decode(bytes).expect("replaced as a whole"),
-        None => Manifest::made_up(there.collect(), None, 77),
+        None => Manifest::reconstruct(there.collect(), None, 77),
     };
     let mut boot_id = None;
     let mut segments = Vec::new();
     for &segment in &manifest.segments {
-        let Some(bytes) = disk.kernel.get(&File::Segment(segment)) else {
+        let Some(bytes) = disk.page_cache.get(&JournalFile::Segment(segment)) else {
             segments.push((segment, 0));
             continue;
         };
-        let mut scanner = Scanner::new(Expected {
+        let mut scanner = Scanner::new(ExpectedSegment {
             segment,
             salt: (!is_lost).then(|| manifest.salt(segment)),
-            ..Expected::default()
+            ..ExpectedSegment::default()
         });
         let scanned = scanner.scan(bytes, |scanned| match scanned {
-            Scanned::Record { record, .. } => replay.take(&record, &mut names, |_| true),
+            Scanned::Record { record, .. } => replay.add(&record, &mut names, |_| true),
             other => panic!("nothing is damaged here: {other:?}"),
         });
         scanned.expect("a segment of this build");
@@ -360,39 +373,39 @@ pub(super) fn replay(disk: &Disk) -> (Former, Replayed) {
         segments.push((segment, bytes.len() as u64));
     }
     let replayed = replay.finish();
-    let former = Former {
+    let existing = ExistingLog {
         segments,
         records: replayed.records,
         next_segment: manifest.next_segment,
         boot_id,
         key: manifest.key,
         needs_snapshot: is_lost,
-        has_gap: is_lost || disk.kernel.contains_key(&File::Gap),
+        has_gap: is_lost || disk.page_cache.contains_key(&JournalFile::Gap),
     };
-    (former, replayed)
+    (existing, replayed)
 }
 
 #[test]
 fn an_answer_never_waits_for_the_journal_and_a_push_does() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.interest("s");
     node.settle();
-    node.told();
+    node.take_pushed();
 
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
 
-    assert!(matches!(node.said[..], [ToSession::Done { .. }]));
+    assert!(matches!(node.sent[..], [ToSession::Done { .. }]));
     node.work();
-    assert_eq!(node.told().len(), 1);
+    assert_eq!(node.take_pushed().len(), 1);
 }
 
 #[test]
-fn what_changes_while_a_write_is_under_way_goes_with_the_next() {
-    let mut node = Node::new();
+fn changes_during_a_write_go_with_the_next() {
+    let mut node = JournaledShard::new();
     node.interest("s");
     node.settle();
-    node.told();
+    node.take_pushed();
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
 
@@ -402,37 +415,43 @@ fn what_changes_while_a_write_is_under_way_goes_with_the_next() {
     }
     node.work();
     assert_eq!(
-        node.told().iter().map(|told| told.1).collect::<Vec<_>>(),
+        node.take_pushed()
+            .iter()
+            .map(|pushed| pushed.1)
+            .collect::<Vec<_>>(),
         [1]
     );
     node.settle();
 
     assert_eq!(
-        node.told().iter().map(|told| told.1).collect::<Vec<_>>(),
+        node.take_pushed()
+            .iter()
+            .map(|pushed| pushed.1)
+            .collect::<Vec<_>>(),
         [3]
     );
 }
 
 #[test]
-fn who_asks_for_what_is_not_written_is_answered_when_it_is() {
-    let mut node = Node::new();
+fn an_interest_in_an_unwritten_version_is_answered_after_the_write() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
 
     node.interest("s");
     node.turn();
-    assert!(node.told().is_empty());
+    assert!(node.take_pushed().is_empty());
     node.settle();
 
-    assert_eq!(node.told(), [(node.version("s"), 1)]);
+    assert_eq!(node.take_pushed(), [(node.version("s"), 1)]);
 }
 
 #[test]
 fn a_disk_that_is_slow_is_not_waited_for() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.interest("s");
     node.settle();
-    node.told();
+    node.take_pushed();
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
     assert_eq!(
@@ -443,42 +462,48 @@ fn a_disk_that_is_slow_is_not_waited_for() {
     node.now.monotonic = node.now.monotonic + limits::JOURNAL_WRITE_MAX;
     node.turn();
 
-    assert_eq!(node.told().len(), 1);
-    assert!(node.data.journal().trouble().is_some());
+    assert_eq!(node.take_pushed().len(), 1);
+    assert!(node.data.journal().degraded_reason().is_some());
     assert_eq!(node.data.journal().failure(), None, "all of it counts");
     node.put("s", publisher("b", 1, 1, "two"));
     node.turn();
-    assert_eq!(node.told().len(), 1, "nor is what follows");
+    assert_eq!(node.take_pushed().len(), 1, "nor is what follows");
     node.settle();
-    node.pass(limits::JOURNAL_CALM);
-    assert_eq!(node.data.journal().trouble(), None);
+    node.advance(limits::JOURNAL_RECOVERY_PERIOD);
+    assert_eq!(node.data.journal().degraded_reason(), None);
     assert!(matches!(
         node.reports[..],
-        [Report::JournalDegraded(_), Report::JournalRecovered]
+        [DataReport::JournalDegraded(_), DataReport::JournalRecovered]
     ));
 }
 
 #[test]
 fn a_disk_that_is_full_stops_nothing_and_when_it_has_room_all_is_there_again() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.interest("s");
     node.put("s", publisher("a", 1, 1, "one"));
     node.settle();
-    node.told();
+    node.take_pushed();
     node.disk.is_full = true;
     for number in 0..10 {
         node.put("s", publisher(&format!("p{number}"), 1, 1, "here"));
         node.settle();
     }
-    assert_eq!(node.told().iter().map(|told| told.1).sum::<usize>(), 10);
     assert_eq!(
-        node.data.journal().trouble().as_deref(),
+        node.take_pushed()
+            .iter()
+            .map(|pushed| pushed.1)
+            .sum::<usize>(),
+        10
+    );
+    assert_eq!(
+        node.data.journal().degraded_reason().as_deref(),
         Some("no space left")
     );
-    node.pass(Duration::from_secs(100));
+    node.advance(Duration::from_secs(100));
     // If killed at this point, the node keeps at least what it had before the failure.
-    let early = Node::start(
-        Disk {
+    let early = JournaledShard::start(
+        ShardTestDisk {
             is_full: false,
             ..node.disk.clone()
         },
@@ -489,15 +514,15 @@ fn a_disk_that_is_full_stops_nothing_and_when_it_has_room_all_is_there_again() {
     assert_eq!(early.stored("s"), 1);
 
     node.disk.is_full = false;
-    node.pass(limits::JOURNAL_RETRY_MAX);
+    node.advance(limits::JOURNAL_RETRY_MAX);
 
-    assert_eq!(node.data.journal().trouble(), None);
+    assert_eq!(node.data.journal().degraded_reason(), None);
     assert_eq!(node.kill().stored("s"), 11);
 }
 
 #[test]
-fn a_log_is_replaced_by_what_is_left_of_it() {
-    let mut node = Node::new();
+fn a_long_log_is_replaced_by_a_snapshot() {
+    let mut node = JournaledShard::new();
     let text = "x".repeat(200);
     for round in 0..30 {
         for number in 0..1_000 {
@@ -532,14 +557,14 @@ fn a_log_is_replaced_by_what_is_left_of_it() {
         datum
             .publishers()
             .iter()
-            .all(|it| it.order.version == 1 && it.boxes.bytes().ends_with(b"29"))
+            .all(|it| it.precedence.version == 1 && it.boxes.bytes().ends_with(b"29"))
     );
 }
 
 /// A shard whose ten publishers were fsynced once, and have changed so often since that a snapshot
 /// replaces the next fsync.
-fn often_changed() -> Node {
-    let mut node = Node::new();
+fn often_changed() -> JournaledShard {
+    let mut node = JournaledShard::new();
     let text = "x".repeat(20_000);
     for round in 0..=LAST_ROUND {
         for number in 0..10 {
@@ -547,7 +572,7 @@ fn often_changed() -> Node {
             node.put("s", publisher(&format!("p{number}"), 1, round, &text));
         }
         if round == 0 {
-            node.pass(SYNC_INTERVAL);
+            node.advance(SYNC_INTERVAL);
         }
     }
     node.turn();
@@ -559,7 +584,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_ROUND: u32 = 27;
 
 /// The number of publishers that have the text of this round.
-fn of_round(node: &Node, round: u32) -> usize {
+fn of_round(node: &JournaledShard, round: u32) -> usize {
     let text = format!("{round:02}");
     let listed = listed(node).into_iter();
     listed
@@ -568,7 +593,7 @@ fn of_round(node: &Node, round: u32) -> usize {
 }
 
 #[test]
-fn where_publishers_change_often_only_the_last_of_each_gets_to_the_medium() {
+fn only_the_last_state_of_an_often_changed_publisher_is_fsynced() {
     let mut node = often_changed();
     let before = node.disk.synced_bytes;
 
@@ -621,7 +646,7 @@ fn a_snapshot_in_place_of_a_sync_loses_nothing_wherever_it_ends() {
 
 #[test]
 fn changes_during_a_snapshot_win_over_it() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     let text = "x".repeat(2_000);
     for number in 0..1_100 {
         node.put("s", publisher(&format!("p{number:04}"), 1, 1, &text));
@@ -648,16 +673,16 @@ fn changes_during_a_snapshot_win_over_it() {
         node.work();
     }
     node.settle();
-    let shown: Vec<_> = listed(&node);
+    let before_kill: Vec<_> = listed(&node);
 
     let node = node.kill();
 
-    assert!(listed(&node) == shown, "another list than before");
+    assert!(listed(&node) == before_kill, "another list than before");
 }
 
 #[test]
 fn what_is_live_is_counted_exactly_whatever_comes_and_goes() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     let before = node.data.journal().live_bytes();
     for round in 0..50 {
         node.put("s", publisher("a", 1, round, &"x".repeat(round as usize)));
@@ -669,7 +694,7 @@ fn what_is_live_is_counted_exactly_whatever_comes_and_goes() {
     assert_eq!(node.data.journal().live_bytes(), before);
 }
 
-fn listed(node: &Node) -> Vec<(RegisterId, Boxes)> {
+fn listed(node: &JournaledShard) -> Vec<(RegisterId, Boxes)> {
     let datum = node.data.datum(&id("s")).expect("a datum");
     let publishers = datum.publishers().iter();
     publishers
@@ -678,22 +703,22 @@ fn listed(node: &Node) -> Vec<(RegisterId, Boxes)> {
 }
 
 #[test]
-fn what_was_under_way_when_a_disk_failed_is_no_second_failure() {
-    let mut node = Node::new();
+fn an_operation_in_flight_at_a_disk_failure_is_not_a_second_failure() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
-    node.pass(limits::JOURNAL_GATHER_MAX);
+    node.advance(limits::JOURNAL_GATHER_MAX);
     // An fsync and a write are in flight.
     node.now.monotonic = node.now.monotonic + Duration::from_secs(1);
     node.turn();
     node.put("s", publisher("b", 1, 1, "two"));
     node.now.monotonic = node.now.monotonic + limits::JOURNAL_GATHER_MAX;
     node.turn();
-    assert_eq!(node.asked.len(), 2);
+    assert_eq!(node.pending.len(), 2);
     node.disk.is_full = true;
     node.settle();
     node.disk.is_full = false;
 
-    node.pass(limits::JOURNAL_RETRY_MIN);
+    node.advance(limits::JOURNAL_RETRY_MIN);
 
-    assert_eq!(node.data.journal().trouble(), None);
+    assert_eq!(node.data.journal().degraded_reason(), None);
 }

@@ -3,18 +3,18 @@
 
 use std::time::Duration;
 
-use super::{SESSION, Shard, closed, publisher, unregistered};
-use crate::cluster::exchange::{Change, ToSession};
-use crate::limits::PROTECT;
+use super::{SESSION, TestShard, closed, publisher, unregistered};
+use crate::cluster::exchange::{DatumChange, ToSession};
+use crate::limits::LIST_PROTECTION_PERIOD;
 use crate::model::version::DatumVersion;
 
 const MS: Duration = Duration::from_millis(1);
 
 /// A watched list of publishers, each on its own connection.
-fn list_of(publishers: u32) -> Shard {
-    let mut shard = Shard::new();
-    shard.data = shard.data.protecting(PROTECT);
-    shard.interest(SESSION, DatumVersion::NOTHING_KNOWN);
+fn list_of(publishers: u32) -> TestShard {
+    let mut shard = TestShard::new();
+    shard.data = shard.data.with_protection(LIST_PROTECTION_PERIOD);
+    shard.interest(SESSION, DatumVersion::UNKNOWN);
     for slot in 0..publishers {
         shard.put(publisher(&name(slot), 1, slot, "here"));
     }
@@ -26,16 +26,16 @@ fn name(slot: u32) -> String {
     format!("p{slot:03}")
 }
 
-fn close(shard: &mut Shard, slots: std::ops::Range<u32>) {
+fn close(shard: &mut TestShard, slots: std::ops::Range<u32>) {
     for slot in slots {
         shard.remove(&name(slot), closed(1, slot));
     }
 }
 
 /// The number of changes in each notice of this turn.
-fn notices(shard: &mut Shard) -> Vec<usize> {
-    let said = shard.turn();
-    let notices = said.iter().filter_map(|(_, message)| match message {
+fn notices(shard: &mut TestShard) -> Vec<usize> {
+    let sent = shard.turn();
+    let notices = sent.iter().filter_map(|(_, message)| match message {
         ToSession::Notice { changes, .. } => Some(changes.len()),
         _ => None,
     });
@@ -50,9 +50,9 @@ fn of_a_list_that_would_lose_most_the_rest_is_held_and_goes_in_one_change() {
 
     assert_eq!(notices(&mut shard), [50]);
     assert_eq!(shard.stored().len(), 50);
-    shard.pass(PROTECT - MS);
+    shard.advance(LIST_PROTECTION_PERIOD - MS);
     assert!(notices(&mut shard).is_empty());
-    shard.pass(MS);
+    shard.advance(MS);
     assert_eq!(notices(&mut shard), [50]);
     assert!(shard.stored().is_empty());
 }
@@ -67,26 +67,26 @@ fn one_of_three_goes_at_once() {
 }
 
 #[test]
-fn deaths_that_lie_apart_are_no_cut() {
+fn closes_spread_over_time_are_not_held() {
     let mut shard = list_of(10);
 
     for slot in 0..8 {
         close(&mut shard, slot..slot + 1);
         assert_eq!(shard.stored().len(), 9 - slot as usize);
-        shard.pass(PROTECT + MS);
+        shard.advance(LIST_PROTECTION_PERIOD + MS);
         shard.turn();
     }
 }
 
 #[test]
-fn whoever_is_back_was_never_away() {
+fn a_held_publisher_that_returns_causes_no_change() {
     let mut shard = list_of(1);
     let version = shard.version();
 
     close(&mut shard, 0..1);
-    shard.pass(PROTECT / 2);
+    shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.put(publisher(&name(0), 1, 7, "here"));
-    shard.pass(PROTECT);
+    shard.advance(LIST_PROTECTION_PERIOD);
     shard.turn();
 
     assert_eq!(shard.stored(), [name(0)]);
@@ -94,15 +94,15 @@ fn whoever_is_back_was_never_away() {
 }
 
 #[test]
-fn whoever_is_held_and_back_and_leaves_again_is_held_anew() {
+fn a_held_publisher_that_returns_and_leaves_again_gets_a_new_hold() {
     let mut shard = list_of(1);
     close(&mut shard, 0..1);
-    shard.pass(PROTECT / 2);
+    shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.put(publisher(&name(0), 1, 7, "here"));
-    shard.pass(PROTECT / 4);
+    shard.advance(LIST_PROTECTION_PERIOD / 4);
 
     shard.remove(&name(0), closed(1, 7));
-    shard.pass(PROTECT / 2);
+    shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.turn();
     assert_eq!(
         shard.stored(),
@@ -110,13 +110,13 @@ fn whoever_is_held_and_back_and_leaves_again_is_held_anew() {
         "the first interval counts no more"
     );
 
-    shard.pass(PROTECT / 2);
+    shard.advance(LIST_PROTECTION_PERIOD / 2);
     shard.turn();
     assert!(shard.stored().is_empty());
 }
 
 #[test]
-fn a_client_that_takes_itself_back_is_never_held() {
+fn an_unregistration_is_never_held() {
     let mut shard = list_of(2);
 
     shard.remove(&name(0), unregistered(2, 0));
@@ -126,24 +126,24 @@ fn a_client_that_takes_itself_back_is_never_held() {
 }
 
 #[test]
-fn to_be_taken_back_ends_a_hold() {
+fn an_unregistration_ends_a_hold() {
     let mut shard = list_of(1);
     close(&mut shard, 0..1);
     shard.turn();
 
     shard.remove(&name(0), unregistered(2, 7));
 
-    let said = shard.turn();
-    let Some((_, ToSession::Notice { changes, .. })) = said.last() else {
-        panic!("no notice: {said:?}");
+    let sent = shard.turn();
+    let Some((_, ToSession::Notice { changes, .. })) = sent.last() else {
+        panic!("no notice: {sent:?}");
     };
-    assert!(matches!(changes[..], [Change::Removed(_)]));
+    assert!(matches!(changes[..], [DatumChange::Removed(_)]));
 }
 
 #[test]
 fn without_protection_everybody_goes_at_once() {
     let mut shard = list_of(4);
-    shard.data = shard.data.protecting(Duration::ZERO);
+    shard.data = shard.data.with_protection(Duration::ZERO);
 
     close(&mut shard, 0..4);
 

@@ -3,16 +3,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::journal::{BOOT, Disk, Node, now};
+use super::journal::{BOOT, JournaledShard, ShardTestDisk, now};
 use super::{closed, publisher};
 use crate::data::journal::Durability;
-use crate::data::{Event, Report};
+use crate::data::{DataReport, Event};
 use crate::limits;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 
 #[test]
 fn a_killed_node_serves_the_same_lists_under_the_same_versions() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     for register_id in ["a", "b", "c"] {
         node.put("s", publisher(register_id, 1, 1, "here"));
     }
@@ -27,34 +27,34 @@ fn a_killed_node_serves_the_same_lists_under_the_same_versions() {
     node.interest("t");
     node.settle();
 
-    assert_eq!(node.told(), [(versions[0], 2), (versions[1], 0)]);
-    assert_eq!(node.data.awaiting(), 2);
+    assert_eq!(node.take_pushed(), [(versions[0], 2), (versions[1], 0)]);
+    assert_eq!(node.data.awaited_count(), 2);
 }
 
 #[test]
-fn whoever_comes_back_unchanged_causes_nothing_and_changed_one_push() {
-    let mut node = Node::new();
+fn a_returning_publisher_causes_a_push_only_if_it_changed() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
     node.put("s", publisher("b", 1, 1, "two"));
     node.settle();
     let mut node = node.kill();
     node.interest("s");
     node.settle();
-    node.told();
+    node.take_pushed();
 
     node.put("s", publisher("a", 2, 1, "one"));
     node.settle();
-    assert!(node.told().is_empty());
+    assert!(node.take_pushed().is_empty());
     node.put("s", publisher("b", 2, 2, "changed"));
     node.settle();
 
-    assert_eq!(node.told().len(), 1);
-    assert_eq!(node.data.awaiting(), 0);
+    assert_eq!(node.take_pushed().len(), 1);
+    assert_eq!(node.data.awaited_count(), 0);
 }
 
 #[test]
-fn who_does_not_come_back_is_gone_after_the_grace_in_one_notice() {
-    let mut node = Node::new();
+fn missing_publishers_are_removed_after_the_grace_in_one_notice() {
+    let mut node = JournaledShard::new();
     for number in 0..10 {
         node.put("s", publisher(&format!("p{number}"), 1, 1, "here"));
     }
@@ -63,18 +63,21 @@ fn who_does_not_come_back_is_gone_after_the_grace_in_one_notice() {
     node.interest("s");
     node.put("s", publisher("p3", 2, 1, "here"));
     node.settle();
-    node.told();
+    node.take_pushed();
 
-    node.pass(limits::RETURN_GRACE - Duration::from_millis(1));
-    assert!(node.told().is_empty());
-    node.pass(Duration::from_millis(1));
+    node.advance(limits::RESTART_GRACE - Duration::from_millis(1));
+    assert!(node.take_pushed().is_empty());
+    node.advance(Duration::from_millis(1));
 
     assert_eq!(
-        node.told().iter().map(|told| told.1).collect::<Vec<_>>(),
+        node.take_pushed()
+            .iter()
+            .map(|pushed| pushed.1)
+            .collect::<Vec<_>>(),
         [9]
     );
     assert_eq!(node.stored("s"), 1);
-    let over = Report::ReturnOver {
+    let over = DataReport::RestartGraceEnded {
         removed: 9,
         awaited: 10,
     };
@@ -83,33 +86,33 @@ fn who_does_not_come_back_is_gone_after_the_grace_in_one_notice() {
 
 #[test]
 fn a_grace_begins_when_clients_can_come_back() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "here"));
     node.settle();
 
-    node.pass(limits::JOURNAL_GATHER_MAX);
+    node.advance(limits::JOURNAL_GATHER_MAX);
     let durability = Durability::Interval(Duration::from_secs(1));
-    let mut node = Node::prepare(node.disk, node.now, BOOT, durability);
-    node.pass(2 * limits::RETURN_GRACE);
+    let mut node = JournaledShard::prepare(node.disk, node.now, BOOT, durability);
+    node.advance(2 * limits::RESTART_GRACE);
     node.data.serve(node.now.monotonic);
 
-    node.pass(limits::RETURN_GRACE - Duration::from_millis(1));
-    assert_eq!(node.data.awaiting(), 1);
-    node.pass(Duration::from_millis(1));
-    assert_eq!(node.data.awaiting(), 0);
+    node.advance(limits::RESTART_GRACE - Duration::from_millis(1));
+    assert_eq!(node.data.awaited_count(), 1);
+    node.advance(Duration::from_millis(1));
+    assert_eq!(node.data.awaited_count(), 0);
 }
 
 #[test]
-fn who_is_missing_stays_while_operators_hold_the_graces() {
-    let mut node = Node::new();
+fn missing_publishers_stay_while_graces_are_paused() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "here"));
     node.settle();
     let mut node = node.kill();
 
-    node.handle(Event::HoldGraces(true));
-    node.pass(2 * limits::RETURN_GRACE);
+    node.handle(Event::PauseGraces(true));
+    node.advance(2 * limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 1);
-    node.handle(Event::HoldGraces(false));
+    node.handle(Event::PauseGraces(false));
     node.settle();
 
     assert_eq!(node.stored("s"), 0);
@@ -117,30 +120,30 @@ fn who_is_missing_stays_while_operators_hold_the_graces() {
 
 #[test]
 fn the_grace_is_extended_while_most_of_many_are_missing_and_ends_at_last() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     for number in 0..20 {
         node.put("s", publisher(&format!("p{number}"), 1, 1, "here"));
     }
     node.settle();
     let mut node = node.kill();
 
-    node.pass(limits::RETURN_GRACE);
+    node.advance(limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 20);
-    let extended = Report::ReturnExtended {
+    let extended = DataReport::RestartGraceExtended {
         missing: 20,
         awaited: 20,
     };
     assert_eq!(node.reports, [extended]);
-    node.pass(limits::RETURN_GRACE_MAX - 2 * limits::RETURN_GRACE);
+    node.advance(limits::RESTART_GRACE_MAX - 2 * limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), 20);
-    node.pass(limits::RETURN_GRACE);
+    node.advance(limits::RESTART_GRACE);
 
     assert_eq!(node.stored("s"), 0);
 }
 
 #[test]
 fn versions_grow_over_a_kill_and_a_power_cut_though_the_clock_goes_back_an_hour() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
     node.settle();
     for power in [false, true] {
@@ -158,67 +161,67 @@ fn versions_grow_over_a_kill_and_a_power_cut_though_the_clock_goes_back_an_hour(
 }
 
 #[test]
-fn after_a_long_rest_versions_stay_below_what_is_reserved() {
-    let mut node = Node::new();
-    node.pass(Duration::from_secs(3_600));
+fn after_a_long_idle_time_versions_stay_below_the_limit() {
+    let mut node = JournaledShard::new();
+    node.advance(Duration::from_secs(3_600));
 
     node.put("s", publisher("a", 1, 1, "one"));
     node.turn();
-    let given = node.version("s");
+    let issued = node.version("s");
     let node = node.cut_power();
 
-    assert!(node.data.state.versions.highest() > given);
+    assert!(node.data.state.versions.highest() > issued);
 }
 
 #[test]
 fn after_a_power_cut_a_list_is_withheld_until_it_is_whole() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     for register_id in ["a", "b"] {
         node.put("s", publisher(register_id, 1, 1, register_id));
     }
     node.settle();
-    node.pass(Duration::from_secs(2));
+    node.advance(Duration::from_secs(2));
     // This is visible, and then lost with the power.
     node.put("s", publisher("c", 1, 1, "c"));
     node.turn();
     node.work();
-    let shown = node.version("s");
+    let pushed_version = node.version("s");
 
     let mut node = node.cut_power();
     node.interest("s");
     node.put("s", publisher("c", 2, 1, "c"));
     node.put("s", publisher("a", 2, 1, "a"));
     node.settle();
-    assert!(node.told().is_empty());
+    assert!(node.take_pushed().is_empty());
     node.put("s", publisher("b", 2, 1, "b"));
     node.settle();
 
-    let told = node.told();
-    assert_eq!(told[0].1, 3);
-    assert!(told[0].0 > shown);
+    let pushed = node.take_pushed();
+    assert_eq!(pushed[0].1, 3);
+    assert!(pushed[0].0 > pushed_version);
 }
 
 #[test]
 fn after_a_power_cut_a_list_is_withheld_for_ten_seconds_at_most() {
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "here"));
-    node.pass(Duration::from_secs(2));
+    node.advance(Duration::from_secs(2));
     let mut node = node.cut_power();
     node.interest("s");
     node.settle();
-    assert!(node.told().is_empty());
+    assert!(node.take_pushed().is_empty());
 
-    node.pass(limits::WITHHELD_AFTER_POWER_LOSS);
+    node.advance(limits::WITHHELD_AFTER_POWER_LOSS);
 
-    assert_eq!(node.told().first().map(|told| told.1), Some(1));
+    assert_eq!(node.take_pushed().first().map(|pushed| pushed.1), Some(1));
 }
 
 #[test]
-fn where_pushes_wait_for_the_medium_nothing_shown_is_lost_with_the_power() {
-    let mut node = Node::start(Disk::default(), now(), BOOT, Durability::Always);
+fn if_pushes_wait_for_fsync_a_power_cut_loses_nothing_pushed() {
+    let mut node = JournaledShard::start(ShardTestDisk::default(), now(), BOOT, Durability::Always);
     node.interest("s");
     node.put("s", publisher("a", 1, 1, "one"));
-    while node.told().iter().all(|told| told.1 == 0) {
+    while node.take_pushed().iter().all(|pushed| pushed.1 == 0) {
         node.turn();
         node.work();
     }
@@ -227,8 +230,8 @@ fn where_pushes_wait_for_the_medium_nothing_shown_is_lost_with_the_power() {
 }
 
 #[test]
-fn who_comes_back_under_another_id_takes_the_place_of_its_former_life() {
-    let mut node = Node::new();
+fn a_client_that_returns_under_another_id_replaces_its_predecessor() {
+    let mut node = JournaledShard::new();
     for register_id in ["a", "b"] {
         node.put("s", publisher(register_id, 1, 1, register_id));
     }
@@ -236,23 +239,26 @@ fn who_comes_back_under_another_id_takes_the_place_of_its_former_life() {
     let mut node = node.kill();
     node.interest("s");
     node.settle();
-    node.told();
+    node.take_pushed();
 
-    let mut anew = publisher("c", 1, 1, "a");
-    anew.address = SocketAddr::from(([10, 0, 0, 1], 5000)).into();
-    node.put("s", anew);
+    let mut restarted = publisher("c", 1, 1, "a");
+    restarted.address = SocketAddr::from(([10, 0, 0, 1], 5000)).into();
+    node.put("s", restarted);
     node.settle();
 
     assert_eq!(
-        node.told().iter().map(|told| told.1).collect::<Vec<_>>(),
+        node.take_pushed()
+            .iter()
+            .map(|pushed| pushed.1)
+            .collect::<Vec<_>>(),
         [2]
     );
-    assert_eq!((node.stored("s"), node.data.awaiting()), (2, 1));
+    assert_eq!((node.stored("s"), node.data.awaited_count()), (2, 1));
 }
 
 #[test]
-fn who_is_new_or_elsewhere_is_nobodys_next_life() {
-    let mut node = Node::new();
+fn a_publisher_with_other_data_or_another_address_has_no_predecessor() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "same"));
     node.put("s", publisher("b", 1, 1, "same"));
     node.settle();
@@ -262,16 +268,16 @@ fn who_is_new_or_elsewhere_is_nobodys_next_life() {
     elsewhere.address = SocketAddr::from(([10, 0, 0, 2], 4000)).into();
     node.put("s", elsewhere);
     node.put("s", publisher("d", 1, 1, "other"));
-    assert_eq!((node.stored("s"), node.data.awaiting()), (4, 2));
+    assert_eq!((node.stored("s"), node.data.awaited_count()), (4, 2));
     node.put("s", publisher("e", 1, 1, "same"));
     node.put("s", publisher("b", 1, 1, "same"));
 
-    assert_eq!((node.stored("s"), node.data.awaiting()), (4, 0));
+    assert_eq!((node.stored("s"), node.data.awaited_count()), (4, 0));
 }
 
 #[test]
-fn who_is_taken_off_is_not_awaited_any_more() {
-    let mut node = Node::new();
+fn a_client_taken_offline_is_not_awaited() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
     let mut elsewhere = publisher("b", 1, 1, "two");
     elsewhere.address = SocketAddr::from(([10, 0, 0, 2], 4000)).into();
@@ -279,14 +285,14 @@ fn who_is_taken_off_is_not_awaited_any_more() {
     node.settle();
     let mut node = node.kill();
 
-    node.expel(Clients::at([[10, 0, 0, 2].into()]));
+    node.expel(ClientSelector::by_addresses([[10, 0, 0, 2].into()]));
 
-    assert_eq!((node.stored("s"), node.data.awaiting()), (1, 1));
+    assert_eq!((node.stored("s"), node.data.awaited_count()), (1, 1));
 }
 
 #[test]
-fn of_an_application_that_is_taken_off_nobody_is_awaited_any_more() {
-    let mut node = Node::new();
+fn an_application_taken_offline_is_not_awaited() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
     for (register_id, service) in [("b", "s"), ("c", "t")] {
         let mut other = publisher(register_id, 1, 1, "two");
@@ -297,10 +303,13 @@ fn of_an_application_that_is_taken_off_nobody_is_awaited_any_more() {
     let mut node = node.kill();
     let address = publisher("a", 1, 1, "one").address.ip();
 
-    node.expel(Clients::of_apps([([10, 0, 0, 99].into(), "other".into())]));
-    assert_eq!(node.data.awaiting(), 3);
-    node.expel(Clients::of_apps([(address, "other".into())]));
+    node.expel(ClientSelector::by_apps([(
+        [10, 0, 0, 99].into(),
+        "other".into(),
+    )]));
+    assert_eq!(node.data.awaited_count(), 3);
+    node.expel(ClientSelector::by_apps([(address, "other".into())]));
 
     assert_eq!((node.stored("s"), node.stored("t")), (1, 0));
-    assert_eq!(node.data.awaiting(), 1);
+    assert_eq!(node.data.awaited_count(), 1);
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::journal::{BOOT, Node};
+use super::journal::{BOOT, JournaledShard};
 use super::*;
-use crate::data::Report;
-use crate::data::journal::{Durability, File};
+use crate::data::DataReport;
+use crate::data::journal::{Durability, JournalFile};
 
 /// The largest publisher that fits in a frame.
 fn large(register_id: &str) -> Publisher {
@@ -18,8 +18,8 @@ fn large(register_id: &str) -> Publisher {
 }
 
 #[test]
-fn many_large_publishers_in_one_turn_are_no_trouble_of_the_disk() {
-    let mut node = Node::new();
+fn many_large_publishers_in_one_turn_are_not_a_disk_failure() {
+    let mut node = JournaledShard::new();
     for number in 0..5 {
         node.put("s", large(&format!("p{number}")));
     }
@@ -32,18 +32,18 @@ fn many_large_publishers_in_one_turn_are_no_trouble_of_the_disk() {
     node.settle();
 
     assert!(
-        !matches!(node.reports[..], [Report::JournalDegraded(_), ..]),
+        !matches!(node.reports[..], [DataReport::JournalDegraded(_), ..]),
         "{:?}",
-        node.data.journal().trouble()
+        node.data.journal().degraded_reason()
     );
     assert_eq!(node.kill().stored("s"), 10);
 }
 
 #[test]
-fn what_waits_behind_a_write_that_does_not_end_is_dropped() {
-    let mut node = Node::new();
+fn records_pending_behind_a_stalled_write_are_dropped() {
+    let mut node = JournaledShard::new();
     node.put("s", publisher("first", 1, 1, "one"));
-    node.pass(Duration::ZERO);
+    node.advance(Duration::ZERO);
     node.now.monotonic = node.now.monotonic + limits::JOURNAL_GATHER_MAX;
     node.turn();
     for number in 0..5 {
@@ -60,7 +60,7 @@ fn what_waits_behind_a_write_that_does_not_end_is_dropped() {
         "{failure:?}"
     );
     assert_eq!(node.data.journal().pending_bytes(), 0);
-    node.pass(limits::JOURNAL_RETRY_MIN);
+    node.advance(limits::JOURNAL_RETRY_MIN);
     assert_eq!(node.data.journal().failure(), None);
     assert_eq!(node.kill().stored("s"), 6);
 }
@@ -71,7 +71,7 @@ fn what_is_live_is_counted_where_only_the_application_changes() {
         app: app.into(),
         ..publisher("a", version, 1, "text")
     };
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     node.put("s", of("a", 1));
     node.settle();
 
@@ -84,8 +84,8 @@ fn what_is_live_is_counted_where_only_the_application_changes() {
 }
 
 /// A node that has pushed a change which its full disk could not write.
-fn on_a_full_disk(is_strict: bool) -> Node {
-    let mut node = Node::new();
+fn on_a_full_disk(is_strict: bool) -> JournaledShard {
+    let mut node = JournaledShard::new();
     node.interest("s");
     node.put("s", publisher("a", 1, 1, "before"));
     node.settle();
@@ -93,56 +93,59 @@ fn on_a_full_disk(is_strict: bool) -> Node {
     node.disk.is_strict = is_strict;
     node.put("s", publisher("a", 2, 1, "after"));
     node.settle();
-    node.told();
+    node.take_pushed();
     node
 }
 
 /// Restarts the process on the same disk, which has space again.
-fn started_again(node: &Node) -> Node {
+fn started_again(node: &JournaledShard) -> JournaledShard {
     let mut disk = node.disk.clone();
     disk.is_full = false;
     let durability = Durability::Interval(Duration::from_secs(1));
-    Node::start(disk, node.now, BOOT, durability)
+    JournaledShard::start(disk, node.now, BOOT, durability)
 }
 
 #[test]
-fn a_kill_while_the_disk_fails_is_followed_by_the_caution_of_a_loss_of_power() {
+fn a_kill_during_a_disk_failure_is_recovered_like_a_power_loss() {
     for is_strict in [false, true] {
         let node = on_a_full_disk(is_strict);
-        let shown = node.version("s");
+        let pushed_version = node.version("s");
 
         let mut again = started_again(&node);
 
         // The replayed list is outdated, so it is withheld.
         again.interest("s");
         again.settle();
-        assert_eq!(again.told(), [], "strict: {is_strict}");
+        assert_eq!(again.take_pushed(), [], "strict: {is_strict}");
         again.put("s", publisher("a", 2, 2, "after"));
         again.settle();
-        let told = again.told();
-        let Some(&(version, 1)) = told.first() else {
-            panic!("its publisher is back: {told:?}")
+        let pushed = again.take_pushed();
+        let Some(&(version, 1)) = pushed.first() else {
+            panic!("its publisher is back: {pushed:?}")
         };
-        assert!(version > shown, "{version:?} after {shown:?}");
+        assert!(
+            version > pushed_version,
+            "{version:?} after {pushed_version:?}"
+        );
     }
 }
 
 #[test]
-fn the_mark_of_a_gap_goes_once_there_is_none() {
+fn the_gap_marker_is_removed_once_the_gap_is_closed() {
     let mut node = on_a_full_disk(false);
-    assert!(node.disk.kernel.contains_key(&File::Gap));
+    assert!(node.disk.page_cache.contains_key(&JournalFile::Gap));
 
     node.disk.is_full = false;
-    node.pass(limits::JOURNAL_RETRY_MAX);
+    node.advance(limits::JOURNAL_RETRY_MAX);
 
-    assert!(!node.disk.kernel.contains_key(&File::Gap));
+    assert!(!node.disk.page_cache.contains_key(&JournalFile::Gap));
     let again = started_again(&node);
     assert!(again.data.journal().is_complete());
     assert_eq!(again.stored("s"), 1);
 }
 
 #[test]
-fn the_mark_of_a_gap_stays_until_the_next_life_has_made_up_for_it() {
+fn the_gap_marker_stays_until_the_next_incarnation_has_recovered() {
     let again = started_again(&on_a_full_disk(false));
     assert!(!again.data.journal().is_complete());
     // The process is killed before all publishers are back.
@@ -150,17 +153,17 @@ fn the_mark_of_a_gap_stays_until_the_next_life_has_made_up_for_it() {
     assert!(!third.data.journal().is_complete());
 
     third.put("s", publisher("a", 2, 2, "after"));
-    third.pass(limits::WITHHELD_AFTER_POWER_LOSS);
-    third.pass(Duration::from_secs(2));
+    third.advance(limits::WITHHELD_AFTER_POWER_LOSS);
+    third.advance(Duration::from_secs(2));
 
-    assert!(!third.disk.kernel.contains_key(&File::Gap));
+    assert!(!third.disk.page_cache.contains_key(&JournalFile::Gap));
     assert!(started_again(&third).data.journal().is_complete());
 }
 
 #[test]
-fn a_disk_that_the_log_itself_fills_has_room_for_what_is_left_of_it() {
+fn a_log_that_fills_the_disk_is_discarded_for_a_snapshot() {
     let text = "x".repeat(2_000);
-    let mut node = Node::new();
+    let mut node = JournaledShard::new();
     // The log may grow to 640 KiB beyond twice the live data.
     node.disk.capacity = 500 << 10;
 
@@ -171,12 +174,12 @@ fn a_disk_that_the_log_itself_fills_has_room_for_what_is_left_of_it() {
             node.turn();
             node.work();
         }
-        node.pass(limits::JOURNAL_RETRY_MIN);
-        node.pass(limits::JOURNAL_RETRY_MIN);
-        assert_eq!(node.data.journal().trouble(), None, "round {round}");
+        node.advance(limits::JOURNAL_RETRY_MIN);
+        node.advance(limits::JOURNAL_RETRY_MIN);
+        assert_eq!(node.data.journal().degraded_reason(), None, "round {round}");
     }
 
-    let degraded = |report: &&Report| matches!(report, Report::JournalDegraded(_));
+    let degraded = |report: &&DataReport| matches!(report, DataReport::JournalDegraded(_));
     assert!(node.reports.iter().filter(degraded).count() > 0);
     let again = started_again(&node);
     assert!(again.data.journal().is_complete());

@@ -84,8 +84,8 @@ impl<'a> Class<'a> {
     pub fn fields(&self) -> impl Iterator<Item = Text<'a>> + use<'a> {
         let mut rest = self.fields;
         (0..self.field_count).map_while(move |_| {
-            let (name, behind) = Text::split_first(rest)?;
-            rest = behind;
+            let (name, remainder) = Text::split_first(rest)?;
+            rest = remainder;
             Some(name)
         })
     }

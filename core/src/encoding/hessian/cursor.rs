@@ -7,7 +7,7 @@ pub(super) type Result<T, E = HessianError> = std::result::Result<T, E>;
 
 /// A read position in a body.
 #[derive(Clone, Debug)]
-pub(super) struct Cursor<'a> {
+pub(super) struct HessianCursor<'a> {
     bytes: &'a [u8],
     /// The offset of the next byte. It never exceeds the length.
     pub(super) at: usize,
@@ -24,7 +24,7 @@ pub(super) enum Scalar {
     Date(i64),
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> HessianCursor<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }

@@ -4,7 +4,7 @@
 //! the reference table when they start, and class definitions may precede any value. Both also
 //! apply while skipping.
 
-use super::cursor::{Cursor, Result, Scalar};
+use super::cursor::{HessianCursor, Result, Scalar};
 use super::spill::Spill;
 use super::{Class, Definition, HessianError, Text};
 use crate::limits::{HESSIAN_DEPTH_MAX, HESSIAN_REPEATED_BYTES_MAX, HESSIAN_VALUES_MAX};
@@ -12,7 +12,7 @@ use crate::limits::{HESSIAN_DEPTH_MAX, HESSIAN_REPEATED_BYTES_MAX, HESSIAN_VALUE
 /// Reads one Hessian body from its beginning.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
-    pub(super) cursor: Cursor<'a>,
+    pub(super) cursor: HessianCursor<'a>,
     pub(super) expected: &'static [Definition],
     values_left: usize,
     repeated_bytes_left: usize,
@@ -50,7 +50,7 @@ impl<'a> Reader<'a> {
     /// Creates a reader for a body that probably has these class definitions.
     pub fn expecting(bytes: &'a [u8], expected: &'static [Definition]) -> Self {
         Self {
-            cursor: Cursor::new(bytes),
+            cursor: HessianCursor::new(bytes),
             expected,
             values_left: HESSIAN_VALUES_MAX,
             repeated_bytes_left: HESSIAN_REPEATED_BYTES_MAX,
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_where() {
+    fn errors_include_the_offset() {
         let error = Reader::new(b"Vn\x02\x91E").skip().unwrap_err();
 
         assert_eq!(error, HessianError::UnknownTag { at: 4, tag: b'E' });

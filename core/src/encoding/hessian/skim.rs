@@ -4,7 +4,7 @@
 //! It has no tables and no errors. Anything unusual or invalid yields `None`, and is left to the
 //! [`Reader`](super::Reader).
 
-use super::cursor::{Cursor, Scalar};
+use super::cursor::{HessianCursor, Scalar};
 
 /// The unread part of a body.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct Skim<'a>(pub(crate) &'a [u8]);
 impl<'a> Skim<'a> {
     /// Consumes exactly these bytes.
     #[inline]
-    pub(crate) fn pass<const N: usize>(&mut self, expected: &[u8; N]) -> Option<()> {
+    pub(crate) fn consume<const N: usize>(&mut self, expected: &[u8; N]) -> Option<()> {
         let (first, rest) = self.0.split_first_chunk()?;
         (first == expected).then(|| self.0 = rest)
     }
@@ -22,8 +22,8 @@ impl<'a> Skim<'a> {
     /// than 128 characters. Their headers are also ASCII, so everything is validated at once.
     #[inline]
     pub(crate) fn names<const N: usize>(&mut self) -> Option<[&'a str; N]> {
-        let (mut places, mut end) = ([(0, 0); N], 0);
-        for place in &mut places {
+        let (mut spans, mut end) = ([(0, 0); N], 0);
+        for span in &mut spans {
             let (head, len) = match *self.0.get(end..)? {
                 [b'N', ..] => (1, 0),
                 [len @ 0..=0x1f, ..] => (1, len),
@@ -32,13 +32,13 @@ impl<'a> Skim<'a> {
             };
             let start = end + head;
             end = start + usize::from(len);
-            *place = (start, end);
+            *span = (start, end);
         }
         let (all, rest) = self.0.split_at_checked(end)?;
         let all = str::from_utf8(all).ok().filter(|_| is_ascii(all))?;
         self.0 = rest;
         let mut names = [""; N];
-        for (name, (start, end)) in names.iter_mut().zip(places) {
+        for (name, (start, end)) in names.iter_mut().zip(spans) {
             *name = all.get(start..end)?;
         }
         Some(names)
@@ -48,7 +48,7 @@ impl<'a> Skim<'a> {
     #[inline]
     pub(crate) fn long(&mut self) -> Option<i64> {
         let (&tag, rest) = self.0.split_first()?;
-        let mut cursor = Cursor::new(rest);
+        let mut cursor = HessianCursor::new(rest);
         let Ok(Some(Scalar::Long(value))) = cursor.scalar_after(tag) else {
             return None;
         };
@@ -59,7 +59,7 @@ impl<'a> Skim<'a> {
     /// Reads the header of an untyped list with fewer than 256 items.
     #[inline]
     pub(crate) fn list(&mut self) -> Option<u8> {
-        self.pass(b"Vn")?;
+        self.consume(b"Vn")?;
         let (&len, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(len)
@@ -67,7 +67,7 @@ impl<'a> Skim<'a> {
 
     /// Skips a single-chunk ASCII string.
     #[inline]
-    pub(crate) fn pass_text(&mut self) -> Option<()> {
+    pub(crate) fn skip_text(&mut self) -> Option<()> {
         let (text, rest) = match *self.0 {
             [len @ 0..=0x1f, ref rest @ ..] => rest.split_at_checked(len.into()),
             [b'S', high, low, ref rest @ ..] => {
@@ -97,13 +97,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_beyond_ascii_is_found_in_every_place() {
+    fn a_non_ascii_byte_is_found_at_every_offset() {
         for len in 0..70 {
             assert!(is_ascii(&vec![0x7f; len]));
-            for place in 0..len {
+            for index in 0..len {
                 let mut bytes = vec![0; len];
-                bytes[place] = 0x80;
-                assert!(!is_ascii(&bytes), "{place} of {len}");
+                bytes[index] = 0x80;
+                assert!(!is_ascii(&bytes), "{index} of {len}");
             }
         }
     }

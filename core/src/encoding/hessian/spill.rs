@@ -24,7 +24,7 @@ impl<T: Copy, const N: usize> Spill<T, N> {
 
     pub(super) fn push(&mut self, entry: T) {
         match self.first.get_mut(self.len) {
-            Some(place) => *place = Some(entry),
+            Some(inline) => *inline = Some(entry),
             None => self.rest.push(entry),
         }
         self.len += 1;

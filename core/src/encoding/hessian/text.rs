@@ -44,7 +44,7 @@ impl<'a> Text<'a> {
             }
         }
         let head = if bytes[0] <= 0x1f { 1 } else { 3 };
-        let (raw, behind) = bytes.split_at(bytes.len() - rest.len());
+        let (raw, remainder) = bytes.split_at(bytes.len() - rest.len());
         Some((
             Self {
                 raw,
@@ -52,21 +52,21 @@ impl<'a> Text<'a> {
                 head,
                 chunks,
             },
-            behind,
+            remainder,
         ))
     }
 
     /// The fast path for nearly all names: up to 31 ASCII characters.
     fn split_first_short(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let units = usize::from(*bytes.first().filter(|&&head| head <= 0x1f)?);
-        let (raw, behind) = bytes.split_at_checked(1 + units)?;
+        let (raw, remainder) = bytes.split_at_checked(1 + units)?;
         let text = Self {
             raw,
             units,
             head: 1,
             chunks: 1,
         };
-        raw.is_ascii().then_some((text, behind))
+        raw.is_ascii().then_some((text, remainder))
     }
 
     /// Returns the bytes as received, including the tag and chunk headers. They can be copied into

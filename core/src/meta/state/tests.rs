@@ -6,7 +6,7 @@ fn id(name: &str) -> DataInfoId {
     DataInfoId::new(name, "", "")
 }
 
-fn put(state: &mut MetaState, version: i64, value: &str) -> Result<Applied, Refusal> {
+fn put(state: &mut MetaState, version: i64, value: &str) -> Result<AppliedCommand, MetaRefusal> {
     let command = MetaCommand::Put {
         data_info_id: id("a"),
         version,
@@ -15,15 +15,15 @@ fn put(state: &mut MetaState, version: i64, value: &str) -> Result<Applied, Refu
     state.apply(command)
 }
 
-fn remove(state: &mut MetaState, version: i64) -> Result<Applied, Refusal> {
+fn remove(state: &mut MetaState, version: i64) -> Result<AppliedCommand, MetaRefusal> {
     state.apply(MetaCommand::Remove {
         data_info_id: id("a"),
         version,
     })
 }
 
-fn turn(state: &mut MetaState, switch: Switch, on: bool, version: i64) -> Applied {
-    let turned = state.apply(MetaCommand::Turn {
+fn set_switch(state: &mut MetaState, switch: Switch, on: bool, version: i64) -> AppliedCommand {
+    let turned = state.apply(MetaCommand::SetSwitch {
         switch,
         on,
         version,
@@ -41,20 +41,20 @@ fn a_value_is_replaced_by_a_newer_one_only() {
     );
     assert_eq!(
         put(&mut state, 5, "two"),
-        Err(Refusal::NotNewer { held: 5, given: 5 })
+        Err(MetaRefusal::NotNewer { held: 5, given: 5 })
     );
     assert_eq!(
         put(&mut state, 4, "two"),
-        Err(Refusal::NotNewer { held: 5, given: 4 })
+        Err(MetaRefusal::NotNewer { held: 5, given: 4 })
     );
     assert!(put(&mut state, 6, "two").is_ok());
 
-    let held = state.provided(&id("a")).expect("a value");
-    assert_eq!((held.version, held.value.as_deref()), (6, Some("two")));
+    let stored = state.provided(&id("a")).expect("a value");
+    assert_eq!((stored.version, stored.value.as_deref()), (6, Some("two")));
 }
 
 #[test]
-fn the_same_put_again_succeeds_and_tells_nobody() {
+fn a_repeated_put_succeeds_without_a_notification() {
     let mut state = MetaState::default();
     put(&mut state, 5, "one").expect("the first value");
 
@@ -70,7 +70,7 @@ fn a_removal_has_a_version_above_the_value_and_is_remembered() {
 
     assert_eq!(
         remove(&mut state, 4),
-        Err(Refusal::NotNewer { held: 5, given: 4 })
+        Err(MetaRefusal::NotNewer { held: 5, given: 4 })
     );
     assert_eq!(remove(&mut state, 5).map(|applied| applied.version), Ok(6));
 
@@ -83,12 +83,12 @@ fn a_removal_has_a_version_above_the_value_and_is_remembered() {
     );
     assert_eq!(
         put(&mut state, 6, "late"),
-        Err(Refusal::NotNewer { held: 6, given: 6 })
+        Err(MetaRefusal::NotNewer { held: 6, given: 6 })
     );
 }
 
 #[test]
-fn a_removal_of_what_never_was_succeeds_and_leaves_nothing() {
+fn removing_an_unknown_value_changes_nothing() {
     let mut state = MetaState::default();
 
     assert_eq!(remove(&mut state, 1), Ok(unchanged(1)));
@@ -97,13 +97,13 @@ fn a_removal_of_what_never_was_succeeds_and_leaves_nothing() {
 }
 
 #[test]
-fn a_switch_that_turns_says_so_once_and_its_version_grows() {
+fn a_switch_has_its_effect_once_and_its_version_grows() {
     let mut state = MetaState::default();
 
-    let stopped = turn(&mut state, Switch::StopPush, true, 100);
-    let again = turn(&mut state, Switch::StopPush, true, 100);
+    let stopped = set_switch(&mut state, Switch::StopPush, true, 100);
+    let again = set_switch(&mut state, Switch::StopPush, true, 100);
     assert!(state.is_push_stopped());
-    let resumed = turn(&mut state, Switch::StopPush, false, 90);
+    let resumed = set_switch(&mut state, Switch::StopPush, false, 90);
 
     assert_eq!(
         [&stopped.effect, &again.effect, &resumed.effect],
@@ -120,7 +120,7 @@ fn a_switch_that_turns_says_so_once_and_its_version_grows() {
 fn a_switch_never_turned_is_neither_on_nor_off() {
     let mut state = MetaState::default();
 
-    turn(&mut state, Switch::SessionRenew, false, 1);
+    set_switch(&mut state, Switch::SessionRenew, false, 1);
 
     assert_eq!(state.switch(Switch::SessionRenew), Some(false));
     assert_eq!(state.switch(Switch::DatumExpire), None);
@@ -145,10 +145,10 @@ fn a_blacklist_is_about_one_side_of_a_client() {
     assert_eq!(applied.effect, Effect::BlacklistChanged);
     assert_eq!(applied.provided, Some(Blacklist::data_info_id()));
     assert!(state.is_blacklisted(
-        Side::Publisher,
+        RegistrationSide::Publisher,
         "::ffff:10.0.0.1".parse().expect("an address")
     ));
-    assert!(!state.is_blacklisted(Side::Subscriber, ip));
+    assert!(!state.is_blacklisted(RegistrationSide::Subscriber, ip));
 }
 
 #[test]
@@ -165,19 +165,22 @@ fn a_client_is_off_until_it_is_on_again() {
         .apply(MetaCommand::ClientsOff(vec![client]))
         .expect("room");
     assert_eq!(
-        (off.version, state.is_client_off(Side::Publisher, ip, "pay")),
+        (
+            off.version,
+            state.is_client_off(RegistrationSide::Publisher, ip, "pay")
+        ),
         (1, true)
     );
-    assert!(!state.is_client_off(Side::Subscriber, ip, "pay"));
+    assert!(!state.is_client_off(RegistrationSide::Subscriber, ip, "pay"));
     let on = state
         .apply(MetaCommand::ClientsOpen(vec![ip]))
         .expect("always");
 
     assert_eq!(
         (on.version, on.effect),
-        (2, Effect::ClientsOpened(Clients::at([ip])))
+        (2, Effect::ClientsOpened(ClientSelector::by_addresses([ip])))
     );
-    assert!(!state.is_client_off(Side::Publisher, ip, "pay"));
+    assert!(!state.is_client_off(RegistrationSide::Publisher, ip, "pay"));
 }
 
 #[test]
@@ -201,13 +204,14 @@ fn one_application_at_an_address_is_off_and_on_by_itself() {
 
     let off = state.apply(MetaCommand::AppsOff(off)).expect("room");
 
-    let is_off = |state: &MetaState, ip, app| state.is_client_off(Side::Publisher, ip, app);
+    let is_off =
+        |state: &MetaState, ip, app| state.is_client_off(RegistrationSide::Publisher, ip, app);
     assert!(is_off(&state, ip, "pay") && is_off(&state, whole.ip, "shop"));
     assert!(!is_off(&state, ip, "shop") && !is_off(&state, ip, ""));
-    assert!(!state.is_client_off(Side::Subscriber, ip, "pay"));
-    let mut publishers = Clients::of_apps([(ip, "pay".into())]);
-    publishers.add(Clients::at([whole.ip]));
-    let subscribers = Clients::default();
+    assert!(!state.is_client_off(RegistrationSide::Subscriber, ip, "pay"));
+    let mut publishers = ClientSelector::by_apps([(ip, "pay".into())]);
+    publishers.add(ClientSelector::by_addresses([whole.ip]));
+    let subscribers = ClientSelector::default();
     assert_eq!(
         off.effect,
         Effect::ClientsOff {
@@ -223,7 +227,7 @@ fn one_application_at_an_address_is_off_and_on_by_itself() {
         (on.version, on.effect),
         (
             3,
-            Effect::ClientsOpened(Clients::of_apps([(ip, "pay".into())]))
+            Effect::ClientsOpened(ClientSelector::by_apps([(ip, "pay".into())]))
         )
     );
     assert!(state.apps_off.is_empty());
@@ -233,14 +237,14 @@ fn one_application_at_an_address_is_off_and_on_by_itself() {
 fn addresses_and_applications_that_are_off_have_one_bound() {
     let mut state = MetaState::default();
     let limit = limits::CLIENTS_OFF_MAX;
-    let client = |place: usize| OffClient {
-        ip: IpAddr::V4(u32::try_from(place).expect("a small number").into()),
+    let client = |index: usize| OffClient {
+        ip: IpAddr::V4(u32::try_from(index).expect("a small number").into()),
         publishers: true,
         subscribers: true,
     };
-    let app = |place| OffApp {
+    let app = |index| OffApp {
         app: Some("pay".into()),
-        client: client(place),
+        client: client(index),
     };
     state
         .apply(MetaCommand::ClientsOff((2..limit).map(client).collect()))
@@ -252,7 +256,7 @@ fn addresses_and_applications_that_are_off_have_one_bound() {
             .apply(MetaCommand::ClientsOff(vec![client(1)]))
             .is_ok()
     );
-    let full = Err(Refusal::TooManyAddresses { limit });
+    let full = Err(MetaRefusal::TooManyAddresses { limit });
     assert_eq!(state.apply(MetaCommand::AppsOff(vec![app(7)])), full);
     assert_eq!(state.apply(MetaCommand::ClientsOff(vec![client(0)])), full);
 }
@@ -262,10 +266,10 @@ fn sessions_stop_only_while_pushing_is_stopped() {
     let mut state = MetaState::default();
 
     let early = state.apply(MetaCommand::Shutdown { requested: true });
-    turn(&mut state, Switch::StopPush, true, 1);
+    set_switch(&mut state, Switch::StopPush, true, 1);
     let late = state.apply(MetaCommand::Shutdown { requested: true });
 
-    assert_eq!(early, Err(Refusal::NotStopped));
+    assert_eq!(early, Err(MetaRefusal::NotStopped));
     assert_eq!(late.map(|applied| applied.effect), Ok(Effect::Shutdown));
 }
 
@@ -280,7 +284,7 @@ fn a_setting_cannot_be_changed_as_if_it_were_a_value() {
         value: ON.into(),
     });
 
-    assert_eq!(refused, Err(Refusal::Reserved { data_info_id }));
+    assert_eq!(refused, Err(MetaRefusal::Reserved { data_info_id }));
 }
 
 #[test]
@@ -308,7 +312,7 @@ fn values_are_bounded_and_removals_give_way() {
 
     assert_eq!(
         full,
-        Err(Refusal::TooManyValues {
+        Err(MetaRefusal::TooManyValues {
             limit: limits::PROVIDED_VALUES_MAX
         })
     );
@@ -317,17 +321,23 @@ fn values_are_bounded_and_removals_give_way() {
 }
 
 #[test]
-fn the_number_of_copies_and_whether_slots_move_are_as_was_said_last() {
+fn the_last_replica_count_and_rebalancing_switch_apply() {
     let mut state = MetaState::default();
-    assert_eq!((state.copies(), state.are_slots_kept()), (None, false));
+    assert_eq!(
+        (state.replicas(), state.is_rebalancing_paused()),
+        (None, false)
+    );
 
     for copies in [2, 5] {
-        let command = MetaCommand::Copies { copies, version: 7 };
+        let command = MetaCommand::SetReplicas { copies, version: 7 };
         state.apply(command).expect("a good command");
     }
-    turn(&mut state, Switch::SlotMoves, false, 7);
+    set_switch(&mut state, Switch::SlotMoves, false, 7);
 
-    assert_eq!((state.copies(), state.are_slots_kept()), (Some(5), true));
+    assert_eq!(
+        (state.replicas(), state.is_rebalancing_paused()),
+        (Some(5), true)
+    );
 }
 
 #[test]
@@ -340,7 +350,7 @@ fn wrong_totals_in_a_stored_state_do_not_overflow() {
     assert_eq!(state.provided_bytes, 0);
 
     state.provided_bytes = usize::MAX;
-    turn(&mut state, Switch::StopPush, true, 3);
+    set_switch(&mut state, Switch::StopPush, true, 3);
     assert!(state.is_push_stopped());
 
     let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));

@@ -6,7 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 
 #[derive(Serialize, Deserialize)]
-struct Parts<'a> {
+#[serde(rename = "Parts")]
+struct CompactDataInfoId<'a> {
     group: &'a str,
     instance_id: &'a str,
     data_id: &'a str,
@@ -14,7 +15,7 @@ struct Parts<'a> {
 
 pub(crate) fn serialize<S: Serializer>(id: &DataInfoId, serializer: S) -> Result<S::Ok, S::Error> {
     let unless = |default, text| if text == default { "" } else { text };
-    let parts = Parts {
+    let parts = CompactDataInfoId {
         group: unless(DEFAULT_GROUP, id.group()),
         instance_id: unless(DEFAULT_INSTANCE_ID, id.instance_id()),
         data_id: id.data_id(),
@@ -25,7 +26,7 @@ pub(crate) fn serialize<S: Serializer>(id: &DataInfoId, serializer: S) -> Result
 pub(crate) fn deserialize<'a, D: Deserializer<'a>>(
     deserializer: D,
 ) -> Result<DataInfoId, D::Error> {
-    let parts = Parts::deserialize(deserializer)?;
+    let parts = CompactDataInfoId::deserialize(deserializer)?;
     Ok(DataInfoId::new(
         parts.data_id,
         parts.instance_id,

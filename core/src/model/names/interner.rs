@@ -5,7 +5,7 @@ use ahash::RandomState;
 use hashbrown::HashTable;
 
 use super::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Name, or_default};
-use crate::support::tables::{Seed, Table};
+use crate::support::tables::{Seed, SeededMap};
 
 /// The number of names at which unused names are first swept.
 const FIRST_SWEEP: usize = 1024;
@@ -13,7 +13,7 @@ const FIRST_SWEEP: usize = 1024;
 /// The interned names and service ids of one core.
 #[derive(Debug)]
 pub struct Interner {
-    names: Table<Name, ()>,
+    names: SeededMap<Name, ()>,
     sweep_names_at: usize,
     /// Keyed by the parts, so that a known id is found without allocating or computing the ring
     /// hash.
@@ -26,7 +26,7 @@ impl Interner {
     /// Creates an empty interner.
     pub fn new(seed: Seed) -> Self {
         Self {
-            names: seed.table(),
+            names: seed.map(),
             sweep_names_at: FIRST_SWEEP,
             services: HashTable::new(),
             sweep_services_at: FIRST_SWEEP,
@@ -59,8 +59,11 @@ impl Interner {
             or_default(group, DEFAULT_GROUP),
         ];
         let hash = self.hasher.hash_one(parts);
-        if let Some(known) = self.services.find(hash, |known| known.parts() == parts) {
-            return known.clone();
+        if let Some(existing) = self
+            .services
+            .find(hash, |existing| existing.parts() == parts)
+        {
+            return existing.clone();
         }
         if self.services.len() >= self.sweep_services_at {
             self.services.retain(|id| id.owners() > 1);
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_names_the_same_shares_it() {
+    fn equal_names_are_shared() {
         let mut names = Interner::new(Seed(1));
 
         let [one, same, other] = [("a", ""), ("a", DEFAULT_INSTANCE_ID), ("a", "tenant")]
@@ -108,9 +111,9 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_uses_leaves() {
+    fn unused_names_are_freed() {
         let mut names = Interner::new(Seed(1));
-        let kept: Vec<_> = (0..10)
+        let retained: Vec<_> = (0..10)
             .map(|number| names.data_info_id(&format!("kept {number}"), "", ""))
             .collect();
 
@@ -121,7 +124,7 @@ mod tests {
 
         assert!(names.services.len() <= FIRST_SWEEP);
         assert!(names.names.len() <= FIRST_SWEEP);
-        for (number, id) in kept.iter().enumerate() {
+        for (number, id) in retained.iter().enumerate() {
             let same = names.data_info_id(&format!("kept {number}"), "", "");
             assert!(std::ptr::eq(same.data_id(), id.data_id()));
         }

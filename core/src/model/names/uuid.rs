@@ -13,7 +13,7 @@ pub struct Uuid {
 }
 
 /// The offset of each byte's two digits in the text.
-const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+const DIGIT_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
 const HYPHENS: [usize; 4] = [8, 13, 18, 23];
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -37,7 +37,7 @@ impl Uuid {
     }
 
     /// Returns the high 64 bits.
-    pub(super) fn head(&self) -> u64 {
+    pub(super) fn sort_prefix(&self) -> u64 {
         self.high
     }
 
@@ -56,7 +56,7 @@ impl Uuid {
     }
 
     /// XORs the UUID with a number. Applying the same number again restores it.
-    pub(super) fn mixed_with(self, number: u128) -> Self {
+    pub(super) fn xor(self, number: u128) -> Self {
         let mixed = u128::from_be_bytes(self.to_bytes()) ^ number;
         Self::from_bytes(mixed.to_be_bytes())
     }
@@ -64,13 +64,13 @@ impl Uuid {
     /// Parses the lowercase hyphenated form. Returns `None` for any other text.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text: &[u8; 36] = text.try_into().ok()?;
-        if HYPHENS.iter().any(|&place| text[place] != b'-') {
+        if HYPHENS.iter().any(|&offset| text[offset] != b'-') {
             return None;
         }
         let mut all = 0;
-        let bytes = PLACES.map(|place| {
+        let bytes = DIGIT_OFFSETS.map(|offset| {
             let [high, low] =
-                [text[place], text[place + 1]].map(|digit| VALUES[usize::from(digit)]);
+                [text[offset], text[offset + 1]].map(|digit| VALUES[usize::from(digit)]);
             all |= high | low;
             high << 4 | low
         });
@@ -80,9 +80,9 @@ impl Uuid {
     /// Returns the lowercase hyphenated form.
     pub fn text(self) -> [u8; 36] {
         let mut text = [b'-'; 36];
-        for (byte, place) in self.to_bytes().into_iter().zip(PLACES) {
-            text[place] = DIGITS[usize::from(byte >> 4)];
-            text[place + 1] = DIGITS[usize::from(byte & 0xf)];
+        for (byte, offset) in self.to_bytes().into_iter().zip(DIGIT_OFFSETS) {
+            text[offset] = DIGITS[usize::from(byte >> 4)];
+            text[offset + 1] = DIGITS[usize::from(byte & 0xf)];
         }
         text
     }
@@ -105,11 +105,11 @@ mod tests {
 
     #[test]
     fn any_other_byte_makes_it_another_text() {
-        for place in 0..TEXT.len() {
+        for offset in 0..TEXT.len() {
             for byte in 0..=u8::MAX {
                 let mut text = *TEXT;
-                text[place] = byte;
-                let is_one = if HYPHENS.contains(&place) {
+                text[offset] = byte;
+                let is_valid = if HYPHENS.contains(&offset) {
                     byte == b'-'
                 } else {
                     DIGITS.contains(&byte)
@@ -117,7 +117,7 @@ mod tests {
 
                 let uuid = Uuid::parse(&text);
 
-                assert_eq!(uuid.map(Uuid::text), is_one.then_some(text));
+                assert_eq!(uuid.map(Uuid::text), is_valid.then_some(text));
             }
         }
         assert!(Uuid::parse(&TEXT[1..]).is_none());

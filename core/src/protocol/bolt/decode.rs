@@ -59,7 +59,7 @@ pub fn measure(bytes: &[u8]) -> Result<Measured, FrameError> {
     Ok(match FixedHeader::of(bytes, FRAME_BYTES_MAX)? {
         Ok(head) if head.len <= bytes.len() => Measured::Whole { len: head.len },
         Ok(head) => Measured::Incomplete { needed: head.len },
-        Err(Begun { needed }) => Measured::Incomplete { needed },
+        Err(PartialHeader { needed }) => Measured::Incomplete { needed },
     })
 }
 
@@ -73,7 +73,7 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded<'_>, FrameError> {
 pub fn decode_within(bytes: &[u8], bytes_max: usize) -> Result<Decoded<'_>, FrameError> {
     let head = match FixedHeader::of(bytes, bytes_max)? {
         Ok(head) => head,
-        Err(Begun { needed }) => return Ok(Decoded::Incomplete { needed }),
+        Err(PartialHeader { needed }) => return Ok(Decoded::Incomplete { needed }),
     };
     let len = head.len;
     let Some(frame) = bytes.get(..len) else {
@@ -108,21 +108,21 @@ struct FixedHeader {
 }
 
 /// An incomplete fixed header.
-struct Begun {
+struct PartialHeader {
     needed: usize,
 }
 
 impl FixedHeader {
-    fn of(bytes: &[u8], bytes_max: usize) -> Result<Result<Self, Begun>, FrameError> {
+    fn of(bytes: &[u8], bytes_max: usize) -> Result<Result<Self, PartialHeader>, FrameError> {
         let Some(shape) = Shape::of(bytes)? else {
             let needed = header_len_min(bytes);
-            return Ok(Err(Begun { needed }));
+            return Ok(Err(PartialHeader { needed }));
         };
         let header_len = shape.header_len;
         let Some(head) = bytes.get(..header_len) else {
-            return Ok(Err(Begun { needed: header_len }));
+            return Ok(Err(PartialHeader { needed: header_len }));
         };
-        let mut fields = Fields {
+        let mut fields = HeaderCursor {
             rest: &head[shape.fields_at..],
         };
         let command = u16::from_be_bytes(fields.take());
@@ -192,11 +192,11 @@ fn header_len_min(bytes: &[u8]) -> usize {
 }
 
 /// A cursor over the fixed header, whose length has been checked.
-struct Fields<'a> {
+struct HeaderCursor<'a> {
     rest: &'a [u8],
 }
 
-impl Fields<'_> {
+impl HeaderCursor<'_> {
     fn take<const N: usize>(&mut self) -> [u8; N] {
         let (field, rest) = self
             .rest
@@ -219,7 +219,7 @@ fn with_switch(protocol: Protocol, [switch]: [u8; 1]) -> Result<Protocol, FrameE
     })
 }
 
-fn kind(type_byte: u8, command: u16, fields: &mut Fields<'_>) -> Result<Kind, FrameError> {
+fn kind(type_byte: u8, command: u16, fields: &mut HeaderCursor<'_>) -> Result<Kind, FrameError> {
     if type_byte == 0 {
         let code = u16::from_be_bytes(fields.take());
         let status = Status::from_code(code).ok_or(FrameError::UnknownStatus { code });
@@ -246,7 +246,7 @@ struct Lengths {
 }
 
 impl Lengths {
-    fn take(fields: &mut Fields<'_>) -> Result<Self, FrameError> {
+    fn take(fields: &mut HeaderCursor<'_>) -> Result<Self, FrameError> {
         debug_assert_eq!(fields.rest.len(), LENGTHS_LEN);
         let class = i16::from_be_bytes(fields.take()).into();
         let header = i16::from_be_bytes(fields.take()).into();
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_frame_is_not_looked_at() {
+    fn bytes_after_a_frame_are_ignored() {
         let two = [HEARTBEAT, b"rubbish"].concat();
 
         assert!(matches!(decode(&two), Ok(Decoded::Frame { len: 22, .. })));

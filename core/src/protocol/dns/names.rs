@@ -18,13 +18,13 @@ const LABEL_BYTES_MAX: usize = 63;
 /// The first byte of the labels of a group and an instance id.
 const MARK: u8 = b'_';
 /// The suffix of a label that encodes an address. Escaping never produces it.
-const OF_ADDRESS: &[u8] = b"--ip";
+const ADDRESS_SUFFIX: &[u8] = b"--ip";
 /// The suffix of a label that holds the hash of a service without a valid DNS name.
-pub(super) const OF_HASH: &str = "--hash";
+pub(super) const HASH_SUFFIX: &str = "--hash";
 
 /// What a DNS name refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub enum DnsTarget {
     /// The domain itself.
     Domain,
     /// The service with exactly this name, which may not exist. In that case a search may find
@@ -35,12 +35,12 @@ pub enum Meaning {
     /// A group or an instance id without a service. It has no records.
     Group,
     /// A name that cannot exist.
-    Nothing,
+    Invalid,
 }
 
-impl Meaning {
+impl DnsTarget {
     /// Interprets a name. Returns `None` if it is outside `domain`.
-    pub fn of(name: &Name, domain: &Name) -> Option<Self> {
+    pub fn parse(name: &Name, domain: &Name) -> Option<Self> {
         if !domain.zone_of(name) {
             return None;
         }
@@ -48,12 +48,12 @@ impl Meaning {
         let labels: Vec<_> = name.iter().take(own).collect();
         Some(match labels.as_slice() {
             [] => Self::Domain,
-            [label] if label.ends_with(OF_ADDRESS) => {
-                let address = address_of(&label[..label.len() - OF_ADDRESS.len()]);
-                address.map_or(Self::Nothing, Self::Address)
+            [label] if label.ends_with(ADDRESS_SUFFIX) => {
+                let address = address_of(&label[..label.len() - ADDRESS_SUFFIX.len()]);
+                address.map_or(Self::Invalid, Self::Address)
             }
             labels if labels.iter().all(|label| label[0] == MARK) => Self::Group,
-            labels => service_of(labels).map_or(Self::Nothing, Self::Service),
+            labels => service_of(labels).map_or(Self::Invalid, Self::Service),
         })
     }
 }
@@ -64,30 +64,30 @@ fn service_of(mut labels: &[&[u8]]) -> Option<DataInfoId> {
         && let Some(text) = last.strip_prefix(&[MARK])
         && marked.len() < 2
     {
-        marked.push(read(text)?);
+        marked.push(unescape(text)?);
         labels = rest;
     }
-    let service: Option<Vec<_>> = labels.iter().map(|label| read(label)).collect();
+    let service: Option<Vec<_>> = labels.iter().map(|label| unescape(label)).collect();
     let group = marked.pop().unwrap_or_default();
     let instance_id = marked.pop().unwrap_or_default();
     Some(DataInfoId::new(&service?.join("."), &instance_id, &group))
 }
 
 /// Unescapes a label.
-fn read(label: &[u8]) -> Option<String> {
+fn unescape(label: &[u8]) -> Option<String> {
     let mut text = Vec::with_capacity(label.len());
     let mut rest = label;
-    while let [first, behind @ ..] = rest {
+    while let [first, after @ ..] = rest {
         let byte = match rest {
             [b'-', b'-', high, low, ..] => digit(*high).zip(digit(*low)),
             _ => None,
         };
-        let (byte, behind) = match byte {
+        let (byte, after) = match byte {
             Some((high, low)) => (high << 4 | low, &rest[4..]),
-            None => (*first, behind),
+            None => (*first, after),
         };
         text.push(byte);
-        rest = behind;
+        rest = after;
     }
     String::from_utf8(text).ok()
 }
@@ -98,26 +98,26 @@ fn digit(byte: u8) -> Option<u8> {
 }
 
 /// The DNS name that resolves to this service and no other.
-pub fn spell(service: &DataInfoId, domain: &Name) -> Name {
+pub fn service_name(service: &DataInfoId, domain: &Name) -> Name {
     let mut labels = labels_of(service.data_id());
     let (instance_id, group) = (service.instance_id(), service.group());
-    let is_apart = instance_id != DEFAULT_INSTANCE_ID;
-    if is_apart || group != DEFAULT_GROUP {
-        labels.push(format!("_{}", write(group)));
+    let has_instance_id = instance_id != DEFAULT_INSTANCE_ID;
+    if has_instance_id || group != DEFAULT_GROUP {
+        labels.push(format!("_{}", escape(group)));
     }
-    if is_apart {
-        labels.push(format!("_{}", write(instance_id)));
+    if has_instance_id {
+        labels.push(format!("_{}", escape(instance_id)));
     }
     let fits = labels.iter().all(|label| label.len() <= LABEL_BYTES_MAX);
-    let own = fits.then(|| within(&labels, domain)).flatten();
+    let own = fits.then(|| in_domain(&labels, domain)).flatten();
     own.unwrap_or_else(|| {
-        let label = hash(service) + OF_HASH;
-        within(&[label], domain).expect("a domain has room for one label")
+        let label = hash(service) + HASH_SUFFIX;
+        in_domain(&[label], domain).expect("a domain has room for one label")
     })
 }
 
 /// The host name that encodes an address.
-pub fn spell_address(address: IpAddr, domain: &Name) -> Name {
+pub fn address_name(address: IpAddr, domain: &Name) -> Name {
     let text = match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
         // A host name may not start with a hyphen.
@@ -127,7 +127,7 @@ pub fn spell_address(address: IpAddr, domain: &Name) -> Name {
             format!("{before}{text}")
         }
     };
-    within(&[text + "--ip"], domain).expect("a domain has room for one label")
+    in_domain(&[text + "--ip"], domain).expect("a domain has room for one label")
 }
 
 /// The hash that names a service without a valid DNS name.
@@ -140,11 +140,11 @@ pub fn hash(service: &DataInfoId) -> String {
 }
 
 /// Whether `domain` leaves room for a label of the maximum length.
-pub fn is_domain(domain: &Name) -> bool {
+pub fn is_valid_domain(domain: &Name) -> bool {
     !domain.is_root() && domain.len() + LABEL_BYTES_MAX < 255
 }
 
-fn within(labels: &[String], domain: &Name) -> Option<Name> {
+fn in_domain(labels: &[String], domain: &Name) -> Option<Name> {
     let labels = labels.iter().map(|label| label.as_bytes());
     let name = Name::from_labels(labels).ok()?;
     name.append_domain(domain).ok()
@@ -153,17 +153,17 @@ fn within(labels: &[String], domain: &Name) -> Option<Name> {
 /// Splits a data id into escaped labels, at each dot that has text on both sides.
 fn labels_of(data_id: &str) -> Vec<String> {
     let mut labels: Vec<String> = Vec::new();
-    let mut begun = 0;
+    let mut start = 0;
     let bytes = data_id.as_bytes();
     for (at, _) in data_id.match_indices('.') {
         let is_text = |byte: Option<&u8>| byte.is_some_and(|byte| *byte != b'.');
-        let is_between = at > begun && is_text(bytes.get(at - 1)) && is_text(bytes.get(at + 1));
+        let is_between = at > start && is_text(bytes.get(at - 1)) && is_text(bytes.get(at + 1));
         if is_between {
-            labels.push(write(&data_id[begun..at]));
-            begun = at + 1;
+            labels.push(escape(&data_id[start..at]));
+            start = at + 1;
         }
     }
-    labels.push(write(&data_id[begun..]));
+    labels.push(escape(&data_id[start..]));
     for label in &mut labels {
         if label.starts_with(char::from(MARK)) {
             label.replace_range(..1, "--5f");
@@ -172,7 +172,7 @@ fn labels_of(data_id: &str) -> Vec<String> {
     labels
 }
 
-fn write(text: &str) -> String {
+fn escape(text: &str) -> String {
     let mut label = String::with_capacity(text.len());
     let mut bytes = text.bytes().peekable();
     while let Some(byte) = bytes.next() {
@@ -198,41 +198,44 @@ fn address_of(label: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sought::{Found, Sought, look};
+    use super::super::sought::{NameMatch, NameSearch, match_service};
     use super::*;
 
     fn domain() -> Name {
         Name::from_ascii("rollcall.").expect("a name")
     }
 
-    fn asked(name: &str) -> Option<Meaning> {
-        Meaning::of(&Name::from_ascii(name).expect("a name"), &domain())
+    fn target_of(name: &str) -> Option<DnsTarget> {
+        DnsTarget::parse(&Name::from_ascii(name).expect("a name"), &domain())
     }
 
-    fn service(data_id: &str, instance_id: &str, group: &str) -> Option<Meaning> {
+    fn service(data_id: &str, instance_id: &str, group: &str) -> Option<DnsTarget> {
         let service = DataInfoId::new(data_id, instance_id, group);
-        Some(Meaning::Service(service))
+        Some(DnsTarget::Service(service))
     }
 
     #[test]
-    fn what_is_called_simply_is_asked_for_simply() {
+    fn simple_names_need_no_escapes() {
         assert_eq!(
-            asked("com.example.Echo.rollcall."),
+            target_of("com.example.Echo.rollcall."),
             service("com.example.Echo", "", "")
         );
         assert_eq!(
-            asked("order-service.ROLLCALL."),
+            target_of("order-service.ROLLCALL."),
             service("order-service", "", "")
         );
-        assert_eq!(asked("shop._blue.rollcall."), service("shop", "", "blue"));
         assert_eq!(
-            asked("shop._DEFAULT_GROUP._staging.rollcall."),
+            target_of("shop._blue.rollcall."),
+            service("shop", "", "blue")
+        );
+        assert_eq!(
+            target_of("shop._DEFAULT_GROUP._staging.rollcall."),
             service("shop", "staging", "")
         );
-        assert_eq!(asked("rollcall."), Some(Meaning::Domain));
-        assert_eq!(asked("shop.example."), None);
-        assert_eq!(asked("."), None);
-        assert_eq!(asked("_a._b.rollcall."), Some(Meaning::Group));
+        assert_eq!(target_of("rollcall."), Some(DnsTarget::Domain));
+        assert_eq!(target_of("shop.example."), None);
+        assert_eq!(target_of("."), None);
+        assert_eq!(target_of("_a._b.rollcall."), Some(DnsTarget::Group));
     }
 
     #[test]
@@ -260,26 +263,26 @@ mod tests {
             for (instance_id, group) in [("", ""), ("", text), (text, ""), (text, text)] {
                 let service = DataInfoId::new(text, instance_id, group);
 
-                let name = spell(&service, &domain());
+                let name = service_name(&service, &domain());
 
-                let found = Meaning::of(&name, &domain());
-                assert_eq!(found, Some(Meaning::Service(service)), "{name}");
+                let found = DnsTarget::parse(&name, &domain());
+                assert_eq!(found, Some(DnsTarget::Service(service)), "{name}");
             }
         }
     }
 
     #[test]
-    fn what_no_name_has_room_for_is_found_by_its_hash() {
+    fn a_long_service_name_is_found_by_its_hash() {
         for long in ["x".repeat(64), "long.".repeat(100) + "x", "ü".repeat(500)] {
             let service = DataInfoId::new(&long, "", "");
 
-            let name = spell(&service, &domain());
+            let name = service_name(&service, &domain());
 
-            let Some(Meaning::Service(asked)) = Meaning::of(&name, &domain()) else {
+            let Some(DnsTarget::Service(queried)) = DnsTarget::parse(&name, &domain()) else {
                 panic!("{name} means no service");
             };
-            let mut found = [Found::default()];
-            look(&mut found, &[Sought::of(&asked)], &service);
+            let mut found = [NameMatch::default()];
+            match_service(&mut found, &[NameSearch::of(&queried)], &service);
             assert_eq!(found[0].service, Some(service));
         }
     }
@@ -296,22 +299,22 @@ mod tests {
         ] {
             let address: IpAddr = address.parse().expect("an address");
 
-            let name = spell_address(address, &domain());
+            let name = address_name(address, &domain());
 
             assert_eq!(
-                Meaning::of(&name, &domain()),
-                Some(Meaning::Address(address))
+                DnsTarget::parse(&name, &domain()),
+                Some(DnsTarget::Address(address))
             );
             assert!(!name.to_ascii().starts_with('-'), "{name}");
         }
-        assert_eq!(asked("10-0-0--ip.rollcall."), Some(Meaning::Nothing));
+        assert_eq!(target_of("10-0-0--ip.rollcall."), Some(DnsTarget::Invalid));
     }
 
     #[test]
     fn a_service_with_an_empty_data_id_is_named_by_its_hash() {
         let service = DataInfoId::new("", "", "");
 
-        let name = spell(&service, &domain());
+        let name = service_name(&service, &domain());
 
         assert_eq!(name.to_ascii(), hash(&service) + "--hash.rollcall.");
     }

@@ -12,27 +12,27 @@ use crate::support::tables::Seed;
 
 /// Counts the answers in the current second, by address.
 #[derive(Debug)]
-pub struct Rates {
+pub struct DnsRateLimiter {
     per_second: u32,
     hasher: RandomState,
     /// Addresses that hash to one bucket share its limit. The hash is seeded, so a client cannot
     /// choose a bucket.
-    counted: Box<[Counted]>,
+    buckets: Box<[RateBucket]>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Counted {
+struct RateBucket {
     second: u32,
     answers: u32,
 }
 
-impl Rates {
+impl DnsRateLimiter {
     /// Allows `per_second` answers for each address; 0 means no limit.
     pub fn new(seed: Seed, per_second: u32) -> Self {
         Self {
             per_second,
             hasher: seed.hasher(),
-            counted: vec![Counted::default(); limits::DNS_RATES].into(),
+            buckets: vec![RateBucket::default(); limits::DNS_RATE_LIMIT_BUCKETS].into(),
         }
     }
 
@@ -47,14 +47,14 @@ impl Rates {
             IpAddr::V4(address) => u128::from(u32::from(address)),
             IpAddr::V6(address) => u128::from(address) >> 64 | 1 << 127,
         };
-        let place = self.hasher.hash_one(network) % self.counted.len() as u64;
-        let counted = &mut self.counted[place as usize];
+        let index = self.hasher.hash_one(network) % self.buckets.len() as u64;
+        let bucket = &mut self.buckets[index as usize];
         let second = (now.since(Instant::default()).as_secs() + 1) as u32;
-        if counted.second != second {
-            *counted = Counted { second, answers: 0 };
+        if bucket.second != second {
+            *bucket = RateBucket { second, answers: 0 };
         }
-        counted.answers = counted.answers.saturating_add(1);
-        counted.answers <= self.per_second
+        bucket.answers = bucket.answers.saturating_add(1);
+        bucket.answers <= self.per_second
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn an_address_has_its_share_of_each_second() {
-        let mut rates = Rates::new(Seed(1), 2);
+        let mut rates = DnsRateLimiter::new(Seed(1), 2);
         let now = Instant::default() + Duration::from_secs(7);
         let [one, other, here] =
             ["10.0.0.1", "2001:db8::1", "127.0.0.1"].map(|ip| ip.parse().expect("an address"));
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_network_of_ipv6_is_one_address() {
-        let mut rates = Rates::new(Seed(1), 1);
+        let mut rates = DnsRateLimiter::new(Seed(1), 1);
         let [one, same] = ["2001:db8::1", "2001:db8::2"].map(|ip| ip.parse().expect("an address"));
 
         assert!(rates.allow(Instant::default(), one));

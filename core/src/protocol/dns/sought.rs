@@ -5,73 +5,79 @@ use std::cell::LazyCell;
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{OF_HASH, hash};
+use super::names::{HASH_SUFFIX, hash};
 use crate::model::names::DataInfoId;
 
 /// A name to search for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Sought {
+pub enum NameSearch {
     /// A service with this name, ignoring case.
-    Letters(DataInfoId),
+    #[serde(rename = "Letters")]
+    IgnoringCase(DataInfoId),
     /// The service with this hash.
     Hash(Box<str>),
 }
 
 /// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Found {
+pub struct NameMatch {
     /// The matching service. If several match, the smallest wins, so that all clients get the same
     /// one.
     pub service: Option<DataInfoId>,
     /// The name is a suffix of other services' names. It therefore exists, but has no records.
-    pub ends_others: bool,
+    #[serde(rename = "ends_others")]
+    pub has_subdomains: bool,
 }
 
-impl Sought {
+impl NameSearch {
     /// The search for a service that does not exist under its exact name.
     pub fn of(service: &DataInfoId) -> Self {
-        match service.data_id().strip_suffix(OF_HASH) {
+        match service.data_id().strip_suffix(HASH_SUFFIX) {
             Some(hash) => Self::Hash(hash.to_ascii_lowercase().into()),
-            None => Self::Letters(service.clone()),
+            None => Self::IgnoringCase(service.clone()),
         }
     }
 }
 
 /// Compares one service with all searched names, and updates their results.
-pub fn look(found: &mut [Found], sought: &[Sought], service: &DataInfoId) {
+pub fn match_service(found: &mut [NameMatch], search: &[NameSearch], service: &DataInfoId) {
     let hash = LazyCell::new(|| hash(service));
-    for (found, sought) in found.iter_mut().zip(sought) {
-        match sought {
-            Sought::Hash(wanted) if **wanted == **hash => found.take(service),
-            Sought::Hash(_) => {}
-            Sought::Letters(wanted) => found.compare(wanted, service),
+    for (found, search) in found.iter_mut().zip(search) {
+        match search {
+            NameSearch::Hash(target) if **target == **hash => found.offer(service),
+            NameSearch::Hash(_) => {}
+            NameSearch::IgnoringCase(target) => found.compare(target, service),
         }
     }
 }
 
-impl Found {
+impl NameMatch {
     /// Merges the result from another core or node.
-    pub fn add(&mut self, other: &Self) {
-        self.ends_others |= other.ends_others;
-        other.service.iter().for_each(|service| self.take(service));
+    pub fn merge(&mut self, other: &Self) {
+        self.has_subdomains |= other.has_subdomains;
+        other.service.iter().for_each(|service| self.offer(service));
     }
 
-    fn compare(&mut self, wanted: &DataInfoId, service: &DataInfoId) {
-        let is_near = service.group().eq_ignore_ascii_case(wanted.group())
+    fn compare(&mut self, target: &DataInfoId, service: &DataInfoId) {
+        let is_same_group = service.group().eq_ignore_ascii_case(target.group())
             && service
                 .instance_id()
-                .eq_ignore_ascii_case(wanted.instance_id());
-        let (text, end) = (service.data_id().as_bytes(), wanted.data_id().as_bytes());
-        let begins = text.len().checked_sub(end.len()).filter(|_| is_near);
+                .eq_ignore_ascii_case(target.instance_id());
+        let (text, end) = (service.data_id().as_bytes(), target.data_id().as_bytes());
+        let begins = text.len().checked_sub(end.len()).filter(|_| is_same_group);
         match begins.filter(|&at| text[at..].eq_ignore_ascii_case(end)) {
-            Some(0) => self.take(service),
-            Some(at) => self.ends_others |= text[at - 1] == b'.',
+            Some(0) => self.offer(service),
+            Some(at) => self.has_subdomains |= text[at - 1] == b'.',
             None => {}
         }
     }
 
-    fn take(&mut self, service: &DataInfoId) {
-        if self.service.as_ref().is_none_or(|taken| service < taken) {
+    fn offer(&mut self, service: &DataInfoId) {
+        if self
+            .service
+            .as_ref()
+            .is_none_or(|current| service < current)
+        {
             self.service = Some(service.clone());
         }
     }
@@ -81,10 +87,10 @@ impl Found {
 mod tests {
     use super::*;
 
-    fn found(sought: Sought, services: &[DataInfoId]) -> Found {
-        let mut found = [Found::default()];
+    fn found(search: NameSearch, services: &[DataInfoId]) -> NameMatch {
+        let mut found = [NameMatch::default()];
         for service in services {
-            look(&mut found, std::slice::from_ref(&sought), service);
+            match_service(&mut found, std::slice::from_ref(&search), service);
         }
         let [found] = found;
         found
@@ -100,19 +106,19 @@ mod tests {
             DataInfoId::new("com.example.ECHO", "", "blue"),
             named("éxample.Echo"),
         ];
-        let by = |name: &str| found(Sought::of(&named(name)), &services);
+        let by = |name: &str| found(NameSearch::of(&named(name)), &services);
 
         let letters = by("COM.example.echo");
         assert_eq!(letters.service.as_ref(), Some(&echo));
-        assert!(!letters.ends_others);
+        assert!(!letters.has_subdomains);
         let hashed = by(&(hash(&echo).to_uppercase() + "--hash"));
         assert_eq!(hashed.service.as_ref(), Some(&echo));
         let end = by("example.echo");
-        assert_eq!((end.service, end.ends_others), (None, true));
-        assert_eq!(by("xample.echo"), Found::default());
+        assert_eq!((end.service, end.has_subdomains), (None, true));
+        assert_eq!(by("xample.echo"), NameMatch::default());
 
         let mut all = letters;
-        all.add(&hashed);
+        all.merge(&hashed);
         assert_eq!(all.service, Some(echo));
     }
 }

@@ -9,11 +9,11 @@ use crate::model::names::Name;
 
 /// Networks and their zones, the most specific first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Zones(Vec<(IpNet, Name)>);
+pub struct NetworkZones(Vec<(IpNet, Name)>);
 
-impl Zones {
+impl NetworkZones {
     /// Parses entries such as `10.1.0.0/16=east`. Returns `None` if one is invalid.
-    pub fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Self> {
+    pub fn parse<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Self> {
         let zones = texts.map(|text| {
             let (network, zone) = text.split_once('=')?;
             let network: IpNet = network.trim().parse().ok()?;
@@ -26,7 +26,7 @@ impl Zones {
     }
 
     /// The zone of an address, if a network contains it.
-    pub fn of(&self, address: IpAddr) -> Option<&Name> {
+    pub fn zone_of(&self, address: IpAddr) -> Option<&Name> {
         let mut zones = self.0.iter();
         let own = zones.find(|(network, _)| network.contains(&address));
         own.map(|(_, zone)| zone)
@@ -44,12 +44,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_network_says_the_zone() {
+    fn the_most_specific_network_decides_the_zone() {
         let texts = ["10.0.0.0/8=east", "10.1.2.3/16 = west", "fd00::/8=east"];
-        let zones = Zones::read(texts.into_iter()).expect("networks");
+        let zones = NetworkZones::parse(texts.into_iter()).expect("networks");
         let zone = |ip: &str| {
             zones
-                .of(ip.parse().expect("an address"))
+                .zone_of(ip.parse().expect("an address"))
                 .map(|zone| &**zone)
         };
 
@@ -58,7 +58,7 @@ mod tests {
         assert_eq!(zone("fd00::1"), Some("east"));
         assert_eq!(zone("192.0.2.1"), None);
         for wrong in ["10.0.0.0/8", "10.0.0.0/33=a", "x=a", "10.0.0.0/8= "] {
-            assert_eq!(Zones::read([wrong].into_iter()), None, "{wrong}");
+            assert_eq!(NetworkZones::parse([wrong].into_iter()), None, "{wrong}");
         }
     }
 }

@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 
 use httlib_huffman::{DecoderSpeed, decode};
 
-use super::Fault;
+use super::Http2Error;
 
 /// The overhead of a table entry beyond its name and value, and the size limit of the table.
-const FIELD_BYTES: usize = 32;
+const ENTRY_OVERHEAD_BYTES: usize = 32;
 const TABLE_BYTES: usize = 4_096;
 const PATH: &[u8] = b":path";
 /// The limit for HPACK integers. No valid header needs a longer one.
@@ -19,20 +19,20 @@ const NUMBER_BITS_MAX: u32 = 28;
 
 /// The gRPC method that a path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum GrpcMethod {
     /// The unary method.
-    Call,
+    Unary,
     /// The bidirectional stream.
     Stream,
     /// An unknown method.
     Other,
 }
 
-impl Target {
+impl GrpcMethod {
     fn of(path: &[u8]) -> Self {
         match path {
-            super::CALL => Self::Call,
-            super::STREAM => Self::Stream,
+            super::UNARY_PATH => Self::Unary,
+            super::STREAM_PATH => Self::Stream,
             _ => Self::Other,
         }
     }
@@ -40,28 +40,28 @@ impl Target {
 
 /// The dynamic table of one connection, newest entry first.
 #[derive(Debug)]
-pub(super) struct Heads {
-    fields: VecDeque<Field>,
+pub(super) struct HpackDecoder {
+    fields: VecDeque<HpackField>,
     bytes: usize,
     bytes_max: usize,
 }
 
 /// The parts of a header field that the decoder needs.
 #[derive(Clone, Copy, Debug)]
-struct Field {
-    name: Name,
+struct HpackField {
+    name: HpackName,
     value_len: usize,
     /// The method, if the field is a `:path`.
-    target: Target,
+    target: GrpcMethod,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Name {
+struct HpackName {
     len: usize,
     is_path: bool,
 }
 
-impl Default for Heads {
+impl Default for HpackDecoder {
     fn default() -> Self {
         Self {
             fields: VecDeque::new(),
@@ -71,25 +71,25 @@ impl Default for Heads {
     }
 }
 
-impl Heads {
+impl HpackDecoder {
     /// Decodes a header block and returns the method that it calls.
-    pub(super) fn read(&mut self, mut block: &[u8]) -> Result<Target, Fault> {
-        let mut target = Target::Other;
+    pub(super) fn read(&mut self, mut block: &[u8]) -> Result<GrpcMethod, Http2Error> {
+        let mut target = GrpcMethod::Other;
         while let Some(&first) = block.first() {
             let field = if first & 0x80 != 0 {
-                let place = number(7, &mut block)?;
-                self.field(place)?
+                let index = read_integer(7, &mut block)?;
+                self.field(index)?
             } else if first & 0x40 != 0 {
                 let field = self.literal(6, true, &mut block)?;
-                self.remember(field);
+                self.insert(field);
                 field
             } else if first & 0x20 != 0 {
-                let bytes_max = number(5, &mut block)?;
+                let bytes_max = read_integer(5, &mut block)?;
                 if bytes_max > TABLE_BYTES {
-                    return Err(Fault::Heads);
+                    return Err(Http2Error::Compression);
                 }
                 self.bytes_max = bytes_max;
-                self.forget();
+                self.evict();
                 continue;
             } else {
                 self.literal(4, false, &mut block)?
@@ -102,63 +102,68 @@ impl Heads {
     }
 
     /// Decodes a field with a literal value and an indexed or literal name.
-    fn literal(&self, prefix: u32, is_remembered: bool, block: &mut &[u8]) -> Result<Field, Fault> {
-        let name = match number(prefix, block)? {
+    fn literal(
+        &self,
+        prefix: u32,
+        is_indexed: bool,
+        block: &mut &[u8],
+    ) -> Result<HpackField, Http2Error> {
+        let name = match read_integer(prefix, block)? {
             0 => {
-                let text = Text::take(block)?;
+                let text = HpackString::take(block)?;
                 // A name that is not indexed and is longer than `:path` need not be decoded.
                 let is_short = text.bytes.len() <= PATH.len();
-                if is_remembered || is_short {
-                    text.with(|name| Name {
+                if is_indexed || is_short {
+                    text.with(|name| HpackName {
                         len: name.len(),
                         is_path: name == PATH,
                     })?
                 } else {
-                    Name {
+                    HpackName {
                         len: 0,
                         is_path: false,
                     }
                 }
             }
-            place => self.field(place)?.name,
+            index => self.field(index)?.name,
         };
-        let value = Text::take(block)?;
-        let mut field = Field {
+        let value = HpackString::take(block)?;
+        let mut field = HpackField {
             name,
             value_len: 0,
-            target: Target::Other,
+            target: GrpcMethod::Other,
         };
-        if is_remembered || name.is_path {
+        if is_indexed || name.is_path {
             (field.value_len, field.target) =
-                value.with(|value| (value.len(), Target::of(value)))?;
+                value.with(|value| (value.len(), GrpcMethod::of(value)))?;
         }
         Ok(field)
     }
 
-    fn field(&self, place: usize) -> Result<Field, Fault> {
-        let place = place.checked_sub(1).ok_or(Fault::Heads)?;
-        if let Some((name, value)) = KNOWN.get(place) {
-            return Ok(Field {
-                name: Name {
+    fn field(&self, index: usize) -> Result<HpackField, Http2Error> {
+        let index = index.checked_sub(1).ok_or(Http2Error::Compression)?;
+        if let Some((name, value)) = STATIC_TABLE.get(index) {
+            return Ok(HpackField {
+                name: HpackName {
                     len: name.len(),
                     is_path: name.as_bytes() == PATH,
                 },
                 value_len: value.len(),
-                target: Target::Other,
+                target: GrpcMethod::Other,
             });
         }
-        let field = self.fields.get(place - KNOWN.len());
-        field.copied().ok_or(Fault::Heads)
+        let field = self.fields.get(index - STATIC_TABLE.len());
+        field.copied().ok_or(Http2Error::Compression)
     }
 
-    fn remember(&mut self, field: Field) {
+    fn insert(&mut self, field: HpackField) {
         self.bytes += field.bytes();
         // Bounded by `evict`: every entry has a nonzero size.
         self.fields.push_front(field);
-        self.forget();
+        self.evict();
     }
 
-    fn forget(&mut self) {
+    fn evict(&mut self) {
         while self.bytes > self.bytes_max
             && let Some(field) = self.fields.pop_back()
         {
@@ -167,41 +172,42 @@ impl Heads {
     }
 }
 
-impl Field {
+impl HpackField {
     fn bytes(self) -> usize {
-        self.name.len + self.value_len + FIELD_BYTES
+        self.name.len + self.value_len + ENTRY_OVERHEAD_BYTES
     }
 }
 
 /// A string literal, which may be Huffman-coded.
-struct Text<'a> {
+struct HpackString<'a> {
     bytes: &'a [u8],
-    is_coded: bool,
+    is_huffman: bool,
 }
 
-impl<'a> Text<'a> {
-    fn take(block: &mut &'a [u8]) -> Result<Self, Fault> {
-        let is_coded = block.first().is_some_and(|first| first & 0x80 != 0);
-        let len = number(7, block)?;
-        let (bytes, rest) = block.split_at_checked(len).ok_or(Fault::Heads)?;
+impl<'a> HpackString<'a> {
+    fn take(block: &mut &'a [u8]) -> Result<Self, Http2Error> {
+        let is_huffman = block.first().is_some_and(|first| first & 0x80 != 0);
+        let len = read_integer(7, block)?;
+        let (bytes, rest) = block.split_at_checked(len).ok_or(Http2Error::Compression)?;
         *block = rest;
-        Ok(Self { bytes, is_coded })
+        Ok(Self { bytes, is_huffman })
     }
 
-    fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Result<T, Fault> {
-        if !self.is_coded {
+    fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Result<T, Http2Error> {
+        if !self.is_huffman {
             return Ok(read(self.bytes));
         }
         let mut text = Vec::with_capacity(2 * self.bytes.len());
-        decode(self.bytes, &mut text, DecoderSpeed::FourBits).map_err(|_| Fault::Heads)?;
+        decode(self.bytes, &mut text, DecoderSpeed::FourBits)
+            .map_err(|_| Http2Error::Compression)?;
         Ok(read(&text))
     }
 }
 
 /// Decodes an integer that starts in the low `prefix` bits of a byte and may continue in further
 /// bytes.
-fn number(prefix: u32, block: &mut &[u8]) -> Result<usize, Fault> {
-    let (&first, rest) = block.split_first().ok_or(Fault::Heads)?;
+fn read_integer(prefix: u32, block: &mut &[u8]) -> Result<usize, Http2Error> {
+    let (&first, rest) = block.split_first().ok_or(Http2Error::Compression)?;
     *block = rest;
     let most = (1 << prefix) - 1;
     let mut number = usize::from(first) & most;
@@ -210,7 +216,7 @@ fn number(prefix: u32, block: &mut &[u8]) -> Result<usize, Fault> {
     }
     let mut shift = 0;
     while shift < NUMBER_BITS_MAX {
-        let (&next, rest) = block.split_first().ok_or(Fault::Heads)?;
+        let (&next, rest) = block.split_first().ok_or(Http2Error::Compression)?;
         *block = rest;
         number += usize::from(next & 0x7f) << shift;
         if next & 0x80 == 0 {
@@ -218,11 +224,11 @@ fn number(prefix: u32, block: &mut &[u8]) -> Result<usize, Fault> {
         }
         shift += 7;
     }
-    Err(Fault::Heads)
+    Err(Http2Error::Compression)
 }
 
 /// The static table (RFC 7541, appendix A).
-const KNOWN: [(&str, &str); 61] = [
+const STATIC_TABLE: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),
     (":method", "POST"),
@@ -304,37 +310,44 @@ mod tests {
     #[test]
     fn a_path_is_found_however_it_is_written() {
         let written = [
-            [&[0x04][..], &text(super::super::CALL)].concat(),
-            [&[0x44][..], &coded(super::super::CALL)].concat(),
-            [&[0x10][..], &text(PATH), &text(super::super::CALL)].concat(),
-            [&[0x00][..], &coded(PATH), &coded(super::super::CALL)].concat(),
+            [&[0x04][..], &text(super::super::UNARY_PATH)].concat(),
+            [&[0x44][..], &coded(super::super::UNARY_PATH)].concat(),
+            [&[0x10][..], &text(PATH), &text(super::super::UNARY_PATH)].concat(),
+            [&[0x00][..], &coded(PATH), &coded(super::super::UNARY_PATH)].concat(),
         ];
         for path in written {
             let rest = [&[0x83, 0x86][..], &path, &[0x0f, 0x10], &text(b"a")].concat();
-            assert_eq!(Heads::default().read(&rest), Ok(Target::Call), "{path:?}");
+            assert_eq!(
+                HpackDecoder::default().read(&rest),
+                Ok(GrpcMethod::Unary),
+                "{path:?}"
+            );
         }
-        assert_eq!(Heads::default().read(&[0x83, 0x84]), Ok(Target::Other));
+        assert_eq!(
+            HpackDecoder::default().read(&[0x83, 0x84]),
+            Ok(GrpcMethod::Other)
+        );
     }
 
     #[test]
-    fn what_a_client_said_before_is_known_until_there_is_no_room_for_it() {
-        let mut heads = Heads::default();
-        let stream = [&[0x44][..], &text(super::super::STREAM)].concat();
-        assert_eq!(heads.read(&stream), Ok(Target::Stream));
-        assert_eq!(heads.read(&[0x80 | 62]), Ok(Target::Stream));
+    fn indexed_fields_resolve_until_they_are_evicted() {
+        let mut decoder = HpackDecoder::default();
+        let stream = [&[0x44][..], &text(super::super::STREAM_PATH)].concat();
+        assert_eq!(decoder.read(&stream), Ok(GrpcMethod::Stream));
+        assert_eq!(decoder.read(&[0x80 | 62]), Ok(GrpcMethod::Stream));
 
         // A newer entry shifts its index.
         let other = [&[0x40][..], &text(b"a"), &text(b"b")].concat();
-        assert_eq!(heads.read(&other), Ok(Target::Other));
-        assert_eq!(heads.read(&[0x80 | 63]), Ok(Target::Stream));
+        assert_eq!(decoder.read(&other), Ok(GrpcMethod::Other));
+        assert_eq!(decoder.read(&[0x80 | 63]), Ok(GrpcMethod::Stream));
         // A table of 34 bytes holds only the newest entry.
-        assert_eq!(heads.read(&[0x3f, 34 - 31]), Ok(Target::Other));
-        assert_eq!(heads.read(&[0x80 | 62]), Ok(Target::Other));
-        assert_eq!(heads.read(&[0x80 | 63]), Err(Fault::Heads));
+        assert_eq!(decoder.read(&[0x3f, 34 - 31]), Ok(GrpcMethod::Other));
+        assert_eq!(decoder.read(&[0x80 | 62]), Ok(GrpcMethod::Other));
+        assert_eq!(decoder.read(&[0x80 | 63]), Err(Http2Error::Compression));
     }
 
     #[test]
-    fn what_is_no_head_is_an_error() {
+    fn an_invalid_header_block_is_an_error() {
         for wrong in [
             &[0x80][..],
             &[0x44],
@@ -345,7 +358,11 @@ mod tests {
             // The Huffman end-of-string symbol within a string.
             &[0x44, 0x84, 0xff, 0xff, 0xff, 0xff],
         ] {
-            assert_eq!(Heads::default().read(wrong), Err(Fault::Heads), "{wrong:?}");
+            assert_eq!(
+                HpackDecoder::default().read(wrong),
+                Err(Http2Error::Compression),
+                "{wrong:?}"
+            );
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::request::{Fields, Misunderstood, Page};
-use super::{Instance, Service};
+use super::request::{NacosRequestError, RequestFields, ServicePage};
+use super::{Instance, NacosService};
 
 /// The decoded parameters of a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -37,62 +37,62 @@ impl Form {
     }
 }
 
-impl Service {
+impl NacosService {
     /// The service that a form names.
-    pub fn of_form(form: &Form) -> Result<Self, Misunderstood> {
+    pub fn from_form(form: &Form) -> Result<Self, NacosRequestError> {
         fields(form).service()
     }
 
     /// The namespace and group that a form names, for listing services.
-    pub fn group_of_form(form: &Form) -> Result<Self, Misunderstood> {
+    pub fn group_from_form(form: &Form) -> Result<Self, NacosRequestError> {
         fields(form).group()
     }
 }
 
-impl Page {
+impl ServicePage {
     /// The page that a form requests.
-    pub fn of_form(form: &Form) -> Self {
+    pub fn from_form(form: &Form) -> Self {
         fields(form).page()
     }
 }
 
-fn fields(form: &Form) -> Fields {
+fn fields(form: &Form) -> RequestFields {
     let text = |name| form.value(name).map(str::to_owned);
     let number = |name| form.value(name).and_then(|it| it.parse().ok());
-    Fields {
+    RequestFields {
         namespace: text("namespaceId"),
         group_name: text("groupName"),
         service_name: text("serviceName"),
         page_no: number("pageNo"),
         page_size: number("pageSize"),
-        ..Fields::default()
+        ..RequestFields::default()
     }
 }
 
 /// The heartbeat of an instance.
 #[derive(Debug, PartialEq)]
-pub struct Beat {
+pub struct NacosHeartbeat {
     /// The instance that is alive.
     pub instance: Instance,
     /// The heartbeat describes the whole instance, not only its address.
-    pub is_whole: bool,
+    pub is_full: bool,
 }
 
-impl Beat {
+impl NacosHeartbeat {
     /// Parses a heartbeat from the parameters of a request.
-    pub fn of_form(form: &Form) -> Result<Self, String> {
+    pub fn from_form(form: &Form) -> Result<Self, String> {
         let Some(json) = form.value("beat") else {
-            let instance = Instance::of_form(form)?;
+            let instance = Instance::from_form(form)?;
             return Ok(Self {
                 instance,
-                is_whole: false,
+                is_full: false,
             });
         };
         let instance = serde_json::from_str(json);
         let instance = instance.map_err(|error| format!("invalid beat parameter: {error}"))?;
         Ok(Self {
             instance,
-            is_whole: true,
+            is_full: true,
         })
     }
 }
@@ -110,22 +110,23 @@ mod tests {
         let grouped = form(&[("serviceName", "G@@shop"), ("groupName", "other")]);
         let plain = form(&[("serviceName", "shop"), ("groupName", "G")]);
 
-        let service = Service::of_form(&grouped).expect("a service");
+        let service = NacosService::from_form(&grouped).expect("a service");
         assert_eq!((&*service.group, &*service.name), ("G", "shop"));
-        assert_eq!(Service::of_form(&plain), Ok(service));
-        assert!(Service::of_form(&form(&[("serviceName", "None")])).is_err());
+        assert_eq!(NacosService::from_form(&plain), Ok(service));
+        assert!(NacosService::from_form(&form(&[("serviceName", "None")])).is_err());
     }
 
     #[test]
-    fn a_beat_tells_all_or_the_address() {
+    fn a_heartbeat_has_the_whole_instance_or_only_its_address() {
         let beat =
             r#"{"serviceName":"G@@shop","ip":"a","port":1,"cluster":"EAST","scheduled":false}"#;
         let whole = form(&[("beat", beat)]);
         let light = form(&[("ip", "a"), ("port", "1"), ("clusterName", "EAST")]);
 
-        let [whole, light] = [whole, light].map(|form| Beat::of_form(&form).expect("a beat"));
+        let [whole, light] =
+            [whole, light].map(|form| NacosHeartbeat::from_form(&form).expect("a beat"));
         assert_eq!(whole.instance, light.instance);
-        assert_eq!([whole.is_whole, light.is_whole], [true, false]);
-        assert!(Beat::of_form(&form(&[("beat", "{}")])).is_err());
+        assert_eq!([whole.is_full, light.is_full], [true, false]);
+        assert!(NacosHeartbeat::from_form(&form(&[("beat", "{}")])).is_err());
     }
 }

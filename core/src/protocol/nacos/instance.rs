@@ -28,14 +28,14 @@ const ENABLED: &str = "nacos.enabled";
 const EPHEMERAL: &str = "nacos.ephemeral";
 const WEIGHT_MAX: f64 = 10_000.0;
 /// The prefix of keys that are reserved for fields.
-const OWN_PREFIX: &str = "nacos.";
+const RESERVED_PREFIX: &str = "nacos.";
 
 /// The characters that would end a key or a value.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'=').add(b'#');
 
 /// One address at which a service is available.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(try_from = "Said")]
+#[serde(try_from = "RawInstance")]
 pub struct Instance {
     /// The host, usually an IP address.
     pub ip: String,
@@ -59,7 +59,7 @@ pub struct Instance {
 /// An instance as clients send it. Every field may be missing or null.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Said {
+struct RawInstance {
     ip: Option<String>,
     port: Option<i64>,
     weight: Option<f64>,
@@ -71,28 +71,28 @@ struct Said {
     metadata: Option<BTreeMap<String, Value>>,
 }
 
-impl TryFrom<Said> for Instance {
+impl TryFrom<RawInstance> for Instance {
     type Error = String;
 
-    fn try_from(said: Said) -> Result<Self, String> {
-        let ip = said.ip.unwrap_or_default();
+    fn try_from(raw: RawInstance) -> Result<Self, String> {
+        let ip = raw.ip.unwrap_or_default();
         if !is_host(&ip) {
             return Err(format!(
                 "invalid ip {ip:?}: expected an IP address or host name"
             ));
         }
-        let port = said.port.unwrap_or_default();
+        let port = raw.port.unwrap_or_default();
         let port =
             u16::try_from(port).map_err(|_| format!("invalid port {port}: expected 0 to 65535"))?;
-        let cluster = said.cluster_name.filter(|name| !name.is_empty());
-        let metadata = said.metadata.unwrap_or_default().into_iter();
+        let cluster = raw.cluster_name.filter(|name| !name.is_empty());
+        let metadata = raw.metadata.unwrap_or_default().into_iter();
         Ok(Self {
             ip,
             port,
-            weight: said.weight.unwrap_or(1.0).clamp(0.0, WEIGHT_MAX),
-            healthy: said.healthy.unwrap_or(true),
-            enabled: said.enabled.unwrap_or(true),
-            ephemeral: said.ephemeral.unwrap_or(true),
+            weight: raw.weight.unwrap_or(1.0).clamp(0.0, WEIGHT_MAX),
+            healthy: raw.healthy.unwrap_or(true),
+            enabled: raw.enabled.unwrap_or(true),
+            ephemeral: raw.ephemeral.unwrap_or(true),
             cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
             metadata: metadata
                 .filter_map(|(key, value)| Some((key, text_of(value)?)))
@@ -107,7 +107,7 @@ fn is_host(text: &str) -> bool {
 }
 
 /// Ignores case, because some clients send `False`.
-fn is_no(text: &str) -> bool {
+fn is_false(text: &str) -> bool {
     text.eq_ignore_ascii_case("false")
 }
 
@@ -122,41 +122,41 @@ fn text_of(value: Value) -> Option<String> {
 
 impl Instance {
     /// Parses an instance from the parameters of an HTTP request.
-    pub fn of_form(form: &Form) -> Result<Self, String> {
+    pub fn from_form(form: &Form) -> Result<Self, String> {
         let port = form.value("port").unwrap_or_default();
         let port = port
             .parse()
             .map_err(|_| format!("invalid port {port:?}: expected 0 to 65535"))?;
-        let plain = Said {
+        let plain = RawInstance {
             ip: form.value("ip").map(str::to_owned),
             port: Some(port),
             weight: None,
             healthy: None,
             enabled: None,
-            ephemeral: Some(!form.value("ephemeral").is_some_and(is_no)),
+            ephemeral: Some(!form.value("ephemeral").is_some_and(is_false)),
             cluster_name: None,
             metadata: None,
         };
-        Self::try_from(plain)?.changed(form)
+        Self::try_from(plain)?.updated(form)
     }
 
     /// Applies the fields that the parameters set.
-    pub fn changed(mut self, form: &Form) -> Result<Self, String> {
+    pub fn updated(mut self, form: &Form) -> Result<Self, String> {
         let either = |name, other| form.value(name).or_else(|| form.value(other));
-        let is_so = |text: &str| !is_no(text);
+        let is_true = |text: &str| !is_false(text);
         if let Some(weight) = form.value("weight") {
             let number = weight.parse().ok().filter(|it: &f64| !it.is_nan());
             let number =
                 number.ok_or_else(|| format!("invalid weight {weight:?}: expected a number"))?;
             self.weight = number.clamp(0.0, WEIGHT_MAX);
         }
-        self.healthy = form.value("healthy").map_or(self.healthy, is_so);
-        self.enabled = either("enabled", "enable").map_or(self.enabled, is_so);
+        self.healthy = form.value("healthy").map_or(self.healthy, is_true);
+        self.enabled = either("enabled", "enable").map_or(self.enabled, is_true);
         if let Some(cluster) = either("clusterName", "cluster") {
             self.cluster = cluster.to_owned();
         }
         let metadata = form.value("metadata").unwrap_or_default();
-        self.metadata.extend(metadata_of(metadata)?);
+        self.metadata.extend(parse_metadata(metadata)?);
         Ok(self)
     }
 
@@ -183,14 +183,14 @@ impl Instance {
         };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            instance.be_told(key, decoded(value));
+            instance.set_field(key, decoded(value));
         }
         Some(instance)
     }
 
     /// Sets a field or a metadata entry. `key` is still encoded, so one with an encoded first
     /// letter is metadata.
-    fn be_told(&mut self, key: &str, value: String) {
+    fn set_field(&mut self, key: &str, value: String) {
         match key {
             CLUSTER => self.cluster = value,
             HEALTHY => self.healthy = value != "false",
@@ -205,7 +205,7 @@ impl Instance {
 }
 
 /// Parses a metadata parameter: a JSON object, or comma-separated `key=value` pairs.
-pub fn metadata_of(text: &str) -> Result<Vec<(String, String)>, String> {
+pub fn parse_metadata(text: &str) -> Result<Vec<(String, String)>, String> {
     if text.trim_start().starts_with('{') {
         let object: BTreeMap<String, Value> = serde_json::from_str(text)
             .map_err(|error| format!("metadata is not a valid JSON object: {error}"))?;
@@ -241,16 +241,16 @@ impl fmt::Display for Instance {
         } else {
             write!(f, "{}:{}", self.ip, self.port)?;
         }
-        let mut between = '?';
-        let mut tell = |key: &dyn fmt::Display, value: &str| {
+        let mut separator = '?';
+        let mut write_pair = |key: &dyn fmt::Display, value: &str| {
             let value = utf8_percent_encode(value, ENCODED);
-            write!(f, "{}{key}={value}", std::mem::replace(&mut between, '&'))
+            write!(f, "{}{key}={value}", std::mem::replace(&mut separator, '&'))
         };
         if self.weight != 1.0 {
-            tell(&WEIGHT, &self.weight.to_string())?;
+            write_pair(&WEIGHT, &self.weight.to_string())?;
         }
         if self.cluster != DEFAULT_CLUSTER {
-            tell(&CLUSTER, &self.cluster)?;
+            write_pair(&CLUSTER, &self.cluster)?;
         }
         for (key, _) in [
             (HEALTHY, self.healthy),
@@ -258,12 +258,12 @@ impl fmt::Display for Instance {
             (EPHEMERAL, self.ephemeral),
         ]
         .into_iter()
-        .filter(|(_, is_so)| !is_so)
+        .filter(|(_, is_true)| !is_true)
         {
-            tell(&key, "false")?;
+            write_pair(&key, "false")?;
         }
         for (key, value) in &self.metadata {
-            tell(&MetadataKey(key), value)?;
+            write_pair(&MetadataKey(key), value)?;
         }
         Ok(())
     }
@@ -274,7 +274,7 @@ struct MetadataKey<'a>(&'a str);
 impl fmt::Display for MetadataKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(mut rest) = *self;
-        if rest == WEIGHT || rest.starts_with(OWN_PREFIX) {
+        if rest == WEIGHT || rest.starts_with(RESERVED_PREFIX) {
             write!(f, "%{:02X}", rest.as_bytes()[0])?;
             rest = &rest[1..];
         }
@@ -299,20 +299,20 @@ mod tests {
     }
 
     #[test]
-    fn all_that_an_instance_says_comes_back_from_its_text() {
-        let said = instance(
+    fn an_instance_round_trips_through_its_text() {
+        let original = instance(
             r#"{"ip":"fe80::1","port":1,"weight":2.5,"healthy":false,"enabled":false,"ephemeral":false,"clusterName":"a&b",
                "metadata":{"weight":"heavy","nacos.cluster":"mine","k=%&":"v=%&?é","empty":"","number":7}}"#,
         );
 
-        let text = said.to_string();
+        let text = original.to_string();
 
-        assert_eq!(Instance::parse(&text), Some(said), "{text}");
+        assert_eq!(Instance::parse(&text), Some(original), "{text}");
         assert!(text.starts_with("[fe80::1]:1?weight=2.5&"), "{text}");
     }
 
     #[test]
-    fn what_others_publish_as_an_address_is_an_instance() {
+    fn an_address_from_another_protocol_is_an_instance() {
         let provider = Instance::parse("bolt://10.0.0.7:12200/a/b?app=shop&weight=x&v").unwrap();
 
         assert_eq!((provider.ip.as_str(), provider.port), ("10.0.0.7", 12200));
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_say_an_instance_and_change_it() {
+    fn parameters_create_and_update_an_instance() {
         let form = |pairs: &[(&str, &str)]| Form::new(pairs.iter().copied());
         let plain = form(&[
             ("ip", "10.0.0.7"),
@@ -353,12 +353,12 @@ mod tests {
             ("metadata", r#"{"a":2}"#),
         ]);
 
-        let instance = Instance::of_form(&plain).expect("an instance");
+        let instance = Instance::from_form(&plain).expect("an instance");
         assert_eq!(instance.to_string(), "10.0.0.7:80?a=1&b=x%3Dy");
 
-        let changed = instance.changed(&off).expect("it can change");
-        let told = "10.0.0.7:80?weight=2&nacos.enabled=false&a=2&b=x%3Dy";
-        assert_eq!(changed.to_string(), told);
+        let changed = instance.updated(&off).expect("it can change");
+        let expected = "10.0.0.7:80?weight=2&nacos.enabled=false&a=2&b=x%3Dy";
+        assert_eq!(changed.to_string(), expected);
         for wrong in [
             form(&[("ip", "a"), ("port", "x")]),
             form(&[("ip", "a"), ("port", "1"), ("metadata", "{")]),
@@ -368,7 +368,7 @@ mod tests {
             form(&[("ip", "a,b"), ("port", "1")]),
             form(&[("port", "1")]),
         ] {
-            assert!(Instance::of_form(&wrong).is_err());
+            assert!(Instance::from_form(&wrong).is_err());
         }
     }
 
@@ -392,7 +392,7 @@ mod tests {
 
             let in_json = instance(&format!(r#"{{"ip":"a","port":1,"metadata":{metadata}}}"#));
 
-            assert_eq!(metadata_of(&metadata), Ok(expected.to_vec()));
+            assert_eq!(parse_metadata(&metadata), Ok(expected.to_vec()));
             assert_eq!(in_json.metadata, expected.into());
         }
     }

@@ -21,7 +21,7 @@ pub struct Metadata {
 
 /// A `google.protobuf.Any`, whose type URL is unused.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Body {
+pub struct PayloadBody {
     /// The JSON text.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
@@ -35,30 +35,30 @@ pub struct Payload {
     pub metadata: Option<Metadata>,
     /// The message's content.
     #[prost(message, optional, tag = "3")]
-    pub body: Option<Body>,
+    pub body: Option<PayloadBody>,
 }
 
 /// An encoded message in two parts, so that many clients can share one list without a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Message {
+pub struct GrpcMessage {
     /// The first part, specific to this message.
     pub own: Bytes,
     /// The second part, which other messages may share.
     pub shared: Bytes,
 }
 
-impl Message {
+impl GrpcMessage {
     /// Encodes a message of type `kind` whose JSON is `text` followed by `shared`.
     pub(in crate::protocol) fn new(kind: &str, text: &[u8], shared: Bytes) -> Self {
-        let said = text.len() + shared.len();
-        let body = 1 + encoded_len_varint(said as u64) + said;
+        let json_len = text.len() + shared.len();
+        let body = 1 + encoded_len_varint(json_len as u64) + json_len;
         let metadata = 1 + encoded_len_varint(kind.len() as u64) + kind.len();
         let mut own = Vec::with_capacity(text.len() + kind.len() + 24);
-        begin(2, metadata, &mut own);
-        begin(3, kind.len(), &mut own);
+        write_field_header(2, metadata, &mut own);
+        write_field_header(3, kind.len(), &mut own);
         own.extend_from_slice(kind.as_bytes());
-        begin(3, body, &mut own);
-        begin(2, said, &mut own);
+        write_field_header(3, body, &mut own);
+        write_field_header(2, json_len, &mut own);
         own.extend_from_slice(text);
         let own = own.into();
         Self { own, shared }
@@ -71,7 +71,7 @@ impl Message {
     }
 }
 
-fn begin(tag: u32, len: usize, out: &mut Vec<u8>) {
+fn write_field_header(tag: u32, len: usize, out: &mut Vec<u8>) {
     encode_key(tag, WireType::LengthDelimited, out);
     encode_varint(len as u64, out);
 }
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn a_message_in_two_parts_is_one_payload() {
         let text = "x".repeat(300);
-        let message = Message::new("Kind", text.as_bytes(), Bytes::from_static(b"shared"));
+        let message = GrpcMessage::new("Kind", text.as_bytes(), Bytes::from_static(b"shared"));
 
         let whole = [&message.own[..], &message.shared[..]].concat();
         let payload = Payload::decode(&whole[..]).expect("a payload");

@@ -9,37 +9,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 
-use super::{GROUPED, Instance, PUBLIC, Service};
+use super::{GROUP_SEPARATOR, Instance, NacosService, PUBLIC_NAMESPACE};
 
 /// The group of persistent instances among the stored values.
-const STORED: &str = "NACOS_PERSISTENT";
+const STORAGE_GROUP: &str = "NACOS_PERSISTENT";
 
 /// An instance that stays registered until it is deregistered.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Persistent {
+pub struct PersistentInstance {
     /// The service that it belongs to.
-    pub service: Service,
+    pub service: NacosService,
     /// The instance as it was registered.
     pub instance: Instance,
 }
 
 /// The stored value. The namespace is part of the id.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredInstance {
     group: String,
     service: String,
     instance: String,
 }
 
-impl Persistent {
+impl PersistentInstance {
     /// Whether `id` is in the group of persistent instances.
     pub fn is_stored_as(id: &DataInfoId) -> bool {
-        id.group() == STORED
+        id.group() == STORAGE_GROUP
     }
 
     /// The id under which it is stored, unique per service, host, port and cluster.
     pub fn id(&self) -> DataInfoId {
-        let Service {
+        let NacosService {
             namespace,
             group,
             name,
@@ -48,19 +48,23 @@ impl Persistent {
             ip, port, cluster, ..
         } = &self.instance;
         // The default namespace and group can be named or omitted. Both must give the same id.
-        let namespace = if namespace == PUBLIC { "" } else { namespace };
+        let namespace = if namespace == PUBLIC_NAMESPACE {
+            ""
+        } else {
+            namespace
+        };
         let group = if group.is_empty() {
             DEFAULT_GROUP
         } else {
             group
         };
-        let name = format!("{ip}#{port}#{cluster}#{group}{GROUPED}{name}");
-        DataInfoId::new(&name, namespace, STORED)
+        let name = format!("{ip}#{port}#{cluster}#{group}{GROUP_SEPARATOR}{name}");
+        DataInfoId::new(&name, namespace, STORAGE_GROUP)
     }
 
     /// The value to store.
     pub fn value(&self) -> Arc<str> {
-        let stored = Stored {
+        let stored = StoredInstance {
             group: self.service.group.clone(),
             service: self.service.name.clone(),
             instance: self.instance.to_string(),
@@ -69,8 +73,8 @@ impl Persistent {
     }
 
     /// Decodes a stored value. Returns `None` if it is not a persistent instance.
-    pub fn stored(id: &DataInfoId, value: &str) -> Option<Self> {
-        let stored: Stored = serde_json::from_str(value)
+    pub fn from_stored(id: &DataInfoId, value: &str) -> Option<Self> {
+        let stored: StoredInstance = serde_json::from_str(value)
             .ok()
             .filter(|_| Self::is_stored_as(id))?;
         let namespace = match id.instance_id() {
@@ -78,7 +82,7 @@ impl Persistent {
             namespace => namespace,
         };
         Some(Self {
-            service: Service {
+            service: NacosService {
                 namespace: namespace.to_owned(),
                 group: stored.group,
                 name: stored.service,
@@ -95,13 +99,13 @@ mod tests {
     #[test]
     fn one_is_stored_once_however_its_service_is_written() {
         let id = |namespace: &str, group: &str| {
-            let service = Service {
+            let service = NacosService {
                 namespace: namespace.to_owned(),
                 group: group.to_owned(),
                 name: "shop".to_owned(),
             };
             let instance = Instance::parse("10.0.0.7:80").expect("one");
-            Persistent { service, instance }.id()
+            PersistentInstance { service, instance }.id()
         };
 
         assert_eq!(id("public", "DEFAULT_GROUP"), id("", ""));
@@ -109,10 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_comes_back_whole() {
+    fn a_stored_instance_round_trips() {
         for namespace in ["", "dev"] {
-            let persistent = Persistent {
-                service: Service {
+            let persistent = PersistentInstance {
+                service: NacosService {
                     namespace: namespace.to_owned(),
                     group: "G".to_owned(),
                     name: "a#b@@c".to_owned(),
@@ -122,10 +126,13 @@ mod tests {
 
             let (id, value) = (persistent.id(), persistent.value());
 
-            assert_eq!(Persistent::stored(&id, &value), Some(persistent));
-            assert_eq!(Persistent::stored(&id, "{}"), None);
+            assert_eq!(
+                PersistentInstance::from_stored(&id, &value),
+                Some(persistent)
+            );
+            assert_eq!(PersistentInstance::from_stored(&id, "{}"), None);
             let other = DataInfoId::new("x", "", "");
-            assert_eq!(Persistent::stored(&other, &value), None);
+            assert_eq!(PersistentInstance::from_stored(&other, &value), None);
         }
     }
 }

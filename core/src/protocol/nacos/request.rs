@@ -11,25 +11,25 @@ use serde::de::IgnoredAny;
 use crate::limits;
 
 use super::payload::{Metadata, Payload};
-use super::{GROUPED, Instance, Persistent, Service};
+use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
 
 /// The default number of services on a page.
 const PAGE_SIZE: usize = 20;
 
 /// A unary call of a client.
 #[derive(Debug, PartialEq)]
-pub struct Asked {
+pub struct NacosCall {
     /// The id to echo in the response.
     pub request_id: String,
     /// The access token from the client's login.
     pub token: Option<String>,
     /// The operation.
-    pub request: Request,
+    pub request: NacosRequest,
 }
 
 /// The operations that a client can request.
 #[derive(Debug, PartialEq)]
-pub enum Request {
+pub enum NacosRequest {
     /// Asks for the connection's id.
     ServerCheck,
     /// A keepalive.
@@ -37,27 +37,27 @@ pub enum Request {
     /// Replaces the client's instances of a service.
     Publish {
         /// The service.
-        service: Service,
+        service: NacosService,
         /// All of the client's instances of it.
         instances: Vec<Instance>,
         /// The request's `type` field, echoed in the response.
-        word: String,
+        operation: String,
         /// Whether this is a batch request, which has its own response type.
         is_batch: bool,
     },
     /// Registers or deregisters a persistent instance.
     Persist {
         /// The instance and its service.
-        persistent: Persistent,
+        persistent: PersistentInstance,
         /// Whether to deregister it.
-        is_over: bool,
+        is_removal: bool,
         /// The request's `type` field, echoed in the response.
-        word: String,
+        operation: String,
     },
     /// Subscribes to a service, or unsubscribes.
     Subscribe {
         /// The service.
-        service: Service,
+        service: NacosService,
         /// Comma-separated clusters; empty means all.
         clusters: String,
         /// False to unsubscribe.
@@ -66,27 +66,27 @@ pub enum Request {
     /// Reads the instances of a service once.
     Query {
         /// The service.
-        service: Service,
+        service: NacosService,
         /// Comma-separated clusters; empty means all.
         clusters: String,
         /// Whether to omit unhealthy instances.
         only_healthy: bool,
     },
     /// A request to the Nacos configuration service.
-    Configuration(Configuration),
+    Configuration(ConfigRequest),
     /// Lists service names.
     List {
         /// The namespace and group. The name is empty.
-        group: Service,
+        group: NacosService,
         /// The page to return.
-        page: Page,
+        page: ServicePage,
     },
 }
 
 /// A request to the configuration service, which Rollcall does not implement. Each gets its own
 /// response type, because clients retry a generic error forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Configuration {
+pub enum ConfigRequest {
     /// Reads a configuration.
     Query,
     /// Listens for changes.
@@ -99,16 +99,16 @@ pub enum Configuration {
 
 /// One page of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Page {
+pub struct ServicePage {
     /// The page number, from 1.
     pub number: usize,
     /// The number of items on a page.
     pub size: usize,
 }
 
-impl Page {
+impl ServicePage {
     /// The items of `list` on this page.
-    pub fn of<T>(self, list: &[T]) -> &[T] {
+    pub fn slice<T>(self, list: &[T]) -> &[T] {
         let begin = (self.number - 1).saturating_mul(self.size);
         let list = list.get(begin..).unwrap_or_default();
         &list[..self.size.min(list.len())]
@@ -117,7 +117,7 @@ impl Page {
 
 /// A message from a client on its bidirectional stream, where only the server sends requests.
 #[derive(Debug, PartialEq)]
-pub enum Said {
+pub enum NacosStreamMessage {
     /// Introduces the client.
     Setup {
         /// The application; empty if the client names none.
@@ -127,45 +127,45 @@ pub enum Said {
         /// The client's labels, including its namespace as `tenant`.
         labels: Vec<(String, String)>,
         /// The client waits for the server's abilities.
-        asks_abilities: bool,
+        wants_abilities: bool,
     },
     /// The response to a request of the server.
-    Answer {
+    Response {
         /// The id of that request.
         request_id: String,
         /// Whether the client accepted it.
-        is_taken: bool,
+        is_accepted: bool,
     },
 }
 
 /// The reason why a message could not be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misunderstood {
+pub enum NacosRequestError {
     /// Invalid protobuf or JSON.
     #[error("malformed request: {0}")]
-    Unreadable(String),
+    Malformed(String),
     /// A message type that is not supported.
     #[error("unsupported request type {0:?}: Rollcall implements only the Nacos naming service")]
     UnknownType(String),
     /// A required field is missing, or a field is invalid or too long.
     #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
-    Bad(&'static str),
+    InvalidField(&'static str),
 }
 
-impl Misunderstood {
+impl NacosRequestError {
     /// The Nacos error code.
     pub fn code(&self) -> u16 {
         match self {
-            Self::Unreadable(_) => 500,
+            Self::Malformed(_) => 500,
             Self::UnknownType(_) => 302,
-            Self::Bad(_) => 400,
+            Self::InvalidField(_) => 400,
         }
     }
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(in crate::protocol) struct Fields {
+pub(in crate::protocol) struct RequestFields {
     pub(in crate::protocol) request_id: Option<String>,
     pub(in crate::protocol) namespace: Option<String>,
     pub(in crate::protocol) group_name: Option<String>,
@@ -186,13 +186,13 @@ pub(in crate::protocol) struct Fields {
     pub(in crate::protocol) ability_table: Option<IgnoredAny>,
 }
 
-impl Asked {
+impl NacosCall {
     /// Decodes a call.
-    pub fn of(message: &[u8]) -> Result<Self, Misunderstood> {
+    pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
         let (mut metadata, mut fields) = read(message)?;
         let kind = std::mem::take(&mut metadata.r#type);
         let request_id = fields.request_id.take().unwrap_or_default();
-        let request = Request::of(&kind, fields)?;
+        let request = NacosRequest::from_fields(&kind, fields)?;
         Ok(Self {
             request_id,
             token: metadata.headers.remove("accessToken"),
@@ -201,73 +201,74 @@ impl Asked {
     }
 }
 
-impl Request {
-    fn of(kind: &str, mut fields: Fields) -> Result<Self, Misunderstood> {
-        let word = fields.r#type.take().unwrap_or_default();
+impl NacosRequest {
+    fn from_fields(kind: &str, mut fields: RequestFields) -> Result<Self, NacosRequestError> {
+        let operation = fields.r#type.take().unwrap_or_default();
         Ok(match kind {
             "ServerCheckRequest" => Self::ServerCheck,
             "HealthCheckRequest" => Self::HealthCheck,
             "InstanceRequest" => {
-                let instance = match word.as_str() {
+                let instance = match operation.as_str() {
                     "registerInstance" => Some(fields.instance.take()),
                     "deregisterInstance" => None,
-                    _ => return Err(Misunderstood::Bad("type")),
+                    _ => return Err(NacosRequestError::InvalidField("type")),
                 };
-                let instance = instance.map(|it| it.ok_or(Misunderstood::Bad("instance")));
+                let instance =
+                    instance.map(|it| it.ok_or(NacosRequestError::InvalidField("instance")));
                 Self::Publish {
                     instances: instance.transpose()?.into_iter().collect(),
                     service: fields.service()?,
-                    word,
+                    operation,
                     is_batch: false,
                 }
             }
             "PersistentInstanceRequest" => {
                 let instance = fields.instance.take();
-                let instance = instance.ok_or(Misunderstood::Bad("instance"))?;
+                let instance = instance.ok_or(NacosRequestError::InvalidField("instance"))?;
                 Self::Persist {
-                    persistent: Persistent {
+                    persistent: PersistentInstance {
                         instance: Instance {
                             ephemeral: false,
                             ..instance
                         },
                         service: fields.service()?,
                     },
-                    is_over: word == "deregisterInstance",
-                    word,
+                    is_removal: operation == "deregisterInstance",
+                    operation,
                 }
             }
             "BatchInstanceRequest" => Self::Publish {
                 instances: fields.instances.take().unwrap_or_default(),
                 service: fields.service()?,
-                word,
+                operation,
                 is_batch: true,
             },
             "SubscribeServiceRequest" => Self::Subscribe {
                 subscribes: fields.subscribe.unwrap_or(true),
-                clusters: named("clusters", fields.clusters.take())?,
+                clusters: checked_name("clusters", fields.clusters.take())?,
                 service: fields.service()?,
             },
             "ServiceQueryRequest" => Self::Query {
                 only_healthy: fields.healthy_only.unwrap_or(false),
-                clusters: named("cluster", fields.cluster.take())?,
+                clusters: checked_name("cluster", fields.cluster.take())?,
                 service: fields.service()?,
             },
             "ServiceListRequest" => Self::List {
                 page: fields.page(),
                 group: fields.group()?,
             },
-            "ConfigQueryRequest" => Self::Configuration(Configuration::Query),
-            "ConfigBatchListenRequest" => Self::Configuration(Configuration::Listen),
-            "ConfigPublishRequest" => Self::Configuration(Configuration::Publish),
-            "ConfigRemoveRequest" => Self::Configuration(Configuration::Remove),
-            other => return Err(Misunderstood::UnknownType(other.to_owned())),
+            "ConfigQueryRequest" => Self::Configuration(ConfigRequest::Query),
+            "ConfigBatchListenRequest" => Self::Configuration(ConfigRequest::Listen),
+            "ConfigPublishRequest" => Self::Configuration(ConfigRequest::Publish),
+            "ConfigRemoveRequest" => Self::Configuration(ConfigRequest::Remove),
+            other => return Err(NacosRequestError::UnknownType(other.to_owned())),
         })
     }
 }
 
-impl Said {
+impl NacosStreamMessage {
     /// Decodes a message from a client's stream.
-    pub fn of(message: &[u8]) -> Result<Self, Misunderstood> {
+    pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
         let (Metadata { r#type: kind, .. }, fields) = read(message)?;
         if kind == "ConnectionSetupRequest" {
             let mut labels = fields.labels.unwrap_or_default();
@@ -280,77 +281,77 @@ impl Said {
                 !value.is_empty() && name.len() + value.len() <= limits::NACOS_LABEL_BYTES_MAX
             };
             return Ok(Self::Setup {
-                app: named("AppName", app)?,
-                client_version: named("clientVersion", fields.client_version)?,
+                app: checked_name("AppName", app)?,
+                client_version: checked_name("clientVersion", fields.client_version)?,
                 labels: labels.filter(fits).take(limits::NACOS_LABELS_MAX).collect(),
-                asks_abilities: fields.ability_table.is_some(),
+                wants_abilities: fields.ability_table.is_some(),
             });
         }
         if kind.ends_with("Response") {
-            return Ok(Self::Answer {
+            return Ok(Self::Response {
                 request_id: fields.request_id.unwrap_or_default(),
                 // Some clients send `success=false` for a push that they accepted.
-                is_taken: fields.result_code.is_none_or(|code| code == 200),
+                is_accepted: fields.result_code.is_none_or(|code| code == 200),
             });
         }
-        Err(Misunderstood::UnknownType(kind))
+        Err(NacosRequestError::UnknownType(kind))
     }
 }
 
-impl Fields {
+impl RequestFields {
     /// Some clients send the name as `group@@name`.
-    pub(in crate::protocol) fn service(mut self) -> Result<Service, Misunderstood> {
-        let mut name = named("serviceName", self.service_name.take())?;
-        if let Some((group, rest)) = name.split_once(GROUPED) {
+    pub(in crate::protocol) fn service(mut self) -> Result<NacosService, NacosRequestError> {
+        let mut name = checked_name("serviceName", self.service_name.take())?;
+        if let Some((group, rest)) = name.split_once(GROUP_SEPARATOR) {
             self.group_name = Some(group.to_owned());
             name = rest.to_owned();
         }
         match name.trim() {
-            "" => Err(Misunderstood::Bad("serviceName")),
-            _ => Ok(Service {
+            "" => Err(NacosRequestError::InvalidField("serviceName")),
+            _ => Ok(NacosService {
                 name,
                 ..self.group()?
             }),
         }
     }
 
-    pub(in crate::protocol) fn page(&self) -> Page {
-        let number = |said: Option<i64>, default| {
-            let number = said.and_then(|number| usize::try_from(number).ok());
+    pub(in crate::protocol) fn page(&self) -> ServicePage {
+        let number = |received: Option<i64>, default| {
+            let number = received.and_then(|number| usize::try_from(number).ok());
             number.filter(|&number| number > 0).unwrap_or(default)
         };
-        Page {
+        ServicePage {
             number: number(self.page_no, 1),
             size: number(self.page_size, PAGE_SIZE),
         }
     }
 
-    pub(in crate::protocol) fn group(self) -> Result<Service, Misunderstood> {
-        Ok(Service {
-            namespace: named("namespace", self.namespace)?,
-            group: named("groupName", self.group_name)?,
+    pub(in crate::protocol) fn group(self) -> Result<NacosService, NacosRequestError> {
+        Ok(NacosService {
+            namespace: checked_name("namespace", self.namespace)?,
+            group: checked_name("groupName", self.group_name)?,
             name: String::new(),
         })
     }
 }
 
-fn named(field: &'static str, text: Option<String>) -> Result<String, Misunderstood> {
+fn checked_name(field: &'static str, text: Option<String>) -> Result<String, NacosRequestError> {
     let text = text.unwrap_or_default();
     if text.len() > limits::NAME_BYTES_MAX {
-        Err(Misunderstood::Bad(field))
+        Err(NacosRequestError::InvalidField(field))
     } else {
         Ok(text)
     }
 }
 
-fn read(message: &[u8]) -> Result<(Metadata, Fields), Misunderstood> {
-    let unreadable = |error: &dyn fmt::Display| Misunderstood::Unreadable(error.to_string());
-    let payload = Payload::decode(message).map_err(|error| unreadable(&error))?;
+fn read(message: &[u8]) -> Result<(Metadata, RequestFields), NacosRequestError> {
+    let malformed = |error: &dyn fmt::Display| NacosRequestError::Malformed(error.to_string());
+    let payload = Payload::decode(message).map_err(|error| malformed(&error))?;
     let body = payload.body.unwrap_or_default().value;
     let fields = if body.is_empty() {
-        Fields::default()
+        RequestFields::default()
     } else {
-        serde_json::from_slice(&body).map_err(|error| unreadable(&error))?
+        serde_json::from_slice(&body).map_err(|error| malformed(&error))?
     };
     Ok((payload.metadata.unwrap_or_default(), fields))
 }
@@ -359,37 +360,37 @@ fn read(message: &[u8]) -> Result<(Metadata, Fields), Misunderstood> {
 mod tests {
     use super::*;
     use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner};
-    use crate::protocol::nacos::payload::Message;
+    use crate::protocol::nacos::payload::GrpcMessage;
     use crate::support::tables::Seed;
 
     fn message(kind: &str, json: &str) -> Vec<u8> {
-        let message = Message::new(kind, json.as_bytes(), bytes::Bytes::new());
+        let message = GrpcMessage::new(kind, json.as_bytes(), bytes::Bytes::new());
         message.own.to_vec()
     }
 
-    fn asked(kind: &str, json: &str) -> Result<Asked, Misunderstood> {
-        Asked::of(&message(kind, json))
+    fn decode_call(kind: &str, json: &str) -> Result<NacosCall, NacosRequestError> {
+        NacosCall::decode(&message(kind, json))
     }
 
     #[test]
-    fn what_is_left_out_is_as_usual() {
+    fn omitted_fields_take_their_defaults() {
         let json = r#"{"requestId":null,"serviceName":"shop","subscribe":true,"unknown":[{}]}"#;
 
-        let asked = asked("SubscribeServiceRequest", json).expect("a request");
+        let call = decode_call("SubscribeServiceRequest", json).expect("a request");
 
-        let Request::Subscribe {
+        let NacosRequest::Subscribe {
             service,
             clusters,
             subscribes: true,
-        } = asked.request
+        } = call.request
         else {
-            panic!("{asked:?}")
+            panic!("{call:?}")
         };
-        assert_eq!((asked.request_id.as_str(), clusters.as_str()), ("", ""));
+        assert_eq!((call.request_id.as_str(), clusters.as_str()), ("", ""));
         let mut names = Interner::new(Seed(1));
         let usual = DataInfoId::new("shop", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);
         assert_eq!(service.data_info_id(&mut names), usual);
-        let public = Service {
+        let public = NacosService {
             namespace: "public".to_owned(),
             ..service
         };
@@ -397,24 +398,26 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_that_goes_leaves_nothing_whatever_it_names() {
+    fn a_deregistration_leaves_no_instance() {
         let json =
             r#"{"serviceName":"shop","type":"deregisterInstance","instance":{"ip":"a","port":1}}"#;
 
-        let asked = asked("InstanceRequest", json).expect("a request");
+        let call = decode_call("InstanceRequest", json).expect("a request");
 
-        let Request::Publish {
-            instances, word, ..
-        } = asked.request
+        let NacosRequest::Publish {
+            instances,
+            operation,
+            ..
+        } = call.request
         else {
-            panic!("{asked:?}")
+            panic!("{call:?}")
         };
         assert!(instances.is_empty());
-        assert_eq!(word, "deregisterInstance");
+        assert_eq!(operation, "deregisterInstance");
     }
 
     #[test]
-    fn each_fault_has_the_number_that_clients_know() {
+    fn each_error_has_its_nacos_code() {
         let long = format!(r#"{{"serviceName":"{}"}}"#, "x".repeat(2_000));
         let faults = [
             ("ServiceQueryRequest", "{", 500),
@@ -427,10 +430,15 @@ mod tests {
         ];
 
         for (kind, json, code) in faults {
-            let fault = asked(kind, json).expect_err(json);
+            let fault = decode_call(kind, json).expect_err(json);
             assert_eq!(fault.code(), code, "{fault}");
         }
-        assert_eq!(Asked::of(b"\xff\xff").expect_err("no message").code(), 500);
+        assert_eq!(
+            NacosCall::decode(b"\xff\xff")
+                .expect_err("no message")
+                .code(),
+            500
+        );
     }
 
     #[test]
@@ -439,15 +447,15 @@ mod tests {
         let whole = message("BatchInstanceRequest", json);
 
         for end in 0..whole.len() {
-            assert!(Asked::of(&whole[..end]).is_err(), "{end}");
+            assert!(NacosCall::decode(&whole[..end]).is_err(), "{end}");
         }
-        assert!(Asked::of(&whole).is_ok());
+        assert!(NacosCall::decode(&whole).is_ok());
     }
 
     #[test]
     fn a_page_beyond_the_end_is_empty() {
         let list = [1, 2, 3];
-        let page = |number, size| Page { number, size }.of(&list);
+        let page = |number, size| ServicePage { number, size }.slice(&list);
 
         assert_eq!(page(1, 2), [1, 2]);
         assert_eq!(page(2, 2), [3]);
@@ -457,38 +465,38 @@ mod tests {
     }
 
     #[test]
-    fn a_client_says_who_it_is_and_some_of_its_labels() {
+    fn a_setup_request_yields_the_app_and_the_valid_labels() {
         let long = "x".repeat(limits::NACOS_LABEL_BYTES_MAX);
         let json = format!(
             r#"{{"clientVersion":"v1","tenant":"dev","abilityTable":{{"lock":true}},"labels":{{"AppName":"shop","source":"sdk","a":null,"b":"{long}"}}}}"#
         );
 
-        let said = Said::of(&message("ConnectionSetupRequest", &json));
+        let received = NacosStreamMessage::decode(&message("ConnectionSetupRequest", &json));
 
-        let expected = Said::Setup {
+        let expected = NacosStreamMessage::Setup {
             app: "shop".to_owned(),
             client_version: "v1".to_owned(),
             labels: [("source", "sdk"), ("tenant", "dev")]
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .to_vec(),
-            asks_abilities: true,
+            wants_abilities: true,
         };
-        assert_eq!(said, Ok(expected));
+        assert_eq!(received, Ok(expected));
     }
 
     #[test]
-    fn a_client_that_took_a_push_is_believed_by_its_code_alone() {
+    fn only_the_result_code_decides_whether_a_push_was_accepted() {
         let took = r#"{"requestId":"7","resultCode":200,"success":false}"#;
 
-        let said = Said::of(&message("NotifySubscriberResponse", took));
+        let received = NacosStreamMessage::decode(&message("NotifySubscriberResponse", took));
 
         let request_id = "7".to_owned();
-        let is_taken = true;
+        let is_accepted = true;
         assert_eq!(
-            said,
-            Ok(Said::Answer {
+            received,
+            Ok(NacosStreamMessage::Response {
                 request_id,
-                is_taken
+                is_accepted
             })
         );
     }

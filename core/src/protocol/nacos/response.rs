@@ -7,12 +7,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Message;
-use super::request::{Configuration, Misunderstood};
+use super::GrpcMessage;
+use super::request::{ConfigRequest, NacosRequestError};
 
 /// The response to a call.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum NacosResponse {
     /// The id of the connection.
     ServerCheck(String),
     /// The response to a keepalive.
@@ -20,7 +20,7 @@ pub enum Answer {
     /// The instances were registered or deregistered.
     Published {
         /// The request's `type` field.
-        word: String,
+        operation: String,
         /// Whether it was a batch request.
         is_batch: bool,
     },
@@ -38,7 +38,7 @@ pub enum Answer {
         names: Vec<String>,
     },
     /// The configuration service is not implemented.
-    Unconfigured(Configuration),
+    ConfigUnsupported(ConfigRequest),
     /// The request failed.
     Refused {
         /// The Nacos error code.
@@ -48,18 +48,18 @@ pub enum Answer {
     },
 }
 
-impl From<Misunderstood> for Answer {
-    fn from(why: Misunderstood) -> Self {
+impl From<NacosRequestError> for NacosResponse {
+    fn from(error: NacosRequestError) -> Self {
         Self::Refused {
-            code: why.code(),
-            message: why.to_string(),
+            code: error.code(),
+            message: error.to_string(),
         }
     }
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Response<'a> {
+struct ResponseBody<'a> {
     result_code: u16,
     error_code: u16,
     success: bool,
@@ -88,19 +88,19 @@ const ABILITIES: [(&str, bool); 4] = [
 ];
 /// The error codes for a missing configuration and for an unsupported operation.
 const NO_SUCH_CONFIGURATION: u16 = 300;
-const NOT_DONE: u16 = 501;
+const NOT_IMPLEMENTED: u16 = 501;
 
-impl<'a> Response<'a> {
+impl<'a> ResponseBody<'a> {
     fn fail(&mut self, code: u16, message: &'a str) {
         (self.result_code, self.success) = (500, false);
         (self.error_code, self.message) = (code, message);
     }
 }
 
-impl Answer {
+impl NacosResponse {
     /// Encodes the response to the request with this id.
-    pub fn message(self, request_id: &str) -> Message {
-        let mut response = Response {
+    pub fn encode(self, request_id: &str) -> GrpcMessage {
+        let mut response = ResponseBody {
             result_code: 200,
             error_code: 0,
             success: true,
@@ -118,16 +118,16 @@ impl Answer {
                 response.connection_id = Some(id);
                 response.support_ability_negotiation = Some(true);
             }
-            Self::Published { word, .. } => response.r#type = Some(word),
+            Self::Published { operation, .. } => response.r#type = Some(operation),
             Self::Listed { count, names } => {
                 response.count = Some(*count);
                 response.service_names = Some(names);
             }
-            Self::Unconfigured(Configuration::Listen) => response.changed_configs = Some([]),
-            Self::Unconfigured(wanted) => {
-                let code = match wanted {
-                    Configuration::Query => NO_SUCH_CONFIGURATION,
-                    _ => NOT_DONE,
+            Self::ConfigUnsupported(ConfigRequest::Listen) => response.changed_configs = Some([]),
+            Self::ConfigUnsupported(request) => {
+                let code = match request {
+                    ConfigRequest::Query => NO_SUCH_CONFIGURATION,
+                    _ => NOT_IMPLEMENTED,
                 };
                 response.fail(
                     code,
@@ -139,24 +139,24 @@ impl Answer {
         }
         let text = serde_json::to_vec(&response).expect("texts and numbers");
         match self {
-            Self::ServerCheck(_) => whole("ServerCheckResponse", &text),
-            Self::HealthCheck => whole("HealthCheckResponse", &text),
-            Self::Published { is_batch: true, .. } => whole("BatchInstanceResponse", &text),
-            Self::Published { .. } => whole("InstanceResponse", &text),
-            Self::Unsubscribed => whole("SubscribeServiceResponse", &text),
+            Self::ServerCheck(_) => unshared("ServerCheckResponse", &text),
+            Self::HealthCheck => unshared("HealthCheckResponse", &text),
+            Self::Published { is_batch: true, .. } => unshared("BatchInstanceResponse", &text),
+            Self::Published { .. } => unshared("InstanceResponse", &text),
+            Self::Unsubscribed => unshared("SubscribeServiceResponse", &text),
             Self::Subscribed(service) => with_service("SubscribeServiceResponse", text, service),
             Self::Queried(service) => with_service("QueryServiceResponse", text, service),
-            Self::Listed { .. } => whole("ServiceListResponse", &text),
-            Self::Unconfigured(wanted) => whole(
-                match wanted {
-                    Configuration::Query => "ConfigQueryResponse",
-                    Configuration::Listen => "ConfigChangeBatchListenResponse",
-                    Configuration::Publish => "ConfigPublishResponse",
-                    Configuration::Remove => "ConfigRemoveResponse",
+            Self::Listed { .. } => unshared("ServiceListResponse", &text),
+            Self::ConfigUnsupported(request) => unshared(
+                match request {
+                    ConfigRequest::Query => "ConfigQueryResponse",
+                    ConfigRequest::Listen => "ConfigChangeBatchListenResponse",
+                    ConfigRequest::Publish => "ConfigPublishResponse",
+                    ConfigRequest::Remove => "ConfigRemoveResponse",
                 },
                 &text,
             ),
-            Self::Refused { .. } => whole("ErrorResponse", &text),
+            Self::Refused { .. } => unshared("ErrorResponse", &text),
         }
     }
 }
@@ -164,7 +164,7 @@ impl Answer {
 /// A request that the server sends on a client's stream.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told<'a> {
+struct ServerRequestBody<'a> {
     /// Always empty, but the Rust client requires the field.
     headers: BTreeMap<&'a str, &'a str>,
     request_id: &'a str,
@@ -174,47 +174,57 @@ struct Told<'a> {
 }
 
 /// Encodes the push of a service to a subscriber.
-pub fn notify(request_id: u32, service: Bytes) -> Message {
-    let text = told(&request_id.to_string(), "naming", []);
+pub fn notify(request_id: u32, service: Bytes) -> GrpcMessage {
+    let text = encode_request(&request_id.to_string(), "naming", []);
     with_service("NotifySubscriberRequest", text, service)
 }
 
 /// Encodes a liveness probe.
-pub fn detect() -> Message {
-    whole("ClientDetectionRequest", &told("detection", "internal", []))
+pub fn liveness_probe() -> GrpcMessage {
+    unshared(
+        "ClientDetectionRequest",
+        &encode_request("detection", "internal", []),
+    )
 }
 
 /// Encodes the server's abilities. The client waits for them and does not respond.
-pub fn abilities() -> Message {
-    let table = ABILITIES.map(|(name, is_there)| (name.to_owned(), is_there.into()));
+pub fn abilities() -> GrpcMessage {
+    let table = ABILITIES.map(|(name, is_supported)| (name.to_owned(), is_supported.into()));
     let table = Value::Object(table.into_iter().collect());
-    let text = told("abilities", "internal", [("abilityTable", table)]);
-    whole("SetupAckRequest", &text)
+    let text = encode_request("abilities", "internal", [("abilityTable", table)]);
+    unshared("SetupAckRequest", &text)
 }
 
 /// Encodes a request to reconnect to another server. Some client libraries do not understand it.
-pub fn reset(host: &str, port: &str) -> Message {
+pub fn reset(host: &str, port: &str) -> GrpcMessage {
     let to = [("serverIp", host.into()), ("serverPort", port.into())];
-    whole("ConnectResetRequest", &told("reset", "internal", to))
+    unshared(
+        "ConnectResetRequest",
+        &encode_request("reset", "internal", to),
+    )
 }
 
-fn told<const N: usize>(request_id: &str, module: &str, more: [(&str, Value); N]) -> Vec<u8> {
-    let told = Told {
+fn encode_request<const N: usize>(
+    request_id: &str,
+    module: &str,
+    more: [(&str, Value); N],
+) -> Vec<u8> {
+    let body = ServerRequestBody {
         headers: BTreeMap::new(),
         request_id,
         module,
         more: more.into(),
     };
-    serde_json::to_vec(&told).expect("texts")
+    serde_json::to_vec(&body).expect("texts")
 }
 
-fn whole(kind: &str, text: &[u8]) -> Message {
-    Message::new(kind, text, Bytes::new())
+fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {
+    GrpcMessage::new(kind, text, Bytes::new())
 }
 
 /// Appends the encoded service as the last field. Its bytes include the object's closing brace.
-fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes) -> Message {
+fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes) -> GrpcMessage {
     text.pop();
     text.extend_from_slice(b",\"serviceInfo\":");
-    Message::new(kind, &text, service)
+    GrpcMessage::new(kind, &text, service)
 }

@@ -11,7 +11,7 @@ use crate::model::names::{DataInfoId, Name};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
-use super::{GROUPED, Instance, Settings, Worlds};
+use super::{GROUP_SEPARATOR, Instance, ServiceSettings, Visibility};
 
 /// How long clients may cache a list, in milliseconds.
 const CACHE_MS: u32 = 10_000;
@@ -24,7 +24,7 @@ const HOSTS_FIELD: &[u8] = b",\"hosts\":";
 
 /// Selects the instances that a client sees. Disabled instances are never included.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct InstanceFilter {
     /// Comma-separated clusters, as the client sent them; empty means all.
     pub clusters: Name,
     /// Whether to omit unhealthy instances.
@@ -33,17 +33,18 @@ pub struct Wanted {
     pub is_grouped: bool,
 }
 
-impl Wanted {
-    fn has(&self, instance: &Instance) -> bool {
-        let is_of = |cluster: &str| cluster.trim() == instance.cluster;
-        let is_meant = self.clusters.trim().is_empty() || self.clusters.split(',').any(is_of);
-        is_meant && instance.enabled
+impl InstanceFilter {
+    fn matches(&self, instance: &Instance) -> bool {
+        let is_in_cluster = |cluster: &str| cluster.trim() == instance.cluster;
+        let is_selected =
+            self.clusters.trim().is_empty() || self.clusters.split(',').any(is_in_cluster);
+        is_selected && instance.enabled
     }
 }
 
 /// Whether the healthy share is at or below the protection threshold, so that all instances are
 /// reported as healthy.
-fn are_protected(instances: &[Instance], settings: &Settings) -> bool {
+fn are_protected(instances: &[Instance], settings: &ServiceSettings) -> bool {
     let healthy = instances.iter().filter(|instance| instance.healthy).count();
     let least = settings.protect_threshold * instances.len() as f64;
     healthy < instances.len() && healthy as f64 <= least && least > 0.0
@@ -66,13 +67,13 @@ struct ServiceInfo<'a> {
     reach_protection_threshold: bool,
     valid: bool,
     /// Must stay the last field: see [`hosts`].
-    hosts: Vec<Host<'a>>,
+    hosts: Vec<NacosHost<'a>>,
 }
 
 /// An instance in the list of a service.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Host<'a> {
+pub struct NacosHost<'a> {
     /// Address, cluster and service, joined by `#`.
     pub instance_id: String,
     /// IP address or host name.
@@ -101,45 +102,45 @@ pub struct Host<'a> {
 /// several connections publish one address, the newest registration wins.
 pub(crate) fn encode<'a>(
     service: &DataInfoId,
-    wanted: &Wanted,
-    (settings, worlds): (&Settings, Worlds),
+    filter: &InstanceFilter,
+    (settings, visibility): (&ServiceSettings, Visibility),
     version: DatumVersion,
     publishers: impl Iterator<Item = &'a Publisher>,
 ) -> Vec<u8> {
     let mut instances = BTreeMap::new();
-    for publisher in publishers.filter(|it| worlds.show(&it.register_id, true)) {
-        let newness = (publisher.order.stamp, publisher.order.timestamp);
+    for publisher in publishers.filter(|it| visibility.is_visible(&it.register_id, true)) {
+        let recency = (publisher.precedence.stamp, publisher.precedence.timestamp);
         for text in publisher.boxes.texts().flatten() {
             let Some(mut instance) = Instance::parse(&text.to_string_lossy()) else {
                 continue;
             };
-            if let Some(cluster) = worlds.cluster_of(&publisher.register_id, &publisher.zone) {
+            if let Some(cluster) = visibility.cluster_of(&publisher.register_id, &publisher.zone) {
                 instance.cluster = cluster;
             }
             let address = (instance.ip.clone(), instance.port, instance.cluster.clone());
-            let shown = instances.entry(address).or_insert((newness, None));
-            if newness >= shown.0 {
-                *shown = (newness, Some(instance));
+            let newest = instances.entry(address).or_insert((recency, None));
+            if recency >= newest.0 {
+                *newest = (recency, Some(instance));
             }
         }
     }
     let instances = instances.into_values().filter_map(|(_, it)| it);
-    let mut instances: Vec<_> = instances.filter(|it| wanted.has(it)).collect();
+    let mut instances: Vec<_> = instances.filter(|it| filter.matches(it)).collect();
     let are_protected = are_protected(&instances, settings);
     if are_protected {
         instances.iter_mut().for_each(|it| it.healthy = true);
     } else {
-        instances.retain(|it| it.healthy || !wanted.only_healthy);
+        instances.retain(|it| it.healthy || !filter.only_healthy);
     }
-    let grouped = format!("{}{GROUPED}{}", service.group(), service.data_id());
+    let grouped = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
     let info = ServiceInfo {
-        name: if wanted.is_grouped {
+        name: if filter.is_grouped {
             &grouped
         } else {
             service.data_id()
         },
         group_name: service.group(),
-        clusters: &wanted.clusters,
+        clusters: &filter.clusters,
         cache_millis: CACHE_MS,
         last_ref_time: version.number() >> OWNERSHIP_BITS,
         checksum: "",
@@ -155,7 +156,7 @@ pub(crate) fn encode<'a>(
 }
 
 /// An encoded service without the closing brace of the enclosing object.
-pub fn alone(service: &Bytes) -> Bytes {
+pub fn standalone(service: &Bytes) -> Bytes {
     service.slice(..service.len().saturating_sub(1))
 }
 
@@ -174,8 +175,8 @@ pub fn has_hosts(service: &[u8]) -> bool {
 
 /// The entry with the address and cluster of `instance` in a service from [`standalone`]. Metadata
 /// is decoded as text and not interpreted.
-pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
-    let hosts: Vec<Host<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
+pub fn find_host(service: &[u8], instance: &Instance) -> Option<NacosHost<'static>> {
+    let hosts: Vec<NacosHost<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
     hosts.into_iter().find(|host| {
         host.ip == instance.ip
             && host.port == instance.port
@@ -185,20 +186,20 @@ pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
 
 /// Encodes a service without instances, for a client that may not see any.
 pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
-    let wanted = Wanted {
+    let filter = InstanceFilter {
         clusters: Name::from(""),
         only_healthy: false,
         is_grouped: false,
     };
-    let nothing_set = (&Settings::default(), Worlds::default());
-    encode(service, &wanted, nothing_set, version, std::iter::empty())
+    let defaults = (&ServiceSettings::default(), Visibility::default());
+    encode(service, &filter, defaults, version, std::iter::empty())
 }
 
-fn host<'a>(instance: &'a Instance, service: &'a str) -> Host<'a> {
+fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
     let Instance {
         ip, port, cluster, ..
     } = instance;
-    Host {
+    NacosHost {
         instance_id: format!("{ip}#{port}#{cluster}#{service}"),
         ip: ip.into(),
         port: *port,
@@ -224,13 +225,13 @@ mod tests {
 
     use super::*;
     use crate::model::names::RegisterId;
-    use crate::model::publisher::{Holder, Order};
+    use crate::model::publisher::{Holder, Precedence};
 
     fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
         Publisher {
             register_id: RegisterId::new(&stamp.to_string()),
-            holder: Holder::SOMEBODY,
-            order: Order {
+            holder: Holder::UNKNOWN,
+            precedence: Precedence {
                 version: 1,
                 timestamp: 1,
                 stamp,
@@ -243,25 +244,25 @@ mod tests {
         }
     }
 
-    fn shown(clusters: &str, only_healthy: bool, publishers: &[Publisher]) -> Vec<String> {
-        let nothing_set = (&Settings::default(), Worlds::default());
-        shown_by(nothing_set, clusters, only_healthy, publishers)
+    fn visible(clusters: &str, only_healthy: bool, publishers: &[Publisher]) -> Vec<String> {
+        let defaults = (&ServiceSettings::default(), Visibility::default());
+        visible_with(defaults, clusters, only_healthy, publishers)
     }
 
-    fn shown_by(
-        set: (&Settings, Worlds),
+    fn visible_with(
+        set: (&ServiceSettings, Visibility),
         clusters: &str,
         only_healthy: bool,
         publishers: &[Publisher],
     ) -> Vec<String> {
-        let wanted = Wanted {
+        let filter = InstanceFilter {
             clusters: Name::from(clusters),
             only_healthy,
             is_grouped: only_healthy,
         };
         let service = DataInfoId::new("shop", "", "G");
         let version = DatumVersion::new(80);
-        let mut json = encode(&service, &wanted, set, version, publishers.iter());
+        let mut json = encode(&service, &filter, set, version, publishers.iter());
         assert_eq!(json.pop(), Some(b'}'), "the end of what it is in");
         let info: Value = serde_json::from_slice(&json).expect("JSON");
         assert_eq!(info["clusters"], clusters);
@@ -274,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn each_address_is_there_once_as_the_newest_says() {
+    fn the_newest_registration_of_an_address_wins() {
         let publishers = [
             publisher(3, &["a:1?nacos.enabled=false", "b:1"]),
             publisher(2, &["a:1", "no address"]),
@@ -282,24 +283,24 @@ mod tests {
         ];
 
         let all = ["b#1#DEFAULT#G@@shop", "c#1#EAST#G@@shop"];
-        assert_eq!(shown("", false, &publishers), all);
-        assert_eq!(shown("", true, &publishers), all[1..]);
-        assert_eq!(shown("WEST, EAST", false, &publishers), all[1..]);
+        assert_eq!(visible("", false, &publishers), all);
+        assert_eq!(visible("", true, &publishers), all[1..]);
+        assert_eq!(visible("WEST, EAST", false, &publishers), all[1..]);
     }
 
     #[test]
-    fn where_too_few_are_healthy_all_are_told_to_be() {
+    fn below_the_threshold_all_instances_are_reported_healthy() {
         let unhealthy = "?nacos.healthy=false";
         let publishers = [
             publisher(1, &["a:1", &format!("b:1{unhealthy}")]),
             publisher(2, &[&format!("c:1{unhealthy}"), "d:1?nacos.enabled=false"]),
         ];
         let count = |protect_threshold| {
-            let settings = Settings {
+            let settings = ServiceSettings {
                 protect_threshold,
-                ..Settings::default()
+                ..ServiceSettings::default()
             };
-            shown_by((&settings, Worlds::default()), "", true, &publishers).len()
+            visible_with((&settings, Visibility::default()), "", true, &publishers).len()
         };
 
         // One of three is healthy.
@@ -307,16 +308,21 @@ mod tests {
     }
 
     #[test]
-    fn worlds_that_are_apart_see_their_own_and_zones_can_be_clusters() {
+    fn protocols_can_be_isolated_and_zones_can_be_clusters() {
         let mut of_nacos = publisher(1, &["a:1"]);
         of_nacos.register_id = RegisterId::new("a#1#DEFAULT");
         let publishers = [of_nacos, publisher(2, &["b:1"])];
-        let seen = |are_apart, clusters_are_zones| {
-            let worlds = Worlds {
-                are_apart,
+        let seen = |is_isolated, clusters_are_zones| {
+            let visibility = Visibility {
+                is_isolated,
                 clusters_are_zones,
             };
-            shown_by((&Settings::default(), worlds), "", false, &publishers)
+            visible_with(
+                (&ServiceSettings::default(), visibility),
+                "",
+                false,
+                &publishers,
+            )
         };
 
         assert_eq!(seen(true, false), ["a#1#DEFAULT#G@@shop"]);
@@ -336,15 +342,15 @@ mod tests {
         }
         let service = DataInfoId::new(tricky, "", tricky);
         let version = DatumVersion::new(80);
-        let wanted = Wanted {
+        let filter = InstanceFilter {
             clusters: Name::from(format!("{tricky},hosts").as_str()),
             only_healthy: false,
             is_grouped: true,
         };
         let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
-        let set = (&Settings::default(), Worlds::default());
-        let full = alone(&encode(&service, &wanted, set, version, publishers.iter()).into());
-        let empty = alone(&encode_empty(&service, version).into());
+        let set = (&ServiceSettings::default(), Visibility::default());
+        let full = standalone(&encode(&service, &filter, set, version, publishers.iter()).into());
+        let empty = standalone(&encode_empty(&service, version).into());
 
         assert!(has_hosts(&full));
         assert!(!has_hosts(&empty));

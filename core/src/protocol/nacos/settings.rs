@@ -8,28 +8,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::DataInfoId;
 
-use super::GROUPED;
+use super::GROUP_SEPARATOR;
 
 /// The group of service settings among the stored values.
-const STORED: &str = "NACOS_SERVICE";
+const STORAGE_GROUP: &str = "NACOS_SERVICE";
 
 /// The settings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Settings {
+pub struct ServiceSettings {
     /// From 0 to 1. If the healthy share of instances is at or below it, all are reported as
     /// healthy, because the few healthy ones would collapse under the full load.
     pub protect_threshold: f64,
     /// Application-defined keys and values.
     pub metadata: BTreeMap<String, String>,
     /// The health checks of persistent instances, by cluster. The default is a TCP check.
-    pub checks: BTreeMap<String, Check>,
+    pub checks: BTreeMap<String, InstanceCheck>,
 }
 
 /// A health check, which Nacos clients call `healthChecker`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "UPPERCASE")]
-pub enum Check {
+pub enum InstanceCheck {
     /// The instance's port accepts connections.
     #[default]
     Tcp,
@@ -42,17 +42,17 @@ pub enum Check {
     None,
 }
 
-impl Settings {
+impl ServiceSettings {
     /// The id under which the settings of a service are stored.
     pub fn id(service: &DataInfoId) -> DataInfoId {
-        let name = format!("{}{GROUPED}{}", service.group(), service.data_id());
-        DataInfoId::new(&name, service.instance_id(), STORED)
+        let name = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
+        DataInfoId::new(&name, service.instance_id(), STORAGE_GROUP)
     }
 
     /// The service whose settings are stored under `id`, if it is such an id.
     pub fn service(id: &DataInfoId) -> Option<DataInfoId> {
-        let name = (id.group() == STORED).then(|| id.data_id())?;
-        let (group, name) = name.split_once(GROUPED)?;
+        let name = (id.group() == STORAGE_GROUP).then(|| id.data_id())?;
+        let (group, name) = name.split_once(GROUP_SEPARATOR)?;
         Some(DataInfoId::new(name, id.instance_id(), group))
     }
 

@@ -33,7 +33,7 @@ pub struct BaseRegister<'a> {
 
 /// The base fields that a session uses. A missing name is empty.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Registration<'a> {
+pub(crate) struct RegistrationFields<'a> {
     pub(crate) instance_id: &'a str,
     pub(crate) zone: &'a str,
     pub(crate) app_name: &'a str,
@@ -44,13 +44,13 @@ pub(crate) struct Registration<'a> {
     pub(crate) timestamp: Option<i64>,
 }
 
-impl<'a> Registration<'a> {
+impl<'a> RegistrationFields<'a> {
     /// Reads the values of [`FIELDS`], if they are simple ASCII and the event type is `REGISTER`.
     #[inline]
     pub(super) fn skim(skim: &mut Skim<'a>) -> Option<Self> {
         let [instance_id, zone, app_name, data_id, group, _, regist_id] = skim.names()?;
         // Clients leave `clientId`, `dataInfoId`, `ip` and `port` to the server.
-        skim.pass(b"NNNN\x08REGISTER")?;
+        skim.consume(b"NNNN\x08REGISTER")?;
         Some(Self {
             instance_id,
             zone,
@@ -127,8 +127,8 @@ impl<'a> BaseRegister<'a> {
     }
 
     /// Returns the fields that a session uses.
-    pub(crate) fn registration(&self) -> Registration<'_> {
-        Registration {
+    pub(crate) fn registration(&self) -> RegistrationFields<'_> {
+        RegistrationFields {
             instance_id: self.instance_id.as_deref().unwrap_or_default(),
             zone: self.zone.as_deref().unwrap_or_default(),
             app_name: self.app_name.as_deref().unwrap_or_default(),

@@ -31,14 +31,14 @@ pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, Messag
 /// definition.
 pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
     let count = skim.list().filter(|&count| count > 0)?;
-    skim.pass(&DEFINITION)?;
+    skim.consume(&DEFINITION)?;
     let from = skim.0;
     for _ in 0..count {
-        skim.pass(&OBJECT)?;
-        skim.pass_text()?;
+        skim.consume(&OBJECT)?;
+        skim.skip_text()?;
     }
     let bytes = &from[..from.len() - skim.0.len()];
-    skim.pass(b"z")?;
+    skim.consume(b"z")?;
     Some(Boxes::new(count.into(), bytes))
 }
 
@@ -59,7 +59,7 @@ fn read_up_to(limit: usize, reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxe
                 limit,
             });
         }
-        let mut kept = Kept {
+        let mut collector = BoxCollector {
             body,
             limit,
             bytes: Vec::new(),
@@ -68,15 +68,15 @@ fn read_up_to(limit: usize, reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxe
             data_at: None,
         };
         while reader.has_item(&mut list)? {
-            reader.follow(|reader| kept.read_box(reader))?;
+            reader.follow(|reader| collector.read_box(reader))?;
         }
-        Ok(kept.finish())
+        Ok(collector.finish())
     })
 }
 
 /// Collects the boxes of a list. All known clients send them consecutively in the stored form, so
 /// whole runs are copied at once, into one allocation of the exact size.
-struct Kept<'a> {
+struct BoxCollector<'a> {
     body: &'a [u8],
     limit: usize,
     bytes: Vec<u8>,
@@ -87,7 +87,7 @@ struct Kept<'a> {
     data_at: Option<(usize, Option<usize>)>,
 }
 
-impl Kept<'_> {
+impl BoxCollector<'_> {
     fn read_box(&mut self, reader: &mut Reader<'_>) -> Result<(), MessageError> {
         let Some(class) = reader.object()? else {
             return Ok(());
@@ -104,16 +104,16 @@ impl Kept<'_> {
         let text = read_field(reader, class, data_at)?;
         let end = reader.offset();
         let begin = end - text.map_or(1, |text| text.raw().len()) - OBJECT.len();
-        let is_as_kept = class.field_count() == 1
+        let is_stored_form = class.field_count() == 1
             && data_at.is_some()
             && self
                 .body
                 .get(begin..)
                 .is_some_and(|box_| box_.starts_with(&OBJECT));
-        if is_as_kept {
-            self.keep(begin..end);
+        if is_stored_form {
+            self.add_range(begin..end);
         } else {
-            self.keep(0..0);
+            self.add_range(0..0);
             self.bytes.extend(OBJECT);
             self.bytes
                 .extend_from_slice(text.map_or(b"N", |text| text.raw()));
@@ -132,12 +132,12 @@ impl Kept<'_> {
         }
     }
 
-    fn keep(&mut self, place: Range<usize>) {
-        if place.start == self.run.end {
-            self.run.end = place.end;
+    fn add_range(&mut self, range: Range<usize>) {
+        if range.start == self.run.end {
+            self.run.end = range.end;
         } else {
             self.bytes.extend_from_slice(&self.body[self.run.clone()]);
-            self.run = place;
+            self.run = range;
         }
     }
 
@@ -147,7 +147,7 @@ impl Kept<'_> {
         if self.bytes.is_empty() {
             return Boxes::new(count, &self.body[self.run]);
         }
-        self.keep(0..0);
+        self.add_range(0..0);
         Boxes::new(count, &self.bytes)
     }
 }
@@ -222,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_shown_in_order_and_a_box_without_one_as_nothing() {
+    fn strings_are_in_order_and_an_empty_box_is_none() {
         let list = b"VO\x91B\x91\x04datao\x90\x01ao\x90No\x90\x03x\xed\xa0\x80yz";
 
         let boxes = read(&mut Reader::new(list), list).unwrap();
 
-        let shown: Vec<_> = boxes.texts().map(text).collect();
-        assert_eq!(shown, [Some("a".into()), None, Some("x\u{fffd}y".into())]);
+        let texts: Vec<_> = boxes.texts().map(text).collect();
+        assert_eq!(texts, [Some("a".into()), None, Some("x\u{fffd}y".into())]);
         assert_eq!(boxes.bytes(), b"o\x91\x01ao\x91No\x91\x03x\xed\xa0\x80y");
     }
 
@@ -249,14 +249,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_the_same_however_it_came() {
+    fn all_empty_boxes_are_equal() {
         let mut empty = Vec::new();
         write_list(&mut empty, std::iter::empty(), &mut false);
 
         let read = read(&mut Reader::new(&empty), &empty).unwrap();
 
         assert_eq!(read, Boxes::default());
-        assert_eq!(Boxes::from_whole(0, b""), Boxes::default());
+        assert_eq!(Boxes::from_encoded(0, b""), Boxes::default());
         assert_ne!(["a"].into_iter().collect::<Boxes>(), Boxes::default());
     }
 
@@ -267,6 +267,6 @@ mod tests {
         let boxes = read(&mut Reader::new(list), list).unwrap();
 
         assert_eq!(boxes.bytes(), b"o\x91N");
-        assert!(Boxes::are_whole(1, boxes.bytes()));
+        assert!(Boxes::is_valid_encoding(1, boxes.bytes()));
     }
 }

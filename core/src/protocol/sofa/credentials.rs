@@ -95,7 +95,7 @@ mod tests {
     use crate::protocol::bolt::{CODEC_HESSIAN, Kind, Protocol};
     use crate::protocol::sofa::subscriber_register::CLASS;
 
-    fn shown(attributes: &[(&str, Option<&str>)]) -> Option<[String; 4]> {
+    fn parsed(attributes: &[(&str, Option<&str>)]) -> Option<[String; 4]> {
         let mut content = Vec::new();
         let mut writer = Writer::new(&mut content);
         writer.class(CLASS, ["instanceId", "dataId", "attributes"].into_iter());
@@ -117,18 +117,18 @@ mod tests {
             header: &[],
             content: &content,
         };
-        let shown = Credentials::of(&frame)?;
+        let credentials = Credentials::of(&frame)?;
         let Credentials {
             access_key,
             instance_id,
             timestamp,
             signature,
-        } = shown;
+        } = credentials;
         Some([access_key, instance_id, timestamp, signature].map(Cow::into_owned))
     }
 
     #[test]
-    fn they_are_there_as_a_whole_or_not() {
+    fn credentials_need_all_their_attributes() {
         let all = [
             ("!AccessKey", Some("orders")),
             ("other", None),
@@ -137,17 +137,17 @@ mod tests {
             ("!Signature", Some("c2ln")),
         ];
         let expected = ["orders", "instance", "1800", "c2ln"].map(str::to_owned);
-        assert_eq!(shown(&all), Some(expected.clone()));
-        assert_eq!(shown(&[all[0], all[3], all[4]]), Some(expected));
+        assert_eq!(parsed(&all), Some(expected.clone()));
+        assert_eq!(parsed(&[all[0], all[3], all[4]]), Some(expected));
 
         for lacking in [0, 3, 4] {
             let mut some = all.to_vec();
             some.remove(lacking);
-            assert_eq!(shown(&some), None);
+            assert_eq!(parsed(&some), None);
         }
         let mut other = all;
         other[2].1 = Some("none");
-        assert_eq!(shown(&other), None);
-        assert_eq!(shown(&[]), None);
+        assert_eq!(parsed(&other), None);
+        assert_eq!(parsed(&[]), None);
     }
 }

@@ -47,7 +47,7 @@ mod tests {
     use crate::protocol::sofa::{PublisherRegister, publisher_register};
 
     #[test]
-    fn what_is_too_long_is_seen_by_its_beginning() {
+    fn long_names_are_truncated() {
         let mut register = PublisherRegister::empty();
         register.base.data_id = Some("é".repeat(2_000).into());
         register.base.app_name = Some("shop".into());

@@ -17,35 +17,38 @@ pub const ENCODING: &str = "hessian+zstd";
 const LEVEL: i32 = 1;
 
 /// Returns whether these accepted encodings include compressed lists.
-pub(crate) fn is_among(encodings: Option<&str>) -> bool {
+pub(crate) fn is_accepted(encodings: Option<&str>) -> bool {
     let mut encodings = encodings.into_iter().flat_map(|all| all.split(','));
     encodings.any(|encoding| encoding.trim() == ENCODING)
 }
 
 /// Compresses a push body. Returns it unchanged if compression would save little or block the core
 /// for too long.
-pub(crate) fn pack(body: Bytes) -> Bytes {
-    let range = limits::LIST_PACKED_BYTES_MIN..=limits::LIST_PACKED_BYTES_MAX;
+pub(crate) fn compress(body: Bytes) -> Bytes {
+    let range = limits::LIST_COMPRESS_BYTES_MIN..=limits::LIST_COMPRESS_BYTES_MAX;
     if !range.contains(&body.len()) {
         return body;
     }
-    let packed = zstd::bulk::compress(&body, LEVEL);
+    let compressed = zstd::bulk::compress(&body, LEVEL);
     // Compression fails only if memory runs out.
-    let Some(packed) = packed.ok().filter(|packed| packed.len() < body.len() / 2) else {
+    let Some(compressed) = compressed
+        .ok()
+        .filter(|compressed| compressed.len() < body.len() / 2)
+    else {
         return body;
     };
-    let mut out = Vec::with_capacity(packed.len() + packed.len() / 1_000 + 8);
-    Writer::new(&mut out).binary(&packed);
+    let mut out = Vec::with_capacity(compressed.len() + compressed.len() / 1_000 + 8);
+    Writer::new(&mut out).binary(&compressed);
     out.into()
 }
 
 /// Decompresses a list. No server compresses more than the limit, so a larger declared size is
 /// refused before allocating.
-pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, MessageError> {
-    let size = get_frame_content_size(packed).ok().flatten();
+pub(super) fn decompress(compressed: &[u8]) -> Result<Vec<u8>, MessageError> {
+    let size = get_frame_content_size(compressed).ok().flatten();
     let size = size.and_then(|size| usize::try_from(size).ok());
     let size = size.ok_or(MessageError::NotPacked)?;
-    let limit = limits::LIST_PACKED_BYTES_MAX;
+    let limit = limits::LIST_COMPRESS_BYTES_MAX;
     if size > limit {
         return Err(MessageError::OverLimit {
             field: "data",
@@ -53,7 +56,7 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, MessageError> {
             limit,
         });
     }
-    zstd::bulk::decompress(packed, size).map_err(|_| MessageError::NotPacked)
+    zstd::bulk::decompress(compressed, size).map_err(|_| MessageError::NotPacked)
 }
 
 #[cfg(test)]
@@ -61,21 +64,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_takes_packed_lists_says_so_by_their_name() {
-        assert!(is_among(Some("gzip, hessian+zstd")));
-        assert!(!is_among(Some("gzip,zstd")));
-        assert!(!is_among(None));
+    fn compression_is_requested_by_its_encoding_name() {
+        assert!(is_accepted(Some("gzip, hessian+zstd")));
+        assert!(!is_accepted(Some("gzip,zstd")));
+        assert!(!is_accepted(None));
     }
 
     #[test]
-    fn what_is_short_or_long_or_saves_little_stays_as_it_is() {
+    fn short_long_and_incompressible_bodies_are_unchanged() {
         let limits = [
-            limits::LIST_PACKED_BYTES_MIN - 1,
-            limits::LIST_PACKED_BYTES_MAX + 1,
+            limits::LIST_COMPRESS_BYTES_MIN - 1,
+            limits::LIST_COMPRESS_BYTES_MAX + 1,
         ];
         for len in limits {
             let body = Bytes::from(vec![b'x'; len]);
-            assert_eq!(pack(body.clone()), body);
+            assert_eq!(compress(body.clone()), body);
         }
         let mut random = 1_u32;
         let noise = std::iter::repeat_with(|| {
@@ -83,25 +86,29 @@ mod tests {
             random.to_be_bytes()[0]
         });
         let noise: Bytes = noise.take(10_000).collect();
-        assert_eq!(pack(noise.clone()), noise);
+        assert_eq!(compress(noise.clone()), noise);
     }
 
     #[test]
-    fn what_claims_to_be_longer_than_any_list_is_refused_unseen() {
-        let much = vec![0; limits::LIST_PACKED_BYTES_MAX + 1];
+    fn an_excessive_declared_size_is_refused_before_decompressing() {
+        let much = vec![0; limits::LIST_COMPRESS_BYTES_MAX + 1];
         let bomb = zstd::bulk::compress(&much, LEVEL).expect("memory");
 
         let refused = MessageError::OverLimit {
             field: "data",
             size: much.len(),
-            limit: limits::LIST_PACKED_BYTES_MAX,
+            limit: limits::LIST_COMPRESS_BYTES_MAX,
         };
-        assert_eq!(unpack(&bomb), Err(refused));
+        assert_eq!(decompress(&bomb), Err(refused));
         // Every truncation is refused, including those that lose the declared size.
         let whole = zstd::bulk::compress(b"abc", LEVEL).expect("memory");
-        assert_eq!(unpack(&whole).as_deref(), Ok(&b"abc"[..]));
+        assert_eq!(decompress(&whole).as_deref(), Ok(&b"abc"[..]));
         for len in 0..whole.len() {
-            assert_eq!(unpack(&whole[..len]), Err(MessageError::NotPacked), "{len}");
+            assert_eq!(
+                decompress(&whole[..len]),
+                Err(MessageError::NotPacked),
+                "{len}"
+            );
         }
     }
 }

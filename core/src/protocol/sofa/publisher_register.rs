@@ -3,7 +3,7 @@
 //! Fields on the wire: the 14 of [`BaseRegister`], `dataList`, `attributes`. The Node client swaps
 //! the last two and names the list's type. `dataList` is null when the event type is `UNREGISTER`.
 
-use super::base_register::{Registration, with_base, write_no_attributes};
+use super::base_register::{RegistrationFields, with_base, write_no_attributes};
 use super::fields::{begin_message, read_fields};
 use super::{BaseRegister, EventType, MessageError, boxes};
 use crate::encoding::hessian::{Definition, Skim, Writer, definition, definition_len};
@@ -37,20 +37,20 @@ pub struct PublisherRegister<'a> {
 /// A registration as the Java client nearly always writes it: ASCII names and strings, and no
 /// attributes.
 #[derive(Debug)]
-pub(crate) struct Usual<'a> {
-    pub(crate) registration: Registration<'a>,
+pub(crate) struct PlainPublisherRegister<'a> {
+    pub(crate) registration: RegistrationFields<'a>,
     pub(crate) boxes: Boxes,
 }
 
-impl<'a> Usual<'a> {
+impl<'a> PlainPublisherRegister<'a> {
     /// Decodes a frame's content if it has this form, several times faster than
     /// [`PublisherRegister::decode`].
     #[inline]
     pub(crate) fn skim(content: &'a [u8]) -> Option<Self> {
         let mut skim = Skim(content.strip_suffix(NO_ATTRIBUTES)?);
-        skim.pass(&DEFINITION)?;
-        skim.pass(&OBJECT)?;
-        let registration = Registration::skim(&mut skim)?;
+        skim.consume(&DEFINITION)?;
+        skim.consume(&OBJECT)?;
+        let registration = RegistrationFields::skim(&mut skim)?;
         let boxes = boxes::skim(&mut skim)?;
         skim.0.is_empty().then_some(Self {
             registration,
@@ -194,8 +194,8 @@ mod tests {
     fn fields_by_name_are_those_in_order() {
         let renamed = |message: &[u8]| {
             let mut message = message.to_vec();
-            let place = message.windows(6).position(|name| name == b"\x04port\x09");
-            message[place.expect("a field of no use") + 1] = b'P';
+            let offset = message.windows(6).position(|name| name == b"\x04port\x09");
+            message[offset.expect("a field of no use") + 1] = b'P';
             message
         };
 
@@ -236,27 +236,27 @@ mod tests {
     }
 
     #[test]
-    fn what_is_skimmed_is_what_is_read_whichever_byte_is_wrong_or_missing() {
+    fn the_fast_path_agrees_with_the_decoder_on_any_corruption() {
         let whole = encoded(&republish());
         let is_skimmed = |content: &[u8]| {
-            let Some(usual) = Usual::skim(content) else {
+            let Some(plain) = PlainPublisherRegister::skim(content) else {
                 return false;
             };
             let read = PublisherRegister::decode(content).expect("what is skimmed is sound");
             assert_eq!(read.base.event_type, EventType::Register);
-            assert_eq!(usual.registration, read.base.registration());
-            assert_eq!(usual.boxes, read.boxes);
+            assert_eq!(plain.registration, read.base.registration());
+            assert_eq!(plain.boxes, read.boxes);
             true
         };
 
         assert!(is_skimmed(&whole));
         assert!(!is_skimmed(NODE) && !is_skimmed(&encoded(&unpublish())));
-        for place in 0..whole.len() {
-            assert!(!is_skimmed(&whole[..place]));
-            is_skimmed(&[&whole[..place], &whole[place + 1..]].concat());
+        for offset in 0..whole.len() {
+            assert!(!is_skimmed(&whole[..offset]));
+            is_skimmed(&[&whole[..offset], &whole[offset + 1..]].concat());
             for byte in 0..=u8::MAX {
-                is_skimmed(&[&whole[..place], &[byte], &whole[place + 1..]].concat());
-                is_skimmed(&[&whole[..place], &[byte], &whole[place..]].concat());
+                is_skimmed(&[&whole[..offset], &[byte], &whole[offset + 1..]].concat());
+                is_skimmed(&[&whole[..offset], &[byte], &whole[offset..]].concat());
             }
         }
     }

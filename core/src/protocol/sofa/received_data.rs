@@ -117,7 +117,7 @@ where
 }
 
 /// The offset of a compressed body, and its bytes.
-type Packed = (usize, Vec<u8>);
+type CompressedBody = (usize, Vec<u8>);
 
 /// A push as a client reads it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -145,10 +145,10 @@ pub struct ReceivedData<'a> {
 impl<'a> ReceivedData<'a> {
     /// Reads the content of a frame: prefix and body together.
     pub fn decode(content: &'a [u8]) -> Result<Self, MessageError> {
-        let (mut push, packed) = Self::read(content)?;
-        if let Some((at, packed)) = packed {
+        let (mut push, compressed) = Self::read(content)?;
+        if let Some((at, compressed)) = compressed {
             // The compressed body relies on the class definitions before it.
-            let whole = [&content[..at], &packed::unpack(&packed)?].concat();
+            let whole = [&content[..at], &packed::decompress(&compressed)?].concat();
             push.data = match ReceivedData::read(&whole)? {
                 (whole, None) => whole.data,
                 _ => return Err(MessageError::NotPacked),
@@ -158,8 +158,8 @@ impl<'a> ReceivedData<'a> {
     }
 
     /// Decodes a push, and also returns its body if that is compressed.
-    fn read(content: &'a [u8]) -> Result<(Self, Option<Packed>), MessageError> {
-        let (mut push, mut packed) = (Self::default(), None);
+    fn read(content: &'a [u8]) -> Result<(Self, Option<CompressedBody>), MessageError> {
+        let (mut push, mut compressed) = (Self::default(), None);
         let (class, mut reader) = begin_message(content, CLASS, &EXPECTED)?;
         read_fields(class, &mut reader, |name, reader| {
             let mut text =
@@ -176,7 +176,7 @@ impl<'a> ReceivedData<'a> {
                 b"data" => {
                     let at = reader.offset();
                     match reader.binary()? {
-                        Some(bytes) => packed = Some((at, bytes)),
+                        Some(bytes) => compressed = Some((at, bytes)),
                         None => push.data = read_zones(reader, content)?,
                     }
                 }
@@ -184,7 +184,7 @@ impl<'a> ReceivedData<'a> {
             }
             Ok(true)
         })?;
-        Ok((push, packed))
+        Ok((push, compressed))
     }
 }
 
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_list_is_read_as_the_one_that_it_is() {
+    fn a_compressed_list_decodes_like_the_original() {
         let texts =
             (0..1_000).map(|number| format!("10.0.{}.{}:12200", number / 250, number % 250));
         let texts: Vec<_> = texts.collect();
@@ -317,12 +317,12 @@ mod tests {
         let body = encode_body(zones.into_iter());
         let prefix = &whole[..whole.len() - body.len()];
 
-        let packed = packed::pack(body.into());
-        let push = [prefix, &packed].concat();
+        let compressed = packed::compress(body.into());
+        let push = [prefix, &compressed].concat();
 
         assert!(push.len() < whole.len() / 2);
         assert_eq!(ReceivedData::decode(&push), ReceivedData::decode(&whole));
-        let twice = packed::pack(vec![0x20; 10_000].into());
+        let twice = packed::compress(vec![0x20; 10_000].into());
         assert!(ReceivedData::decode(&[prefix, &twice].concat()).is_err());
     }
 

@@ -84,13 +84,13 @@ mod tests {
     use super::*;
 
     /// Sent by the Java server 5.4.2.
-    const TAKEN: &[u8] =
+    const ACCEPTED: &[u8] =
         b"O\xc84com.alipay.sofa.registry.core.model.RegisterResponse\x95\x07success\x08registId\
         \x07version\x07refused\x07messageo\x90TS\x00$6ed653d2-e57c-4947-a14d-f8d1319bf4d4\xe1F\
         \x1bPublisher register success!";
 
     /// As the Java server 5.4.2 writes it.
-    const NOT_TAKEN: &[u8] =
+    const REJECTED: &[u8] =
         b"O\xc84com.alipay.sofa.registry.core.model.RegisterResponse\x95\x07success\x08registId\
         \x07version\x07refused\x07messageo\x90FN\xe0FS\x00'Publisher register failed!Type:REGIST\
         ER";
@@ -101,7 +101,7 @@ mod tests {
         out
     }
 
-    fn taken() -> RegisterResponse<'static> {
+    fn accepted() -> RegisterResponse<'static> {
         RegisterResponse {
             success: true,
             regist_id: Some("6ed653d2-e57c-4947-a14d-f8d1319bf4d4".into()),
@@ -111,7 +111,7 @@ mod tests {
         }
     }
 
-    fn not_taken() -> RegisterResponse<'static> {
+    fn rejected() -> RegisterResponse<'static> {
         RegisterResponse {
             message: Some("Publisher register failed!Type:REGISTER".into()),
             ..Default::default()
@@ -120,20 +120,20 @@ mod tests {
 
     #[test]
     fn round_trip() {
-        assert_eq!(RegisterResponse::decode(TAKEN).unwrap(), taken());
-        assert_eq!(RegisterResponse::decode(NOT_TAKEN).unwrap(), not_taken());
+        assert_eq!(RegisterResponse::decode(ACCEPTED).unwrap(), accepted());
+        assert_eq!(RegisterResponse::decode(REJECTED).unwrap(), rejected());
     }
 
     #[test]
     fn golden_bytes() {
-        assert_eq!(encoded(&taken()), TAKEN);
-        assert_eq!(encoded(&not_taken()), NOT_TAKEN);
+        assert_eq!(encoded(&accepted()), ACCEPTED);
+        assert_eq!(encoded(&rejected()), REJECTED);
     }
 
     #[test]
     fn every_truncation_is_an_error() {
-        for len in 0..TAKEN.len() {
-            assert!(RegisterResponse::decode(&TAKEN[..len]).is_err(), "{len}");
+        for len in 0..ACCEPTED.len() {
+            assert!(RegisterResponse::decode(&ACCEPTED[..len]).is_err(), "{len}");
         }
     }
 }

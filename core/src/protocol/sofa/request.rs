@@ -34,20 +34,20 @@ impl<'a> Request<'a> {
 
     /// Decodes a request of this class from Hessian content.
     pub fn decode(class: &[u8], content: &'a [u8]) -> Result<Self, MessageError> {
-        match Class::of(class) {
-            Some(Class::Publisher) => {
+        match RequestClass::of(class) {
+            Some(RequestClass::Publisher) => {
                 PublisherRegister::decode(content).map(Self::PublisherRegister)
             }
-            Some(Class::Subscriber) => {
+            Some(RequestClass::Subscriber) => {
                 SubscriberRegister::decode(content).map(Self::SubscriberRegister)
             }
-            Some(Class::Configurator) => {
+            Some(RequestClass::Configurator) => {
                 ConfiguratorRegister::decode(content).map(Self::ConfiguratorRegister)
             }
-            Some(Class::SyncConfig) => {
+            Some(RequestClass::SyncConfig) => {
                 SyncConfigRequest::decode(content).map(Self::SyncConfigRequest)
             }
-            Some(Class::CancelAddress) => {
+            Some(RequestClass::CancelAddress) => {
                 CancelAddressRequest::decode(content).map(Self::CancelAddressRequest)
             }
             None => Err(MessageError::UnknownClass {
@@ -58,11 +58,11 @@ impl<'a> Request<'a> {
 }
 
 fn is_known(class: &[u8]) -> bool {
-    Class::of(class).is_some()
+    RequestClass::of(class).is_some()
 }
 
 #[derive(Clone, Copy)]
-enum Class {
+enum RequestClass {
     Publisher,
     Subscriber,
     Configurator,
@@ -70,7 +70,7 @@ enum Class {
     CancelAddress,
 }
 
-impl Class {
+impl RequestClass {
     fn of(name: &[u8]) -> Option<Self> {
         [
             (publisher_register::CLASS, Self::Publisher),

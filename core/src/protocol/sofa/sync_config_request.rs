@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     /// Sent by the Java client 5.4.2.
-    const ASK: &[u8] =
+    const REQUEST: &[u8] =
         b"O\xc85com.alipay.sofa.registry.core.model.SyncConfigRequest\x92\x0adataCenter\x04zoneo\
         \x90\x11DefaultDataCenter\x0cDEFAULT_ZONE";
 
@@ -63,7 +63,7 @@ mod tests {
         out
     }
 
-    fn ask() -> SyncConfigRequest<'static> {
+    fn request() -> SyncConfigRequest<'static> {
         SyncConfigRequest {
             data_center: Some("DefaultDataCenter".into()),
             zone: Some("DEFAULT_ZONE".into()),
@@ -72,18 +72,18 @@ mod tests {
 
     #[test]
     fn round_trip() {
-        assert_eq!(SyncConfigRequest::decode(ASK).unwrap(), ask());
+        assert_eq!(SyncConfigRequest::decode(REQUEST).unwrap(), request());
     }
 
     #[test]
     fn golden_bytes() {
-        assert_eq!(encoded(&ask()), ASK);
+        assert_eq!(encoded(&request()), REQUEST);
     }
 
     #[test]
     fn every_truncation_is_an_error() {
-        for len in 0..ASK.len() {
-            assert!(SyncConfigRequest::decode(&ASK[..len]).is_err(), "{len}");
+        for len in 0..REQUEST.len() {
+            assert!(SyncConfigRequest::decode(&REQUEST[..len]).is_err(), "{len}");
         }
     }
 }

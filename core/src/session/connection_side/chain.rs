@@ -6,44 +6,44 @@ use std::ops::IndexMut;
 use super::index::TableIndex;
 
 /// An entry that can be in a list.
-pub(super) trait Linked<I> {
-    fn link(&mut self) -> &mut Link<I>;
+pub(super) trait ListEntry<I> {
+    fn link(&mut self) -> &mut ListLinks<I>;
 }
 
 /// The list pointers inside an entry.
 #[derive(Debug)]
-pub(super) struct Link<I> {
-    waits: bool,
-    before: Option<I>,
-    behind: Option<I>,
+pub(super) struct ListLinks<I> {
+    is_listed: bool,
+    previous: Option<I>,
+    next: Option<I>,
 }
 
 /// A FIFO list. Every call must be given the same table.
 #[derive(Debug)]
-pub(super) struct Chain<I> {
+pub(super) struct IntrusiveList<I> {
     first: Option<I>,
     last: Option<I>,
     len: u32,
 }
 
-impl<I> Default for Link<I> {
+impl<I> Default for ListLinks<I> {
     fn default() -> Self {
         Self {
-            waits: false,
-            before: None,
-            behind: None,
+            is_listed: false,
+            previous: None,
+            next: None,
         }
     }
 }
 
-impl<I: Copy> Link<I> {
+impl<I: Copy> ListLinks<I> {
     /// The following entry.
-    pub(super) fn behind(&self) -> Option<I> {
-        self.behind
+    pub(super) fn next(&self) -> Option<I> {
+        self.next
     }
 }
 
-impl<I> Default for Chain<I> {
+impl<I> Default for IntrusiveList<I> {
     fn default() -> Self {
         Self {
             first: None,
@@ -53,7 +53,7 @@ impl<I> Default for Chain<I> {
     }
 }
 
-impl<I: TableIndex> Chain<I> {
+impl<I: TableIndex> IntrusiveList<I> {
     pub(super) fn len(&self) -> usize {
         self.len as usize
     }
@@ -67,43 +67,54 @@ impl<I: TableIndex> Chain<I> {
     }
 
     /// Appends an entry, unless it is already in the list.
-    pub(super) fn push(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
+    pub(super) fn push(
+        &mut self,
+        table: &mut impl IndexMut<usize, Output: ListEntry<I>>,
+        index: I,
+    ) {
         let link = table[index.position()].link();
-        if link.waits {
+        if link.is_listed {
             return;
         }
-        *link = Link {
-            waits: true,
-            before: self.last,
-            behind: None,
+        *link = ListLinks {
+            is_listed: true,
+            previous: self.last,
+            next: None,
         };
         match self.last.replace(index) {
-            Some(last) => table[last.position()].link().behind = Some(index),
+            Some(last) => table[last.position()].link().next = Some(index),
             None => self.first = Some(index),
         }
         self.len += 1;
     }
 
     /// Removes the first entry.
-    pub(super) fn pop(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>) -> Option<I> {
+    pub(super) fn pop(
+        &mut self,
+        table: &mut impl IndexMut<usize, Output: ListEntry<I>>,
+    ) -> Option<I> {
         let first = self.first?;
         self.remove(table, first);
         Some(first)
     }
 
     /// Removes an entry, if it is in the list.
-    pub(super) fn remove(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
+    pub(super) fn remove(
+        &mut self,
+        table: &mut impl IndexMut<usize, Output: ListEntry<I>>,
+        index: I,
+    ) {
         let link = std::mem::take(table[index.position()].link());
-        if !link.waits {
+        if !link.is_listed {
             return;
         }
-        match link.before {
-            Some(before) => table[before.position()].link().behind = link.behind,
-            None => self.first = link.behind,
+        match link.previous {
+            Some(previous) => table[previous.position()].link().next = link.next,
+            None => self.first = link.next,
         }
-        match link.behind {
-            Some(behind) => table[behind.position()].link().before = link.before,
-            None => self.last = link.before,
+        match link.next {
+            Some(next) => table[next.position()].link().previous = link.previous,
+            None => self.last = link.previous,
         }
         self.len -= 1;
     }
@@ -122,53 +133,53 @@ mod tests {
     }
 
     #[derive(Default)]
-    struct Entry(Link<usize>);
+    struct TestListEntry(ListLinks<usize>);
 
-    impl Linked<usize> for Entry {
-        fn link(&mut self) -> &mut Link<usize> {
+    impl ListEntry<usize> for TestListEntry {
+        fn link(&mut self) -> &mut ListLinks<usize> {
             &mut self.0
         }
     }
 
-    fn table(entries: usize) -> Slab<Entry> {
+    fn table(entries: usize) -> Slab<TestListEntry> {
         let mut table = Slab::new();
         for _ in 0..entries {
-            table.insert(Entry::default());
+            table.insert(TestListEntry::default());
         }
         table
     }
 
-    fn drained(chain: &mut Chain<usize>, table: &mut Slab<Entry>) -> Vec<usize> {
-        std::iter::from_fn(|| chain.pop(table)).collect()
+    fn drained(list: &mut IntrusiveList<usize>, table: &mut Slab<TestListEntry>) -> Vec<usize> {
+        std::iter::from_fn(|| list.pop(table)).collect()
     }
 
     #[test]
-    fn first_come_first_served_and_each_once() {
-        let (mut table, mut chain) = (table(3), Chain::default());
+    fn the_list_is_fifo_and_holds_each_entry_once() {
+        let (mut table, mut list) = (table(3), IntrusiveList::default());
 
         for index in [2, 0, 2, 1, 0] {
-            chain.push(&mut table, index);
+            list.push(&mut table, index);
         }
 
-        assert_eq!(chain.len(), 3);
-        assert_eq!(drained(&mut chain, &mut table), [2, 0, 1]);
-        assert!(chain.is_empty());
+        assert_eq!(list.len(), 3);
+        assert_eq!(drained(&mut list, &mut table), [2, 0, 1]);
+        assert!(list.is_empty());
     }
 
     #[test]
-    fn an_entry_leaves_from_anywhere_and_may_come_again() {
+    fn an_entry_can_be_removed_from_any_position_and_added_again() {
         for leaving in 0..4 {
-            let (mut table, mut chain) = (table(4), Chain::default());
-            (0..4).for_each(|index| chain.push(&mut table, index));
+            let (mut table, mut list) = (table(4), IntrusiveList::default());
+            (0..4).for_each(|index| list.push(&mut table, index));
 
-            chain.remove(&mut table, leaving);
-            chain.remove(&mut table, leaving);
-            assert_eq!(chain.len(), 3);
-            chain.push(&mut table, leaving);
+            list.remove(&mut table, leaving);
+            list.remove(&mut table, leaving);
+            assert_eq!(list.len(), 3);
+            list.push(&mut table, leaving);
 
             let mut expected: Vec<_> = (0..4).filter(|&index| index != leaving).collect();
             expected.push(leaving);
-            assert_eq!(drained(&mut chain, &mut table), expected);
+            assert_eq!(drained(&mut list, &mut table), expected);
         }
     }
 }

@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use thin_vec::ThinVec;
 
 use crate::limits;
-use crate::model::clients::Clients;
-use crate::model::names::{Address, ConnectId, CoreId, Name};
+use crate::model::clients::ClientSelector;
+use crate::model::names::{CompactAddress, ConnectId, CoreId, Name};
 
-use super::in_flight::Unacknowledged;
+use super::in_flight::UnacknowledgedIds;
 use super::index::{ConnectionIndex, GroupIndex, TableIndex};
-use super::pages::Pages;
+use super::pages::PagedSlab;
 use crate::session::answer::ReplyTo;
 
 /// A client connection.
 #[derive(Debug)]
-pub struct Connection {
+pub struct ClientConnection {
     /// The id of the connection.
     pub connect_id: ConnectId,
     /// The accept time, on the clock that orders registrations.
@@ -25,16 +25,16 @@ pub struct Connection {
     /// The server address that the client connected to.
     pub local: SocketAddr,
     /// The framing of the latest request. Pushes use the same.
-    pub speaks: Option<ReplyTo>,
+    pub framing: Option<ReplyTo>,
     /// The applications that it has registered for.
-    apps: Apps,
+    apps: ConnectionApps,
     /// The zone of the latest registration.
     pub(super) zone: Option<Name>,
     /// The subscriber groups of this connection.
     pub(super) groups: Vec<GroupIndex>,
-    pub(super) unacknowledged: Unacknowledged,
+    pub(super) unacknowledged: UnacknowledgedIds,
     /// The send buffer is full. Its groups wait until it drains.
-    pub(super) blocked: bool,
+    pub(super) is_blocked: bool,
     /// A timer to check its unacknowledged pushes is already set.
     pub(super) ack_check_due: bool,
     /// The home cores that received a publisher of this connection, and must learn when it closes.
@@ -49,7 +49,7 @@ pub struct Connection {
     pub(super) opened_ms: u64,
 }
 
-impl Connection {
+impl ClientConnection {
     pub(in crate::session) fn has_publishers(&self) -> bool {
         self.publishers > 0
     }
@@ -75,20 +75,20 @@ impl Connection {
 
     pub(super) fn remember_app(&mut self, app: &Name) {
         if self.apps.last.as_ref() != Some(app)
-            && let Some(former) = self.apps.last.replace(Name::clone(app))
+            && let Some(previous) = self.apps.last.replace(Name::clone(app))
         {
             let others = &mut self.apps.others;
-            if others.len() < limits::APPS_PER_CONNECTION_MAX && !others.contains(&former) {
-                others.push(former);
+            if others.len() < limits::APPS_PER_CONNECTION_MAX && !others.contains(&previous) {
+                others.push(previous);
             }
         }
     }
 
     /// Whether the connection's address, or one of its applications, is among these clients.
-    fn is_of(&self, clients: &Clients) -> bool {
+    fn belongs_to(&self, clients: &ClientSelector) -> bool {
         let apps = self.apps.others.iter();
         let mut apps = apps.chain(&self.apps.last);
-        clients.have(self.peer, "") || apps.any(|app| clients.have(self.peer, app))
+        clients.matches(self.peer, "") || apps.any(|app| clients.matches(self.peer, app))
     }
 
     /// The home cores that received a publisher of this connection.
@@ -99,7 +99,7 @@ impl Connection {
 
 /// The applications of a connection. Usually there is only one.
 #[derive(Debug, Default)]
-struct Apps {
+struct ConnectionApps {
     last: Option<Name>,
     others: ThinVec<Name>,
 }
@@ -123,15 +123,15 @@ impl CoreSet {
 
 /// The connections of one core, indexed by the slot in their id.
 #[derive(Debug, Default)]
-pub(super) struct Connections {
+pub(super) struct ConnectionTable {
     /// Bolt connections, then gateway connections.
     by_slot: [Vec<Option<ConnectionIndex>>; 2],
-    places: Pages<Connection>,
+    entries: PagedSlab<ClientConnection>,
     /// The number of gateway connections.
-    foreign: usize,
+    gateway_count: usize,
 }
 
-impl Connections {
+impl ConnectionTable {
     pub(super) fn open(
         &mut self,
         now_ms: u64,
@@ -140,18 +140,18 @@ impl Connections {
         peer: SocketAddr,
         local: SocketAddr,
     ) {
-        let place = self.places.insert(Connection {
+        let index = self.entries.insert(ClientConnection {
             connect_id,
             stamp,
             // Normalized like the address in its publisher records.
-            peer: Address::from(peer).into(),
+            peer: CompactAddress::from(peer).into(),
             local,
-            speaks: None,
-            apps: Apps::default(),
+            framing: None,
+            apps: ConnectionApps::default(),
             zone: None,
             groups: Vec::new(),
             unacknowledged: Vec::new(),
-            blocked: false,
+            is_blocked: false,
             ack_check_due: false,
             homes: CoreSet::default(),
             subscriptions: 0,
@@ -159,73 +159,76 @@ impl Connections {
             publishers: 0,
             opened_ms: now_ms,
         });
-        self.foreign += usize::from(connect_id.is_foreign());
+        self.gateway_count += usize::from(connect_id.is_gateway());
         let (slots, slot) = self.slots(connect_id);
         if slot >= slots.len() {
             slots.resize(slot + 1, None);
         }
-        slots[slot] = Some(ConnectionIndex::of(place));
+        slots[slot] = Some(ConnectionIndex::of(index));
     }
 
     /// The slot table for this kind of connection, and the connection's position in it.
     fn slots(&mut self, connect_id: ConnectId) -> (&mut Vec<Option<ConnectionIndex>>, usize) {
-        let slots = &mut self.by_slot[usize::from(connect_id.is_foreign())];
-        (slots, place_of(connect_id))
+        let slots = &mut self.by_slot[usize::from(connect_id.is_gateway())];
+        (slots, slot_position(connect_id))
     }
 
     /// Finds exactly this connection, not an earlier or later one in the same slot.
-    pub(super) fn place(&self, connect_id: ConnectId) -> Option<ConnectionIndex> {
-        let slots = &self.by_slot[usize::from(connect_id.is_foreign())];
-        let place = slots.get(place_of(connect_id)).copied().flatten()?;
-        (self.places[place.position()].connect_id == connect_id).then_some(place)
+    pub(super) fn find(&self, connect_id: ConnectId) -> Option<ConnectionIndex> {
+        let slots = &self.by_slot[usize::from(connect_id.is_gateway())];
+        let index = slots.get(slot_position(connect_id)).copied().flatten()?;
+        (self.entries[index.position()].connect_id == connect_id).then_some(index)
     }
 
-    pub(super) fn at(&mut self, index: ConnectionIndex) -> &mut Connection {
-        &mut self.places[index.position()]
+    pub(super) fn get_mut(&mut self, index: ConnectionIndex) -> &mut ClientConnection {
+        &mut self.entries[index.position()]
     }
 
-    pub(super) fn peek(&self, index: ConnectionIndex) -> &Connection {
-        &self.places[index.position()]
+    pub(super) fn get(&self, index: ConnectionIndex) -> &ClientConnection {
+        &self.entries[index.position()]
     }
 
-    pub(super) fn close(&mut self, connect_id: ConnectId) -> Option<Connection> {
-        let place = self.place(connect_id)?;
+    pub(super) fn close(&mut self, connect_id: ConnectId) -> Option<ClientConnection> {
+        let index = self.find(connect_id)?;
         let (slots, slot) = self.slots(connect_id);
         slots[slot] = None;
-        self.foreign -= usize::from(connect_id.is_foreign());
-        Some(self.places.remove(place.position()))
+        self.gateway_count -= usize::from(connect_id.is_gateway());
+        Some(self.entries.remove(index.position()))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
     /// The number of gateway connections, which are those that do not use Bolt.
-    pub(super) fn foreign(&self) -> usize {
-        self.foreign
+    pub(super) fn gateway_count(&self) -> usize {
+        self.gateway_count
     }
 
     /// Scans the table from `start`, including vacant positions.
-    pub(super) fn places_from(
+    pub(super) fn scan_from(
         &self,
         start: u64,
-    ) -> impl Iterator<Item = (u64, Option<&Connection>)> {
-        self.places.places_from(start)
+    ) -> impl Iterator<Item = (u64, Option<&ClientConnection>)> {
+        self.entries.scan_from(start)
     }
 
-    pub(super) fn of_clients(&self, clients: &Clients) -> impl Iterator<Item = &Connection> {
-        let candidates = (!clients.are_none()).then(|| self.iter());
+    pub(super) fn of_clients(
+        &self,
+        clients: &ClientSelector,
+    ) -> impl Iterator<Item = &ClientConnection> {
+        let candidates = (!clients.is_empty()).then(|| self.iter());
         candidates
             .into_iter()
             .flatten()
-            .filter(|it| it.is_of(clients))
+            .filter(|it| it.belongs_to(clients))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Connection> {
-        self.places.iter().map(|(_, connection)| connection)
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ClientConnection> {
+        self.entries.iter().map(|(_, connection)| connection)
     }
 }
 
-fn place_of(connect_id: ConnectId) -> usize {
-    (connect_id.slot % ConnectId::FOREIGN_SLOTS) as usize
+fn slot_position(connect_id: ConnectId) -> usize {
+    (connect_id.slot % ConnectId::FIRST_GATEWAY_SLOT) as usize
 }

@@ -9,7 +9,7 @@ use crate::limits;
 use crate::model::names::{ConnectId, CoreId};
 use crate::session::event::Effect;
 
-use super::connections::Connections;
+use super::connections::ConnectionTable;
 
 /// The credit and the parked connections, by home core.
 #[derive(Debug)]
@@ -45,11 +45,16 @@ impl Credits {
         self.available[home.index()] += i64::from(credit);
     }
 
-    pub(super) fn park(&mut self, connections: &Connections, connect_id: ConnectId, home: CoreId) {
+    pub(super) fn park(
+        &mut self,
+        connections: &ConnectionTable,
+        connect_id: ConnectId,
+        home: CoreId,
+    ) {
         let parked = &mut self.parked[home.index()];
-        if parked.len() > limits::PARKED_GONE_MAX + connections.len() {
+        if parked.len() > limits::PARKED_CLOSED_MAX + connections.len() {
             // A connection is parked at most once, so the excess entries are closed connections.
-            parked.retain(|&parked| connections.place(parked).is_some());
+            parked.retain(|&parked| connections.find(parked).is_some());
         }
         parked.push_back(connect_id);
     }
@@ -66,10 +71,10 @@ impl Credits {
 
     /// Resumes one parked connection per credit, skipping closed ones. If a resumed request needs no
     /// credit after all, the next call resumes another connection.
-    pub(super) fn resume_parked(&mut self, connections: &Connections, out: &mut Vec<Effect>) {
+    pub(super) fn resume_parked(&mut self, connections: &ConnectionTable, out: &mut Vec<Effect>) {
         for (parked, &credits) in self.parked.iter_mut().zip(&self.available) {
             for _ in 0..credits {
-                let is_open = |&connect_id: &_| connections.place(connect_id).is_some();
+                let is_open = |&connect_id: &_| connections.find(connect_id).is_some();
                 let Some(connect_id) = std::iter::from_fn(|| parked.pop_front()).find(is_open)
                 else {
                     break;

@@ -31,32 +31,32 @@ use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{ConnectId, Name};
 use crate::model::version::DatumVersion;
-use crate::query::topic::Slice;
+use crate::query::topic::Projection;
 use crate::stats::Stats;
-use crate::support::budget::Share;
-use crate::support::tables::{Seed, Table};
+use crate::support::budget::BudgetShare;
+use crate::support::tables::{Seed, SeededMap};
 
 pub use crate::query::topic::TopicKey;
-pub use body::Body;
-pub use frame::{BarePush, Written};
-pub use subscriber::Subscriber;
+pub use body::SharedBody;
+pub use frame::{PushContent, PushSuffix};
+pub use subscriber::SubscriberState;
 
-use census::Census;
-use firsts::Firsts;
-pub(super) use group::Group;
-use retry::Alarm;
-pub(super) use seats::{Joined, Seat};
-use topic::Topic;
+use census::SubscriberTotals;
+use firsts::GroupHeads;
+pub(super) use group::SubscriberGroup;
+use retry::PushTimer;
+pub(super) use seats::{GroupKey, JoinOutcome};
+use topic::PushTopic;
 
-use super::chain::Chain;
-use super::connections::Connections;
-use super::in_flight::{InFlights, Sending};
+use super::chain::IntrusiveList;
+use super::connections::ConnectionTable;
+use super::in_flight::{InFlightPushes, PushTarget};
 use super::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
-use super::pages::Pages;
+use super::pages::PagedSlab;
 
 /// Work that the push scheduler leaves to the router.
 #[derive(Debug)]
-pub(in crate::session) enum Need {
+pub(in crate::session) enum PushAction {
     /// Send this push on this connection.
     Push {
         connect_id: ConnectId,
@@ -67,12 +67,12 @@ pub(in crate::session) enum Need {
     /// The topic's last subscriber left.
     Unwatch(TopicKey),
     /// The topic's body was dropped and is needed again.
-    Body(TopicKey),
+    RequestBody(TopicKey),
 }
 
 /// The result of visiting a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Looked {
+enum VisitOutcome {
     /// The group got a push, or needs none at the moment.
     Done,
     /// A push is due, but the topic has no body.
@@ -81,41 +81,41 @@ enum Looked {
 
 /// The subscribers of one core, and their pushes.
 #[derive(Debug)]
-pub(super) struct Pushes {
-    topics: Slab<Topic>,
-    by_key: Table<TopicKey, TopicIndex>,
-    groups: Pages<Group>,
+pub(super) struct PushScheduler {
+    topics: Slab<PushTopic>,
+    by_key: SeededMap<TopicKey, TopicIndex>,
+    groups: PagedSlab<SubscriberGroup>,
     /// The totals over all groups.
-    census: Census,
+    totals: SubscriberTotals,
     /// Their share of the node's memory budget.
-    share: Share,
+    share: BudgetShare,
     /// The head of the list of groups for each connection and service.
-    by_service: Firsts,
-    in_flight: InFlights,
+    by_service: GroupHeads,
+    in_flight: InFlightPushes,
     /// The topics that have groups to visit.
-    agenda: Chain<TopicIndex>,
-    alarms: BinaryHeap<Reverse<(Instant, Alarm)>>,
-    stopped: bool,
-    highest: DatumVersion,
+    run_queue: IntrusiveList<TopicIndex>,
+    timers: BinaryHeap<Reverse<(Instant, PushTimer)>>,
+    is_stopped: bool,
+    highest_version: DatumVersion,
     /// The name of the local data center, as it appears in pushes.
-    segment: Name,
+    data_center: Name,
 }
 
-impl Pushes {
-    pub(super) fn new(seed: Seed, segment: Name, share: Share) -> Self {
+impl PushScheduler {
+    pub(super) fn new(seed: Seed, data_center: Name, share: BudgetShare) -> Self {
         Self {
             topics: Slab::new(),
-            by_key: seed.table(),
-            groups: Pages::default(),
-            census: Census::default(),
+            by_key: seed.map(),
+            groups: PagedSlab::default(),
+            totals: SubscriberTotals::default(),
             share,
-            by_service: Firsts::new(seed),
-            in_flight: InFlights::default(),
-            agenda: Chain::default(),
-            alarms: BinaryHeap::new(),
-            stopped: false,
-            highest: DatumVersion::NOTHING_KNOWN,
-            segment,
+            by_service: GroupHeads::new(seed),
+            in_flight: InFlightPushes::default(),
+            run_queue: IntrusiveList::default(),
+            timers: BinaryHeap::new(),
+            is_stopped: false,
+            highest_version: DatumVersion::UNKNOWN,
+            data_center,
         }
     }
 
@@ -129,13 +129,13 @@ impl Pushes {
 
     /// Scans the groups from position `start`, including vacant positions. Yields each group with
     /// its topic.
-    pub(super) fn places_from(
+    pub(super) fn groups_from(
         &self,
         start: u64,
-    ) -> impl Iterator<Item = (u64, Option<(&TopicKey, &Group)>)> {
-        self.groups.places_from(start).map(|(place, group)| {
+    ) -> impl Iterator<Item = (u64, Option<(&TopicKey, &SubscriberGroup)>)> {
+        self.groups.scan_from(start).map(|(position, group)| {
             let group = group.map(|group| (&self.topics[group.topic.position()].key, group));
-            (place, group)
+            (position, group)
         })
     }
 
@@ -146,10 +146,10 @@ impl Pushes {
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<(&TopicKey, usize)>)> {
         let start = usize::try_from(start).unwrap_or(usize::MAX);
-        (start..self.topics.capacity()).map(|place| {
-            let topic = self.topics.get(place);
+        (start..self.topics.capacity()).map(|position| {
+            let topic = self.topics.get(position);
             let topic = topic.map(|topic| (&topic.key, topic.groups.len()));
-            (place as u64, topic)
+            (position as u64, topic)
         })
     }
 
@@ -160,8 +160,8 @@ impl Pushes {
     }
 
     /// The numbers of subscribers and configurators.
-    pub(super) fn census(&self) -> Census {
-        self.census
+    pub(super) fn totals(&self) -> SubscriberTotals {
+        self.totals
     }
 
     /// The memory used by all topics and subscribers.
@@ -170,12 +170,12 @@ impl Pushes {
     }
 
     /// The key and the subscribers of each of these groups.
-    pub(super) fn contents(&self, groups: &[GroupIndex]) -> Vec<(Seat, Vec<Subscriber>)> {
+    pub(super) fn contents(&self, groups: &[GroupIndex]) -> Vec<(GroupKey, Vec<SubscriberState>)> {
         let content = |index: &GroupIndex| {
             let group = &self.groups[index.position()];
-            let key = Seat {
+            let key = GroupKey {
                 connection: group.connection,
-                key: self.topics[group.topic.position()].key.clone(),
+                topic: self.topics[group.topic.position()].key.clone(),
                 scope: group.scope,
                 zone: Name::clone(&group.zone),
             };
@@ -194,37 +194,37 @@ impl Pushes {
     }
 
     /// The highest version received for any local service.
-    pub(super) fn highest(&self) -> DatumVersion {
-        self.highest
+    pub(super) fn highest_version(&self) -> DatumVersion {
+        self.highest_version
     }
 
     /// The topics of blocked subscribers.
-    pub(super) fn hidden_topics(&self) -> Vec<TopicKey> {
+    pub(super) fn empty_topics(&self) -> Vec<TopicKey> {
         let topics = self.topics.iter().map(|(_, topic)| &topic.key);
         topics
-            .filter(|key| key.slice == Slice::Nothing)
+            .filter(|key| key.projection == Projection::Empty)
             .cloned()
             .collect()
     }
 
     /// Removes the groups and unacknowledged pushes of a closed connection.
-    pub(super) fn forget(
+    pub(super) fn remove_connection(
         &mut self,
         connection: ConnectionIndex,
         groups: &[GroupIndex],
         unacknowledged: &[u32],
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) {
         for &request_id in unacknowledged {
             if let Some(push) = self.in_flight.take(connection, request_id) {
                 stats.pushes_lost += 1;
-                self.release_body(push.sending.group);
+                self.release_body(push.target.group);
             }
         }
         // Newest first, which is also the order of the groups of a service.
         for &group in groups.iter().rev() {
-            self.remove_group(group, needs);
+            self.remove_group(group, actions);
         }
     }
 
@@ -240,17 +240,17 @@ impl Pushes {
             return;
         };
         let topic = &mut self.topics[index.position()];
-        if topic.version.is_some_and(|held| held > version) {
+        if topic.version.is_some_and(|current| current > version) {
             return;
         }
-        if !matches!(key.slice, Slice::Config | Slice::Center(_)) {
-            self.highest = self.highest.max(version);
+        if !matches!(key.projection, Projection::Config | Projection::Center(_)) {
+            self.highest_version = self.highest_version.max(version);
         }
         let is_newer = topic.version != Some(version);
-        if is_newer || topic.wants_body {
-            topic.body = Some(Rc::new(Body::new(body)));
+        if is_newer || topic.is_awaiting_body {
+            topic.body = Some(Rc::new(SharedBody::new(body)));
             topic.crc = None;
-            topic.wants_body = false;
+            topic.is_awaiting_body = false;
         }
         topic.version = Some(version);
         if is_newer {
@@ -258,109 +258,109 @@ impl Pushes {
             topic.begin_fanout();
         }
         topic.drop_idle_body();
-        self.call(index);
+        self.schedule(index);
     }
 
     /// Resumes pushes to a connection whose send buffer has drained.
     pub(super) fn on_writable(
         &mut self,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         connection: ConnectionIndex,
     ) {
-        let at = connections.at(connection);
-        at.blocked = false;
-        at.groups.iter().for_each(|&group| self.enqueue(group));
+        let state = connections.get_mut(connection);
+        state.is_blocked = false;
+        state.groups.iter().for_each(|&group| self.enqueue(group));
     }
 
     /// Sets the stop-push switch. Nothing is pushed while it is on. Afterwards, subscribers get the
     /// latest version.
-    pub(super) fn set_stopped(&mut self, stopped: bool) {
-        let resumes = self.stopped && !stopped;
-        self.stopped = stopped;
+    pub(super) fn set_stopped(&mut self, is_stopped: bool) {
+        let resumes = self.is_stopped && !is_stopped;
+        self.is_stopped = is_stopped;
         if !resumes {
             return;
         }
-        for place in 0..self.topics.capacity() {
-            if let Some(topic) = self.topics.get_mut(place)
+        for position in 0..self.topics.capacity() {
+            if let Some(topic) = self.topics.get_mut(position)
                 && std::mem::take(&mut topic.has_withheld)
             {
                 topic.begin_fanout();
-                self.call(TopicIndex::of(place));
+                self.schedule(TopicIndex::of(position));
             }
         }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        if !self.agenda.is_empty() {
+        if !self.run_queue.is_empty() {
             return Some(Instant::default());
         }
-        self.alarms.peek().map(|Reverse((at, _))| *at)
+        self.timers.peek().map(|Reverse((state, _))| *state)
     }
 
     /// Fires the due timers, then sends one batch of pushes.
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) {
-        self.ring_alarms(now.monotonic, connections, stats);
-        self.work_off(now.monotonic, connections, stats, needs);
+        self.fire_timers(now.monotonic, connections, stats);
+        self.send_batch(now.monotonic, connections, stats, actions);
     }
 
     /// Sends one batch of pushes. The rest follows in later turns, after other work.
-    fn work_off(
+    fn send_batch(
         &mut self,
         now: Instant,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) {
         let mut left = limits::FANOUT_SLICE;
         while left > 0
-            && let Some(topic) = self.agenda.pop(&mut self.topics)
+            && let Some(topic) = self.run_queue.pop(&mut self.topics)
         {
-            let most = left.min(limits::TOPIC_TURN);
-            let looks = self.take_turn(now, connections, topic, most, stats, needs);
-            left = left.saturating_sub(looks);
+            let visits_max = left.min(limits::FANOUT_GROUPS_PER_SERVICE);
+            let visits = self.visit_topic(now, connections, topic, visits_max, stats, actions);
+            left = left.saturating_sub(visits);
             let it = &mut self.topics[topic.position()];
             it.drop_idle_body();
-            self.call(topic);
+            self.schedule(topic);
         }
     }
 
     /// Visits at most `visits_max` groups of a topic, and returns the number of visits. A push of a
     /// long list counts as several.
-    fn take_turn(
+    fn visit_topic(
         &mut self,
         now: Instant,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         topic: TopicIndex,
-        most: usize,
+        visits_max: usize,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) -> usize {
-        let mut looks = 0;
-        while looks < most {
+        let mut visits = 0;
+        while visits < visits_max {
             let Some(group) = self.next_group(topic) else {
-                return looks.max(1);
+                return visits.max(1);
             };
-            let pushes = needs.len();
-            looks += 1;
-            let looked = self.push_if_due(now, connections, group, stats, needs);
-            if looked == Looked::NoBody {
+            let pushes = actions.len();
+            visits += 1;
+            let outcome = self.push_if_due(now, connections, group, stats, actions);
+            if outcome == VisitOutcome::NoBody {
                 let it = &mut self.topics[topic.position()];
                 it.ready.push(&mut self.groups, group);
-                it.wants_body = true;
-                needs.push(Need::Body(it.key.clone()));
-                return looks;
+                it.is_awaiting_body = true;
+                actions.push(PushAction::RequestBody(it.key.clone()));
+                return visits;
             }
-            if needs.len() > pushes {
-                looks += self.topics[topic.position()].body_len() / limits::PUSH_LOOK_BYTES;
+            if actions.len() > pushes {
+                visits += self.topics[topic.position()].body_len() / limits::FANOUT_BYTES_PER_GROUP;
             }
         }
-        looks
+        visits
     }
 
     /// Alternates between individually queued groups and the fan-out, so that neither starves the
@@ -382,84 +382,88 @@ impl Pushes {
     fn push_if_due(
         &mut self,
         now: Instant,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         index: GroupIndex,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
-    ) -> Looked {
+        actions: &mut Vec<PushAction>,
+    ) -> VisitOutcome {
         let group = &mut self.groups[index.position()];
-        let connection = connections.at(group.connection);
+        let connection = connections.get_mut(group.connection);
         let topic = &mut self.topics[group.topic.position()];
         let Some(version) = topic.version else {
-            return Looked::Done;
+            return VisitOutcome::Done;
         };
-        if connection.blocked || group.retry_at > now {
-            return Looked::Done;
+        if connection.is_blocked || group.retry_at > now {
+            return VisitOutcome::Done;
         }
-        let Some(is_change) = group.due(version) else {
-            return Looked::Done;
+        let Some(is_change) = group.due_push(version) else {
+            return VisitOutcome::Done;
         };
-        if self.stopped {
+        if self.is_stopped {
             stats.pushes_withheld += 1;
             topic.has_withheld = true;
-            return Looked::Done;
+            return VisitOutcome::Done;
         }
         if topic.body.is_none() {
-            return Looked::NoBody;
+            return VisitOutcome::NoBody;
         }
         if self.in_flight.is_full() {
             group.retry_at = now + limits::PUSH_RETRY_MIN;
-            self.alarms
-                .push(Reverse((now + limits::PUSH_RETRY_MIN, Alarm::Retry(index))));
-            return Looked::Done;
+            self.timers.push(Reverse((
+                now + limits::PUSH_RETRY_MIN,
+                PushTimer::Retry(index),
+            )));
+            return VisitOutcome::Done;
         }
-        let sending = Sending {
+        let target = PushTarget {
             connection: group.connection,
             group: index,
             version,
             is_change,
             due_since: if is_change { topic.changed_at } else { now },
         };
-        self.send(connections, sending, stats, needs);
-        Looked::Done
+        self.send(connections, target, stats, actions);
+        VisitOutcome::Done
     }
 
     /// Records a push as in flight, and queues it for the connection.
     fn send(
         &mut self,
-        connections: &mut Connections,
-        sending: Sending,
+        connections: &mut ConnectionTable,
+        target: PushTarget,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) {
-        let Sending {
+        let PushTarget {
             group: index,
             version,
             is_change,
             ..
-        } = sending;
+        } = target;
         let group = &mut self.groups[index.position()];
-        let connection = connections.at(group.connection);
-        let listed = &mut connection.unacknowledged;
-        let request_id = self.in_flight.insert(sending, listed, &mut group.pushes);
-        group.carry(request_id, is_change);
+        let connection = connections.get_mut(group.connection);
+        let unacknowledged = &mut connection.unacknowledged;
+        let request_id = self
+            .in_flight
+            .insert(target, unacknowledged, &mut group.pushes);
+        group.begin_push(request_id, is_change);
         self.topics[group.topic.position()].in_flight += 1;
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
-        needs.push(Need::Push {
+        actions.push(PushAction::Push {
             connect_id: connection.connect_id,
             request_id,
         });
-        if !is_change && group.due(version).is_some() {
+        if !is_change && group.due_push(version).is_some() {
             self.enqueue(index);
         }
     }
 
-    fn add_topic(&mut self, key: TopicKey, needs: &mut Vec<Need>) -> TopicIndex {
-        let index = TopicIndex::of(self.topics.insert(Topic::new(key.clone())));
+    fn add_topic(&mut self, key: TopicKey, actions: &mut Vec<PushAction>) -> TopicIndex {
+        let index = TopicIndex::of(self.topics.insert(PushTopic::new(key.clone())));
         self.by_key.insert(key.clone(), index);
-        self.share.replace(0, key.weight());
-        needs.push(Need::Watch(key));
+        self.share.replace(0, key.memory_bytes());
+        actions.push(PushAction::Watch(key));
         index
     }
 }

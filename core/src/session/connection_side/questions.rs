@@ -7,30 +7,30 @@ use crate::model::version::DatumVersion;
 use crate::protocol::bolt::Protocol;
 use crate::query::topic::{self, TopicKey};
 use crate::query::{
-    Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, Gathered, Introduction, Query,
-    RegistrationRow, Selection, Slice, SubscribedRow, SubscriberRow, Weigh,
+    ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, PageBuilder, PageCursor, Query,
+    QueryResult, RegistrationRow, ResultPage, RowSize, Selection, SubscribedRow, SubscriberRow,
 };
 
-use super::connections::{Connection, Connections};
-use super::pushes::{Group, Pushes, Subscriber};
+use super::connections::{ClientConnection, ConnectionTable};
+use super::pushes::{PushScheduler, SubscriberGroup, SubscriberState};
 
 /// What only the transport knows about a connection.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct TransportInfo {
     /// Bytes received.
     pub received_bytes: u64,
     /// Bytes sent.
     pub sent_bytes: u64,
     /// When data was last received, in Unix milliseconds, if the transport records that.
-    pub heard_ms: Option<u64>,
+    pub last_received_ms: Option<u64>,
     /// What the client reported about itself when it connected.
-    pub told: Introduction,
+    pub client_info: ClientInfo,
 }
 
 /// A read-only view of the connection side.
 pub(in crate::session) struct ConnectionQueries<'a> {
-    pub(super) connections: &'a Connections,
-    pub(super) pushes: &'a Pushes,
+    pub(super) connections: &'a ConnectionTable,
+    pub(super) pushes: &'a PushScheduler,
 }
 
 impl ConnectionQueries<'_> {
@@ -38,26 +38,26 @@ impl ConnectionQueries<'_> {
     pub(in crate::session) fn answer(
         &self,
         query: &Query,
-        facts: impl Fn(ConnectId) -> Facts,
-    ) -> Option<Answer> {
+        transport_info: impl Fn(ConnectId) -> TransportInfo,
+    ) -> Option<QueryResult> {
         Some(match query {
-            Query::Subscribers { of, after } => {
+            Query::Subscribers { selection, after } => {
                 let row = |registration, scope| SubscriberRow {
                     registration,
                     scope,
                 };
-                Answer::Subscribers(self.subscriptions(of, after, false, row))
+                QueryResult::Subscribers(self.subscriptions(selection, after, false, row))
             }
-            Query::Subscribed { after } => Answer::Subscribed(self.subscribed(after)),
-            Query::Configurators { of, after } => {
+            Query::Subscribed { after } => QueryResult::Subscribed(self.subscribed(after)),
+            Query::Configurators { selection, after } => {
                 let row = |registration, _| ConfiguratorRow { registration };
-                Answer::Configurators(self.subscriptions(of, after, true, row))
+                QueryResult::Configurators(self.subscriptions(selection, after, true, row))
             }
             Query::Connections { address, after } => {
-                Answer::Connections(self.connection_rows(*address, after, facts))
+                QueryResult::Connections(self.connection_rows(*address, after, transport_info))
             }
-            Query::SubscribedTo { parts } => {
-                Answer::Subscribed(Slice::last(self.subscribed_to(parts)))
+            Query::SubscribedTo { topics } => {
+                QueryResult::Subscribed(ResultPage::last(self.subscribed_to(topics)))
             }
             _ => return None,
         })
@@ -70,21 +70,21 @@ impl ConnectionQueries<'_> {
 
     /// The highest version received for any local service.
     pub(in crate::session) fn highest_version(&self) -> DatumVersion {
-        self.pushes.highest()
+        self.pushes.highest_version()
     }
 
     /// The topics of blocked subscribers.
     pub(in crate::session) fn empty_topics(&self) -> Vec<TopicKey> {
-        self.pushes.hidden_topics()
+        self.pushes.empty_topics()
     }
 
-    pub(in crate::session) fn counts(&self) -> Counts {
-        let census = self.pushes.census();
-        Counts {
+    pub(in crate::session) fn counts(&self) -> CoreCounts {
+        let census = self.pushes.totals();
+        CoreCounts {
             connections: self.connections.len() as u64,
             subscribers: census.subscribers as u64,
             configurators: census.configurators as u64,
-            ..Counts::default()
+            ..CoreCounts::default()
         }
     }
 
@@ -93,9 +93,9 @@ impl ConnectionQueries<'_> {
     #[cfg(test)]
     pub(in crate::session) fn recount(&self) -> [u64; 2] {
         let mut found = [0; 2];
-        for (key, group) in self.pushes.places_from(0).filter_map(|(_, held)| held) {
-            let kind = usize::from(key.slice == topic::Slice::Config);
-            let is_counted = key.slice.center().is_none();
+        for (key, group) in self.pushes.groups_from(0).filter_map(|(_, entry)| entry) {
+            let kind = usize::from(key.projection == topic::Projection::Config);
+            let is_counted = key.projection.center().is_none();
             found[kind] += if is_counted {
                 group.subscribers.len() as u64
             } else {
@@ -106,123 +106,128 @@ impl ConnectionQueries<'_> {
     }
 
     /// One page of subscribers, or of configurators.
-    fn subscriptions<T: Weigh>(
+    fn subscriptions<T: RowSize>(
         &self,
-        of: &Selection,
-        after: &Cursor,
+        selection: &Selection,
+        after: &PageCursor,
         configurators: bool,
         row: impl Fn(RegistrationRow, Scope) -> T,
-    ) -> Slice<T> {
-        let (start, told) = after.place();
-        let mut gathered = Gathered::default();
-        for (place, held) in self.pushes.places_from(start) {
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::at(place)));
+    ) -> ResultPage<T> {
+        let (start, skipped) = after.position();
+        let mut page = PageBuilder::default();
+        for (position, entry) in self.pushes.groups_from(start) {
+            if page.is_full() {
+                return page.finish(Some(PageCursor::at(position)));
             }
-            gathered.look();
-            let meant = held.filter(|(key, _)| {
-                let is_of_kind = (key.slice == topic::Slice::Config) == configurators;
+            page.count_scanned();
+            let selected = entry.filter(|(key, _)| {
+                let is_of_kind = (key.projection == topic::Projection::Config) == configurators;
                 // A global subscriber also has one subscription per other data center.
-                is_of_kind && key.slice.center().is_none() && means_service(of, key)
+                is_of_kind && key.projection.center().is_none() && includes_service(selection, key)
             });
-            let Some((key, group)) = meant else {
+            let Some((key, group)) = selected else {
                 continue;
             };
-            let peer = self.connections.peek(group.connection).peer;
-            if !of.means_peer(peer) {
+            let peer = self.connections.get(group.connection).peer;
+            if !selection.includes_peer(peer) {
                 continue;
             }
-            let told = if place == start { told as usize } else { 0 };
-            for (within, subscriber) in group.subscribers.iter().enumerate().skip(told) {
-                if gathered.is_full() {
-                    let within = within as u64;
-                    return gathered.until(Some(Cursor::Place { place, within }));
+            let skipped = if position == start {
+                skipped as usize
+            } else {
+                0
+            };
+            for (offset, subscriber) in group.subscribers.iter().enumerate().skip(skipped) {
+                if page.is_full() {
+                    let offset = offset as u64;
+                    return page.finish(Some(PageCursor::Position { position, offset }));
                 }
-                gathered.look();
-                gathered.add(row(
+                page.count_scanned();
+                page.add(row(
                     subscriber_row(key, group, subscriber, peer),
                     group.scope,
                 ));
             }
         }
-        gathered.until(None)
+        page.finish(None)
     }
 
-    fn subscribed_to(&self, parts: &[TopicKey]) -> Vec<SubscribedRow> {
-        let rows = parts.iter().map(|key| SubscribedRow {
+    fn subscribed_to(&self, topics: &[TopicKey]) -> Vec<SubscribedRow> {
+        let rows = topics.iter().map(|key| SubscribedRow {
             data_info_id: key.data_info_id.clone(),
             clients: self.pushes.clients_of(key) as u64,
         });
         rows.filter(|row| row.clients > 0).collect()
     }
 
-    fn subscribed(&self, after: &Cursor) -> Slice<SubscribedRow> {
-        let (start, _) = after.place();
-        let mut gathered = Gathered::default();
-        for (place, topic) in self.pushes.topics_from(start) {
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::at(place)));
+    fn subscribed(&self, after: &PageCursor) -> ResultPage<SubscribedRow> {
+        let (start, _) = after.position();
+        let mut page = PageBuilder::default();
+        for (position, topic) in self.pushes.topics_from(start) {
+            if page.is_full() {
+                return page.finish(Some(PageCursor::at(position)));
             }
-            gathered.look();
+            page.count_scanned();
             if let Some((key, clients)) = topic.filter(|(key, _)| key.counts_subscribers()) {
-                gathered.add(SubscribedRow {
+                page.add(SubscribedRow {
                     data_info_id: key.data_info_id.clone(),
                     clients: clients as u64,
                 });
             }
         }
-        gathered.until(None)
+        page.finish(None)
     }
 
     fn connection_rows(
         &self,
         address: Option<SocketAddr>,
-        after: &Cursor,
-        facts: impl Fn(ConnectId) -> Facts,
-    ) -> Slice<ConnectionRow> {
-        let (start, _) = after.place();
-        let mut gathered = Gathered::default();
-        for (place, connection) in self.connections.places_from(start) {
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::at(place)));
+        after: &PageCursor,
+        transport_info: impl Fn(ConnectId) -> TransportInfo,
+    ) -> ResultPage<ConnectionRow> {
+        let (start, _) = after.position();
+        let mut page = PageBuilder::default();
+        for (position, connection) in self.connections.scan_from(start) {
+            if page.is_full() {
+                return page.finish(Some(PageCursor::at(position)));
             }
-            gathered.look();
-            let is_meant = |it: &&Connection| address.is_none_or(|address| it.peer == address);
-            if let Some(connection) = connection.filter(is_meant) {
-                gathered.add(self.connection_row(connection, &facts));
+            page.count_scanned();
+            let is_selected =
+                |it: &&ClientConnection| address.is_none_or(|address| it.peer == address);
+            if let Some(connection) = connection.filter(is_selected) {
+                page.add(self.connection_row(connection, &transport_info));
             }
         }
-        gathered.until(None)
+        page.finish(None)
     }
 
     fn connection_row(
         &self,
-        connection: &Connection,
-        facts: &impl Fn(ConnectId) -> Facts,
+        connection: &ClientConnection,
+        transport_info: &impl Fn(ConnectId) -> TransportInfo,
     ) -> ConnectionRow {
-        let protocol = match connection.speaks.map(|speaks| speaks.protocol) {
+        let protocol = match connection.framing.map(|framing| framing.protocol) {
             None => "unknown",
-            Some(_) if connection.connect_id.is_foreign() => "nacos",
+            Some(_) if connection.connect_id.is_gateway() => "nacos",
             Some(Protocol::V1) => "bolt1",
             Some(Protocol::V2Plain | Protocol::V2 { .. }) => "bolt2",
         };
-        let Facts {
+        let TransportInfo {
             received_bytes,
             sent_bytes,
-            heard_ms,
-            told,
-        } = facts(connection.connect_id);
+            last_received_ms,
+            client_info,
+        } = transport_info(connection.connect_id);
         ConnectionRow {
             address: connection.peer,
             protocol: Name::from(protocol),
-            told,
+            client_info,
             app: connection.app().cloned().filter(|app| !app.is_empty()),
             zone: connection.zone.clone(),
             core: connection.connect_id.core,
             received_bytes,
             sent_bytes,
             opened_ms: connection.opened_ms,
-            heard_ms,
+            last_received_ms,
             publishers: connection.publishers as u64,
             subscribers: (connection.subscriptions - connection.configurators) as u64,
             configurators: connection.configurators as u64,
@@ -230,8 +235,8 @@ impl ConnectionQueries<'_> {
     }
 }
 
-fn means_service(of: &Selection, key: &TopicKey) -> bool {
-    match of {
+fn includes_service(selection: &Selection, key: &TopicKey) -> bool {
+    match selection {
         Selection::DataInfoId(wanted) => key.data_info_id == *wanted,
         Selection::All | Selection::Connections(_) => true,
     }
@@ -239,8 +244,8 @@ fn means_service(of: &Selection, key: &TopicKey) -> bool {
 
 fn subscriber_row(
     key: &TopicKey,
-    group: &Group,
-    subscriber: &Subscriber,
+    group: &SubscriberGroup,
+    subscriber: &SubscriberState,
     peer: SocketAddr,
 ) -> RegistrationRow {
     RegistrationRow {

@@ -8,23 +8,23 @@ use bytes::Bytes;
 use crate::limits;
 use crate::machine::Now;
 use crate::meta::MetaState;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::{received_config_data, received_data};
-use crate::query::topic::{Slice, TopicKey};
-use crate::session::lane::Denied;
-use crate::session::refusal::Refusal;
-use crate::session::request::Declared;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::lane::ServiceRefusal;
+use crate::session::refusal::RefusalReason;
+use crate::session::request::RegistrationInfo;
 
-use super::connections::{Connection, Connections};
+use super::connections::{ClientConnection, ConnectionTable};
 use super::index::ConnectionIndex;
-use super::pushes::{Joined, Need, Pushes, Seat, Subscriber};
+use super::pushes::{GroupKey, JoinOutcome, PushAction, PushScheduler, SubscriberState};
 
 /// A request to start or end a subscription, in any protocol.
 pub(in crate::session) struct SubscriptionRequest {
-    pub(super) group: Seat,
-    pub(super) declared: Declared,
+    pub(super) group: GroupKey,
+    pub(super) info: RegistrationInfo,
     /// False ends the subscription.
     pub(super) registers: bool,
 }
@@ -32,15 +32,15 @@ pub(in crate::session) struct SubscriptionRequest {
 impl SubscriptionRequest {
     pub(in crate::session) fn new(
         connection: ConnectionIndex,
-        declared: Declared,
-        slice: Slice,
+        info: RegistrationInfo,
+        projection: Projection,
         scope: Scope,
         registers: bool,
     ) -> Self {
-        let group = Seat::new(connection, &declared, slice, scope);
+        let group = GroupKey::new(connection, &info, projection, scope);
         Self {
             group,
-            declared,
+            info,
             registers,
         }
     }
@@ -48,62 +48,64 @@ impl SubscriptionRequest {
 
 /// Borrows the parts of the connection side that subscriptions change.
 pub(in crate::session) struct SubscriptionHandler<'a> {
-    pub(super) connections: &'a mut Connections,
-    pub(super) pushes: &'a mut Pushes,
+    pub(super) connections: &'a mut ConnectionTable,
+    pub(super) pushes: &'a mut PushScheduler,
     /// The other data centers.
     pub(super) centers: &'a [Name],
-    pub(super) actions: &'a mut Vec<Need>,
+    pub(super) actions: &'a mut Vec<PushAction>,
 }
 
 impl SubscriptionHandler<'_> {
     pub(super) fn subscribe(
         &mut self,
         now: Now,
-        group: Seat,
-        declared: Declared,
-    ) -> Result<(), Denied> {
-        let Declared {
+        group: GroupKey,
+        info: RegistrationInfo,
+    ) -> Result<(), ServiceRefusal> {
+        let RegistrationInfo {
             data_info_id,
             register_id,
             version,
             timestamp,
             app,
             ..
-        } = declared;
+        } = info;
         let denied = |refusal| {
-            Err(Denied {
+            Err(ServiceRefusal {
                 data_info_id,
                 refusal,
             })
         };
         let index = group.connection;
-        let is_known = self.pushes.has(&group, &register_id);
-        let connection = self.connections.at(index);
+        let is_known = self.pushes.contains(&group, &register_id);
+        let connection = self.connections.get_mut(index);
         connection.remember_app(&app);
         connection.remember_zone(&group.zone);
         if !is_known && !connection.has_room_for_subscription() {
-            return denied(Refusal::TooManyRegistrations);
+            return denied(RefusalReason::TooManyRegistrations);
         }
         let topics = self.pushes.topic_count();
-        if topics >= limits::SERVICES_PER_CORE_MAX && !self.pushes.has_topic(&group.key) {
-            return denied(Refusal::TooManyServices);
+        if topics >= limits::SERVICES_PER_CORE_MAX && !self.pushes.has_topic(&group.topic) {
+            return denied(RefusalReason::TooManyServices);
         }
-        let subscriber = Subscriber::new(register_id, version, timestamp, now.wall_ms, app);
+        let subscriber = SubscriberState::new(register_id, version, timestamp, now.wall_ms, app);
         match self.join_all_or_none(group, subscriber) {
-            Joined::First => self.connections.at(index).subscriptions += 1,
-            Joined::Again => {}
-            Joined::Full => return denied(Refusal::TooManyRegistrations),
-            Joined::NoMemory { limit } => return denied(Refusal::TooManyBytes { limit }),
+            JoinOutcome::Added => self.connections.get_mut(index).subscriptions += 1,
+            JoinOutcome::Replaced => {}
+            JoinOutcome::Full => return denied(RefusalReason::TooManyRegistrations),
+            JoinOutcome::NoMemory { limit } => {
+                return denied(RefusalReason::TooManyBytes { limit });
+            }
         }
         Ok(())
     }
 
     /// Removes a subscriber, if it exists, from all data centers.
-    pub(super) fn unsubscribe(&mut self, group: Seat, register_id: &RegisterId) {
+    pub(super) fn unsubscribe(&mut self, group: GroupKey, register_id: &RegisterId) {
         let index = group.connection;
         self.leave_centers(&group, register_id);
         if self.leave(group, register_id) {
-            self.connections.at(index).subscriptions -= 1;
+            self.connections.get_mut(index).subscriptions -= 1;
         }
     }
 
@@ -112,8 +114,8 @@ impl SubscriptionHandler<'_> {
         for index in self.indexes(self.connections.iter()) {
             for (group, subscribers) in self.groups_of(index) {
                 let is_removed = group
-                    .key
-                    .slice
+                    .topic
+                    .projection
                     .center()
                     .is_some_and(|it| !self.centers.contains(it));
                 for subscriber in subscribers {
@@ -128,16 +130,16 @@ impl SubscriptionHandler<'_> {
     }
 
     /// Redirects the subscribers of these clients to the empty list.
-    pub(in crate::session) fn block(&mut self, clients: &Clients) {
+    pub(in crate::session) fn block(&mut self, clients: &ClientSelector) {
         for index in self.indexes(self.connections.of_clients(clients)) {
             let groups = self.groups_of(index).into_iter();
-            for (group, subscribers) in groups.filter(|(it, _)| !it.key.slice.is_local()) {
+            for (group, subscribers) in groups.filter(|(it, _)| !it.topic.projection.is_local()) {
                 for mut subscriber in subscribers {
                     self.leave(group.clone(), &subscriber.register_id);
                     // Other centers need no empty list: `SyncConfig` stops naming them.
-                    if group.key.slice.center().is_none() {
+                    if group.topic.projection.center().is_none() {
                         let mut empty = group.clone();
-                        empty.key.slice = Slice::Nothing;
+                        empty.topic.projection = Projection::Empty;
                         subscriber.forget_delivered();
                         self.join(empty, subscriber);
                     }
@@ -147,13 +149,18 @@ impl SubscriptionHandler<'_> {
     }
 
     /// Removes the subscribers and configurators of these clients.
-    pub(in crate::session) fn drop_clients(&mut self, clients: &Clients) {
+    pub(in crate::session) fn drop_clients(&mut self, clients: &ClientSelector) {
         for index in self.indexes(self.connections.of_clients(clients)) {
-            let peer = self.connections.peek(index).peer;
+            let peer = self.connections.get(index).peer;
             // Unsubscribing from the local center also leaves the others.
             let groups = self.groups_of(index).into_iter();
-            for (group, subscribers) in groups.filter(|(it, _)| it.key.slice.center().is_none()) {
-                for subscriber in subscribers.iter().filter(|it| clients.have(peer, &it.app)) {
+            for (group, subscribers) in
+                groups.filter(|(it, _)| it.topic.projection.center().is_none())
+            {
+                for subscriber in subscribers
+                    .iter()
+                    .filter(|it| clients.matches(peer, &it.app))
+                {
                     self.unsubscribe(group.clone(), &subscriber.register_id);
                 }
             }
@@ -186,7 +193,7 @@ impl SubscriptionHandler<'_> {
         let body = Bytes::from(received_config_data::encode_body(value));
         let key = TopicKey {
             data_info_id,
-            slice: Slice::Config,
+            projection: Projection::Config,
         };
         self.pushes
             .on_body(now.monotonic, &key, DatumVersion::new(version), body);
@@ -194,23 +201,23 @@ impl SubscriptionHandler<'_> {
 
     /// Joins the group, and one group for each other center that the subscriber sees. If any join is
     /// refused, a new subscriber is left in none.
-    fn join_all_or_none(&mut self, group: Seat, subscriber: Subscriber) -> Joined {
+    fn join_all_or_none(&mut self, group: GroupKey, subscriber: SubscriberState) -> JoinOutcome {
         if self.centers.is_empty() {
             return self.join(group, subscriber);
         }
         let outcome = self.join_all(&group, &subscriber);
-        let is_refused = matches!(outcome, Joined::Full | Joined::NoMemory { .. });
-        if is_refused && !self.pushes.has(&group, &subscriber.register_id) {
+        let is_refused = matches!(outcome, JoinOutcome::Full | JoinOutcome::NoMemory { .. });
+        if is_refused && !self.pushes.contains(&group, &subscriber.register_id) {
             self.leave_centers(&group, &subscriber.register_id);
         }
         outcome
     }
 
-    fn join_all(&mut self, group: &Seat, subscriber: &Subscriber) -> Joined {
+    fn join_all(&mut self, group: &GroupKey, subscriber: &SubscriberState) -> JoinOutcome {
         if sees_centers(group) {
             for center in self.centers {
                 let outcome = self.join(in_center(group, center), subscriber.clone());
-                if let Joined::Full | Joined::NoMemory { .. } = outcome {
+                if let JoinOutcome::Full | JoinOutcome::NoMemory { .. } = outcome {
                     return outcome;
                 }
             }
@@ -220,60 +227,63 @@ impl SubscriptionHandler<'_> {
         self.join(group.clone(), subscriber.clone())
     }
 
-    fn join_missing_centers(&mut self, group: &Seat, mut subscriber: Subscriber) {
+    fn join_missing_centers(&mut self, group: &GroupKey, mut subscriber: SubscriberState) {
         subscriber.forget_delivered();
         for center in self.centers {
             let remote = in_center(group, center);
-            if !self.pushes.has(&remote, &subscriber.register_id) {
+            if !self.pushes.contains(&remote, &subscriber.register_id) {
                 self.join(remote, subscriber.clone());
             }
         }
     }
 
-    fn leave_centers(&mut self, group: &Seat, register_id: &RegisterId) {
+    fn leave_centers(&mut self, group: &GroupKey, register_id: &RegisterId) {
         for center in self.centers {
             self.leave(in_center(group, center), register_id);
         }
     }
 
-    fn join(&mut self, group: Seat, subscriber: Subscriber) -> Joined {
+    fn join(&mut self, group: GroupKey, subscriber: SubscriberState) -> JoinOutcome {
         self.pushes
             .join(self.connections, group, subscriber, self.actions)
     }
 
-    fn leave(&mut self, group: Seat, register_id: &RegisterId) -> bool {
+    fn leave(&mut self, group: GroupKey, register_id: &RegisterId) -> bool {
         self.pushes
             .leave(self.connections, group, register_id, self.actions)
     }
 
-    fn groups_of(&self, index: ConnectionIndex) -> Vec<(Seat, Vec<Subscriber>)> {
-        self.pushes.contents(&self.connections.peek(index).groups)
+    fn groups_of(&self, index: ConnectionIndex) -> Vec<(GroupKey, Vec<SubscriberState>)> {
+        self.pushes.contents(&self.connections.get(index).groups)
     }
 
     fn indexes<'c>(
         &self,
-        connections: impl Iterator<Item = &'c Connection>,
+        connections: impl Iterator<Item = &'c ClientConnection>,
     ) -> Vec<ConnectionIndex> {
         connections
-            .filter_map(|it| self.connections.place(it.connect_id))
+            .filter_map(|it| self.connections.find(it.connect_id))
             .collect()
     }
 }
 
 /// Whether the group's subscribers also receive the lists of other data centers.
-fn sees_centers(group: &Seat) -> bool {
-    let sees_all_zones = matches!(group.key.slice, Slice::All | Slice::Packed(None));
+fn sees_centers(group: &GroupKey) -> bool {
+    let sees_all_zones = matches!(
+        group.topic.projection,
+        Projection::All | Projection::Compressed(None)
+    );
     group.scope == Scope::Global && sees_all_zones
 }
 
 /// The corresponding group for another data center.
-fn in_center(group: &Seat, center: &Name) -> Seat {
-    let key = TopicKey {
-        data_info_id: group.key.data_info_id.clone(),
-        slice: Slice::Center(Name::clone(center)),
+fn in_center(group: &GroupKey, center: &Name) -> GroupKey {
+    let topic = TopicKey {
+        data_info_id: group.topic.data_info_id.clone(),
+        projection: Projection::Center(Name::clone(center)),
     };
-    Seat {
-        key,
+    GroupKey {
+        topic,
         ..group.clone()
     }
 }

@@ -9,57 +9,57 @@ use std::sync::Arc;
 
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, Name, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::protocol::sofa::Boxes;
-use crate::session::event::Told;
-use crate::session::options::Rules;
-use crate::support::budget::Share;
+use crate::session::event::CenterList;
+use crate::session::options::SessionOptions;
+use crate::support::budget::BudgetShare;
 use crate::support::tables::Seed;
 
 use super::interests::Interests;
 
 /// The lists of other data centers, for the services whose home is this core.
 #[derive(Debug)]
-pub(super) struct Centers {
+pub(super) struct RemoteCenters {
     /// Seeds the hash tables of centers that are added later.
     seed: Seed,
     /// The interests by data center. Entries are created on demand, because other cores may learn
     /// of a center earlier or later than this one.
     watched: BTreeMap<Name, Interests>,
     /// The memory budget used by all lists. `weights` has the bytes of each.
-    memory: Share,
-    weights: BTreeMap<(Name, DataInfoId), usize>,
+    memory: BudgetShare,
+    list_bytes: BTreeMap<(Name, DataInfoId), usize>,
 }
 
-impl Centers {
-    pub(super) fn new(seed: Seed, rules: &Rules) -> Self {
+impl RemoteCenters {
+    pub(super) fn new(seed: Seed, options: &SessionOptions) -> Self {
         Self {
             seed,
             watched: BTreeMap::new(),
-            memory: rules.memory.share(),
-            weights: BTreeMap::new(),
+            memory: options.memory.share(),
+            list_bytes: BTreeMap::new(),
         }
     }
 
     /// Reserves memory for a list that replaces the previous one. Returns false if the budget is
     /// exhausted.
-    pub(super) fn make_room(&mut self, told: &Told) -> bool {
-        let weight = told.weight();
-        let held = (Name::clone(&told.center), told.data_info_id.clone());
-        let former = self.weights.get(&held).copied().unwrap_or(0);
-        let has_room = self.memory.has_room(weight.saturating_sub(former));
+    pub(super) fn reserve(&mut self, list: &CenterList) -> bool {
+        let bytes = list.memory_bytes();
+        let key = (Name::clone(&list.center), list.data_info_id.clone());
+        let previous = self.list_bytes.get(&key).copied().unwrap_or(0);
+        let has_room = self.memory.has_room(bytes.saturating_sub(previous));
         if has_room {
-            self.memory.replace(former, weight);
-            self.weights.insert(held, weight);
+            self.memory.replace(previous, bytes);
+            self.list_bytes.insert(key, bytes);
         }
         has_room
     }
 
     /// Releases the memory of a list.
-    pub(super) fn give_back(&mut self, center: &Name, data_info_id: &DataInfoId) {
-        let held = (Name::clone(center), data_info_id.clone());
-        let weight = self.weights.remove(&held).unwrap_or(0);
-        self.memory.replace(weight, 0);
+    pub(super) fn release(&mut self, center: &Name, data_info_id: &DataInfoId) {
+        let key = (Name::clone(center), data_info_id.clone());
+        let bytes = self.list_bytes.remove(&key).unwrap_or(0);
+        self.memory.replace(bytes, 0);
     }
 
     pub(super) fn all(&mut self) -> impl Iterator<Item = &mut Interests> {
@@ -74,8 +74,8 @@ impl Centers {
     }
 
     /// The size of the cached bodies.
-    pub(super) fn held_bytes(&self) -> usize {
-        self.watched.values().map(Interests::held_bytes).sum()
+    pub(super) fn cached_bytes(&self) -> usize {
+        self.watched.values().map(Interests::cached_bytes).sum()
     }
 
     /// The data centers with a due timer.
@@ -87,14 +87,14 @@ impl Centers {
     }
 
     /// The interests in a center, created on first use.
-    pub(super) fn interests(&mut self, center: &Name, options: &Rules) -> &mut Interests {
+    pub(super) fn interests(&mut self, center: &Name, options: &SessionOptions) -> &mut Interests {
         let entry = self.watched.entry(Name::clone(center));
         entry.or_insert_with(|| Interests::new(self.seed, options))
     }
 
     /// Forgets the centers in which nothing is watched.
     pub(super) fn forget_idle(&mut self) {
-        self.watched.retain(|_, interests| !interests.are_none());
+        self.watched.retain(|_, interests| !interests.is_empty());
     }
 }
 
@@ -109,8 +109,8 @@ pub(super) fn zone_publishers(now: Now, zones: Vec<(String, Boxes)>) -> Vec<Arc<
 fn publisher(now: Now, zone: &str, boxes: Boxes) -> Publisher {
     Publisher {
         register_id: RegisterId::new(zone),
-        holder: Holder::SOMEBODY,
-        order: Order {
+        holder: Holder::UNKNOWN,
+        precedence: Precedence {
             version: 1,
             timestamp: 0,
             stamp: 0,

@@ -11,11 +11,11 @@ mod digests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::cluster::exchange::{Change, ToData, ToSession};
-use crate::cluster::fence::{Fence, Verdict};
-use crate::cluster::peer_message::{Content, Parcel};
-use crate::cluster::resync::Declare;
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::exchange::{DatumChange, ToData, ToSession};
+use crate::cluster::fence::{Fence, FenceVerdict};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::resync::Resync;
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
@@ -29,20 +29,20 @@ use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use super::interests::Interests;
-use super::registrations::Registrations;
-use departed::Departed;
+use super::registrations::SessionRegistrations;
+use departed::DepartedPublishers;
 use digests::DigestCursor;
 
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
 pub(super) struct SessionCluster {
-    table: Arc<Table>,
+    table: Arc<SlotTable>,
     /// The removals that this session made or vouches for. They are sent to each new owner.
     removed: Tombstones,
     /// The publishers that disappeared from this session's views.
-    departed: Departed,
+    departed: DepartedPublishers,
     /// Messages that wait for a newer slot table.
-    held: VecDeque<(NodeId, Parcel)>,
+    held: VecDeque<(NodeId, PeerMessage)>,
     digests: DigestCursor,
     digests_due: Instant,
 }
@@ -52,7 +52,7 @@ pub(super) struct InstalledTable {
     /// The slots whose streams were restarted.
     pub(super) restarted: BTreeSet<Slot>,
     /// The messages that waited for a newer table.
-    pub(super) released: VecDeque<(NodeId, Parcel)>,
+    pub(super) released: VecDeque<(NodeId, PeerMessage)>,
 }
 
 /// Borrows the cluster state for one event. It only reads registrations and interests.
@@ -60,17 +60,17 @@ pub(super) struct SessionClusterHandler<'a> {
     pub(super) now: Instant,
     pub(super) cluster: &'a mut SessionCluster,
     pub(super) context: &'a SessionContext,
-    pub(super) registrations: &'a Registrations,
+    pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
     pub(super) out: &'a mut Vec<Effect>,
 }
 
 impl SessionCluster {
-    pub(super) fn new(seed: Seed, table: Arc<Table>) -> Self {
+    pub(super) fn new(seed: Seed, table: Arc<SlotTable>) -> Self {
         Self {
             table,
             removed: Tombstones::new(seed),
-            departed: Departed::new(seed),
+            departed: DepartedPublishers::new(seed),
             held: VecDeque::new(),
             digests: DigestCursor::default(),
             digests_due: Instant::default(),
@@ -90,18 +90,18 @@ impl SessionCluster {
 
     pub(super) fn set_gauges(&self, stats: &mut Stats) {
         stats.removals_forgotten_early =
-            self.removed.forgotten_early() + self.departed.forgotten_early();
+            self.removed.evicted_early() + self.departed.forgotten_early();
         stats.memory_removals = (self.removed.bytes() + self.departed.bytes()) as u64;
     }
 }
 
 impl SessionClusterHandler<'_> {
     /// Installs a table and restarts the affected streams. Returns `None` if the table is ignored.
-    pub(super) fn install(&mut self, table: Arc<Table>) -> Option<InstalledTable> {
+    pub(super) fn install(&mut self, table: Arc<SlotTable>) -> Option<InstalledTable> {
         let current = &self.cluster.table;
         // The slot count is fixed when the cluster is created, and decides the home core of every
         // service.
-        if table.epoch() <= current.epoch() || table.count() != current.count() {
+        if table.version() <= current.version() || table.count() != current.count() {
             return None;
         }
         let previous = std::mem::replace(&mut self.cluster.table, Arc::clone(&table));
@@ -111,7 +111,7 @@ impl SessionClusterHandler<'_> {
             let must_restart = |&slot: &Slot| {
                 let (row, before) = (table.row(slot), previous.row(slot));
                 // An owner starts to wait for the sessions if its predecessor fails mid-handover.
-                row.counter != before.counter || row.awaits_sessions() && !before.awaits_sessions()
+                row.epoch != before.epoch || row.awaits_sessions() && !before.awaits_sessions()
             };
             let slots = self.local_slots(table.changed_since(&previous).filter(must_restart));
             self.follow_owners(&slots);
@@ -143,23 +143,23 @@ impl SessionClusterHandler<'_> {
 
     /// Checks a peer message against the table. Returns its content if it is a current message from
     /// the owner of a service.
-    pub(super) fn receive(&mut self, node: NodeId, message: Parcel) -> Option<ToSession> {
+    pub(super) fn receive(&mut self, node: NodeId, message: PeerMessage) -> Option<ToSession> {
         let identity = &self.context.identity;
         let fence = Fence {
             table: &self.cluster.table,
             me: identity.me.node,
             incarnation: Incarnation(identity.incarnation),
         };
-        match fence.judge(node, &message) {
-            Verdict::Taken => match message.content {
-                Content::ToSession(message) => return Some(message),
-                Content::DeclareWanted => self.resync([message.slot]),
+        match fence.check(node, &message) {
+            FenceVerdict::Accepted => match message.content {
+                PeerPayload::ToSession(message) => return Some(message),
+                PeerPayload::ResyncRequest => self.resync([message.slot]),
                 _ => debug_assert!(false, "{node:?}: owners hear what is said to them"),
             },
             // Meta sends every table to every node, so the side that is behind catches up by itself.
-            Verdict::Dropped | Verdict::Refused => {}
-            Verdict::Held => {
-                if self.cluster.held.len() < limits::HELD_PARCELS_MAX {
+            FenceVerdict::Dropped | FenceVerdict::Refused => {}
+            FenceVerdict::Held => {
+                if self.cluster.held.len() < limits::HELD_PEER_MESSAGES_MAX {
                     self.cluster.held.push_back((node, message));
                 }
             }
@@ -179,10 +179,11 @@ impl SessionClusterHandler<'_> {
             let removed = &mut self.cluster.removed;
             // A resent removal may take out the target of a later one. It uses the higher precedence
             // of the two, so that no older registration can come back in between.
-            removal.order = removed.bury(self.now, data_info_id, register_id, removal.order);
+            removal.precedence =
+                removed.insert(self.now, data_info_id, register_id, removal.precedence);
         }
         let slot = self.context.identity.slot(message.data_info_id());
-        self.send(slot, Content::ToData(message));
+        self.send(slot, PeerPayload::ToData(message));
     }
 
     /// Records the publishers that a notice removes from the view of version `from`. A standalone
@@ -195,46 +196,46 @@ impl SessionClusterHandler<'_> {
         &mut self,
         service: &DataInfoId,
         from: DatumVersion,
-        changes: &[Change],
+        changes: &[DatumChange],
     ) {
         let mut lost = BTreeMap::new();
         for change in changes {
             match change {
-                Change::Removed(register_id) => {
-                    let listed = self.interests.listed(service);
-                    if let Some(publisher) = listed.and_then(|it| it.find(register_id)) {
-                        self.cluster.departed.note(self.now, service, publisher);
+                DatumChange::Removed(register_id) => {
+                    let publishers = self.interests.publishers(service);
+                    if let Some(publisher) = publishers.and_then(|it| it.find(register_id)) {
+                        self.cluster.departed.record(self.now, service, publisher);
                     }
                     let precedence = self.registrations.confirmed(service, register_id);
                     lost.extend(precedence.map(|it| (register_id, it)));
                 }
-                Change::Put(publisher) => drop(lost.remove(&publisher.register_id)),
+                DatumChange::Put(publisher) => drop(lost.remove(&publisher.register_id)),
             }
         }
         if lost.is_empty() || self.interests.version(service) != Some(from) {
             return;
         }
         for (register_id, precedence) in lost {
-            let removal = precedence.least_forbidding();
+            let removal = precedence.lowest_superseding();
             self.cluster
                 .removed
-                .bury(self.now, service, register_id, removal);
+                .insert(self.now, service, register_id, removal);
         }
     }
 
     /// Records the publishers of the current view that a snapshot lacks.
     pub(super) fn record_missing(&mut self, service: &DataInfoId, snapshot: &[Arc<Publisher>]) {
-        if let Some(listed) = self.interests.listed(service) {
+        if let Some(publishers) = self.interests.publishers(service) {
             self.cluster
                 .departed
-                .on_list(self.now, service, listed, snapshot);
+                .record_missing(self.now, service, publishers, snapshot);
         }
     }
 
     /// Sends the digests that are due, and expires the tombstones that an owner would expire.
     pub(super) fn handle_timeout(&mut self) {
         if self.cluster.digests_due <= self.now {
-            self.cluster.digests_due = self.now + limits::DIGESTS_EVERY;
+            self.cluster.digests_due = self.now + limits::DIGEST_INTERVAL;
             self.send_digests();
         }
         self.cluster.removed.expire(self.now);
@@ -247,7 +248,7 @@ impl SessionClusterHandler<'_> {
         }
         let SessionCluster { table, digests, .. } = &mut *self.cluster;
         for digests in digests.next_round(&self.context.identity, table, self.registrations) {
-            self.send(digests.first, Content::Digests(digests));
+            self.send(digests.first, PeerPayload::Digests(digests));
         }
     }
 
@@ -263,7 +264,7 @@ impl SessionClusterHandler<'_> {
         self.resync(others);
         for slot in handed_over {
             let digests = digests::of_slot(identity, &self.cluster.table, self.registrations, slot);
-            self.send(slot, Content::Digests(digests));
+            self.send(slot, PeerPayload::Digests(digests));
         }
     }
 
@@ -290,17 +291,17 @@ impl SessionClusterHandler<'_> {
             }
         }
         for (slot, resync) in resyncs {
-            self.send(slot, Content::Declare(resync));
+            self.send(slot, PeerPayload::Resync(resync));
         }
     }
 
     /// Builds the resync of a slot, without this session's own removals.
-    fn build_resync(&self, slot: Slot) -> Declare {
+    fn build_resync(&self, slot: Slot) -> Resync {
         let table = &self.cluster.table;
         let hashes = || table.count().hashes(slot);
         let services = self.registrations.services_within(hashes());
         let claims = services.flat_map(|id| {
-            let active = self.registrations.standing(id);
+            let active = self.registrations.active(id);
             active.map(|it| (id.clone(), Arc::clone(it)))
         });
         let mut claims: Vec<_> = claims.collect();
@@ -308,23 +309,25 @@ impl SessionClusterHandler<'_> {
         claims.sort_unstable_by(|(a, one), (b, other)| {
             (a, &one.register_id).cmp(&(b, &other.register_id))
         });
-        let shown = if table.row(slot).is_whole {
+        let visible = if table.row(slot).is_clean_takeover {
             Vec::new()
         } else {
             // The owner may lack the registrations of sessions that have died.
-            self.interests.shown(hashes())
+            self.interests.visible_lists(hashes())
         };
-        let removed = shown.iter().flat_map(|list| self.cluster.departed.of(list));
-        Declare {
+        let removed = visible
+            .iter()
+            .flat_map(|list| self.cluster.departed.removals_for(list));
+        Resync {
             claims,
             removed: removed.collect(),
-            shown,
+            visible,
         }
     }
 
     /// Sends to the owner of a slot, on this node or another. Sends nothing while the table does not
     /// list this incarnation of the session.
-    fn send(&mut self, slot: Slot, content: Content) {
+    fn send(&mut self, slot: Slot, content: PeerPayload) {
         let (table, identity) = (&self.cluster.table, &self.context.identity);
         let (me, incarnation) = (identity.me.node, Incarnation(identity.incarnation));
         if table.session(me) != Some(incarnation) {
@@ -332,18 +335,18 @@ impl SessionClusterHandler<'_> {
         }
         let row = table.row(slot);
         self.out.push(match content {
-            Content::ToData(message) if row.owner == me => Effect::ToData { message },
-            Content::Declare(resync) if row.owner == me => Effect::Declare {
+            PeerPayload::ToData(message) if row.owner == me => Effect::ToData { message },
+            PeerPayload::Resync(resync) if row.owner == me => Effect::Resync {
                 slot,
-                declare: Box::new(resync),
+                resync: Box::new(resync),
             },
             content => Effect::ToNode {
                 node: row.owner,
-                parcel: Box::new(Parcel {
+                message: Box::new(PeerMessage {
                     slot,
-                    counter: row.counter,
+                    epoch: row.epoch,
                     incarnation,
-                    epoch: table.epoch(),
+                    table_version: table.version(),
                     content,
                 }),
             },

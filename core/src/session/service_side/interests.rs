@@ -14,63 +14,63 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::exchange::{Change, ToData};
-use crate::cluster::resync::Shown;
+use crate::cluster::exchange::{DatumChange, ToData};
+use crate::cluster::resync::VisibleList;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::MetaState;
-use crate::model::memory::Stock;
+use crate::model::memory::PublisherTotals;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::Worlds;
+use crate::protocol::nacos::Visibility;
 use crate::protocol::sofa::packed;
 use crate::stats::Stats;
-use crate::support::tables::{Seed, Table};
+use crate::support::tables::{Seed, SeededMap};
 
-use super::roster::Roster;
-use crate::query::topic::Slice;
-use crate::session::options::Rules;
-use view::View;
+use super::roster::ServiceIndex;
+use crate::query::topic::Projection;
+use crate::session::options::SessionOptions;
+use view::DatumView;
 
 /// A service with subscribers on this node.
 #[derive(Debug)]
-struct Watched {
-    view: Option<View>,
-    interested: BTreeMap<Slice, BTreeSet<CoreId>>,
-    bodies: BTreeMap<Slice, Body>,
+struct WatchedService {
+    view: Option<DatumView>,
+    interested: BTreeMap<Projection, BTreeSet<CoreId>>,
+    bodies: BTreeMap<Projection, CachedBody>,
     /// The cores that wait for a first body, or for one that they dropped.
-    asking: BTreeSet<(Slice, CoreId)>,
-    changed: bool,
+    waiting: BTreeSet<(Projection, CoreId)>,
+    is_changed: bool,
     /// Changes are merged until this time, because of the minimum push interval or the size of the
     /// last bodies.
-    rests_until: Option<Instant>,
+    merges_until: Option<Instant>,
     /// The service changed again too soon. Its bodies are sent at this time, unless a core requests
     /// one earlier.
     postponed_until: Option<Instant>,
     /// A request to the owner is unanswered.
-    asked_owner: bool,
+    is_awaiting_owner: bool,
     /// When the entry expires, if it has no subscribers.
-    dropped_at: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Body {
+struct CachedBody {
     version: DatumVersion,
     /// `None` after eviction. The entry stays to record that this version was already sent.
     bytes: Option<Bytes>,
     /// The size before compression.
-    made_of: usize,
+    uncompressed_bytes: usize,
 }
 
 /// Work that the interests leave to the service side.
 #[derive(Debug)]
-pub(super) enum Need {
-    Tell(ToData),
+pub(super) enum InterestAction {
+    ToOwner(ToData),
     Body {
         core: CoreId,
         data_info_id: DataInfoId,
-        slice: Slice,
+        projection: Projection,
         version: DatumVersion,
         body: Bytes,
     },
@@ -79,11 +79,11 @@ pub(super) enum Need {
 /// The watched services whose home is this core.
 #[derive(Debug)]
 pub(super) struct Interests {
-    watched: Table<DataInfoId, Watched>,
+    watched: SeededMap<DataInfoId, WatchedService>,
     /// The same services in ring order.
-    roster: Roster,
+    index: ServiceIndex,
     /// The totals of the publishers in all views.
-    viewed: Stock,
+    viewed: PublisherTotals,
     /// The services with bodies to send at the end of this turn, each listed once.
     changed: VecDeque<DataInfoId>,
     /// The retry times of requests to owners.
@@ -91,56 +91,56 @@ pub(super) struct Interests {
     /// The services without subscribers, by the time at which the interest is cancelled.
     idle: BTreeSet<(Instant, DataInfoId)>,
     /// The cached bodies in eviction order, oldest first. Some entries refer to replaced bodies.
-    cached: VecDeque<(DataInfoId, Slice, DatumVersion)>,
+    cached: VecDeque<(DataInfoId, Projection, DatumVersion)>,
     /// The total size of the cached bodies.
     cached_bytes: usize,
     cached_bytes_max: usize,
     /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
     /// when it has room.
-    congested: BTreeMap<CoreId, BTreeSet<(DataInfoId, Slice)>>,
+    congested: BTreeMap<CoreId, BTreeSet<(DataInfoId, Projection)>>,
     /// The minimum time between two change pushes of one service. Changes in between are merged.
-    floor: Duration,
+    push_interval_min: Duration,
     /// The services that changed again too soon, by the time at which their bodies may be sent.
     postponed: BTreeSet<(Instant, DataInfoId)>,
-    worlds: Worlds,
+    visibility: Visibility,
 }
 
 impl Interests {
-    pub(super) fn new(seed: Seed, rules: &Rules) -> Self {
+    pub(super) fn new(seed: Seed, options: &SessionOptions) -> Self {
         Self {
-            watched: seed.table(),
-            roster: Roster::default(),
-            viewed: Stock::default(),
+            watched: seed.map(),
+            index: ServiceIndex::default(),
+            viewed: PublisherTotals::default(),
             changed: VecDeque::new(),
             unanswered: VecDeque::new(),
             idle: BTreeSet::new(),
             cached: VecDeque::new(),
             cached_bytes: 0,
-            cached_bytes_max: rules.bodies_bytes_max,
+            cached_bytes_max: options.body_cache_bytes_max,
             congested: BTreeMap::new(),
-            floor: rules.push_floor,
+            push_interval_min: options.push_interval_min,
             postponed: BTreeSet::new(),
-            worlds: rules.worlds,
+            visibility: options.visibility,
         }
     }
 
     /// Whether nothing is watched.
-    pub(super) fn are_none(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.watched.is_empty()
     }
 
     /// The number of watched services, and the totals of the publishers in their views.
-    pub(super) fn stock(&self) -> (usize, Stock) {
+    pub(super) fn totals(&self) -> (usize, PublisherTotals) {
         (self.watched.len(), self.viewed)
     }
 
     /// The size of the bodies that are cached for late subscribers.
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(super) fn cached_bytes(&self) -> usize {
         self.cached_bytes
     }
 
     /// The projections of a service that have subscribers on this node.
-    pub(super) fn parts_of(&self, id: &DataInfoId) -> impl Iterator<Item = &Slice> {
+    pub(super) fn projections_of(&self, id: &DataInfoId) -> impl Iterator<Item = &Projection> {
         let watched = self.watched.get(id).into_iter();
         watched.flat_map(|watched| watched.interested.keys())
     }
@@ -150,26 +150,26 @@ impl Interests {
         &self,
         first: Option<&DataInfoId>,
     ) -> impl Iterator<Item = &DataInfoId> {
-        self.roster.from(first)
+        self.index.starting_at(first)
     }
 
     /// The lists that subscribers see of the services in this range of ring hashes, in ring order.
-    pub(super) fn shown(&self, places: RangeInclusive<u64>) -> Vec<Shown> {
-        let shown = self.roster.within(places).filter_map(|id| {
+    pub(super) fn visible_lists(&self, hashes: RangeInclusive<u64>) -> Vec<VisibleList> {
+        let lists = self.index.within(hashes).filter_map(|id| {
             let view = self.watched.get(id)?.view.as_ref()?;
-            Some(Shown {
+            Some(VisibleList {
                 data_info_id: id.clone(),
                 version: view.version,
                 publishers: view.publishers(),
             })
         });
-        shown
-            .filter(|it| it.version > DatumVersion::NOTHING_KNOWN)
+        lists
+            .filter(|it| it.version > DatumVersion::UNKNOWN)
             .collect()
     }
 
     /// The publishers in the view, if the service is watched and has one.
-    pub(super) fn listed(&self, data_info_id: &DataInfoId) -> Option<&Publishers> {
+    pub(super) fn publishers(&self, data_info_id: &DataInfoId) -> Option<&Publishers> {
         Some(&self.watched.get(data_info_id)?.view.as_ref()?.publishers)
     }
 
@@ -185,39 +185,44 @@ impl Interests {
         now: Instant,
         core: CoreId,
         data_info_id: DataInfoId,
-        slice: Slice,
-        needs: &mut Vec<Need>,
+        projection: Projection,
+        actions: &mut Vec<InterestAction>,
     ) {
         let is_unknown = !self.watched.contains_key(&data_info_id);
         if is_unknown {
-            self.roster.add(&data_info_id);
+            self.index.add(&data_info_id);
         }
         let watched = self
             .watched
             .entry(data_info_id.clone())
-            .or_insert_with(Watched::new);
+            .or_insert_with(WatchedService::new);
         watched
             .interested
-            .entry(slice.clone())
+            .entry(projection.clone())
             .or_default()
             .insert(core);
-        if let Some(until) = watched.dropped_at.take() {
+        if let Some(until) = watched.expires_at.take() {
             self.idle.remove(&(until, data_info_id.clone()));
         }
-        watched.asking.insert((slice, core));
+        watched.waiting.insert((projection, core));
         if is_unknown {
-            self.ask_owner(now, data_info_id, needs);
+            self.send_interest(now, data_info_id, actions);
         } else if watched.view.is_some() {
             self.mark_changed(data_info_id);
         }
     }
 
     /// Schedules a body for a core that dropped it.
-    pub(super) fn body_wanted(&mut self, core: CoreId, data_info_id: DataInfoId, slice: Slice) {
+    pub(super) fn request_body(
+        &mut self,
+        core: CoreId,
+        data_info_id: DataInfoId,
+        projection: Projection,
+    ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
-        watched.asking.insert((slice, core));
+        watched.waiting.insert((projection, core));
         if watched.view.is_some() {
             self.mark_changed(data_info_id);
         }
@@ -230,22 +235,22 @@ impl Interests {
         now: Instant,
         core: CoreId,
         data_info_id: DataInfoId,
-        slice: Slice,
+        projection: Projection,
     ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
-        if let Some(cores) = watched.interested.get_mut(&slice) {
+        if let Some(cores) = watched.interested.get_mut(&projection) {
             cores.remove(&core);
             if cores.is_empty() {
-                watched.interested.remove(&slice);
-                watched.forget_unwanted(&slice);
+                watched.interested.remove(&projection);
+                watched.remove_if_unused(&projection);
             }
         }
-        watched.asking.remove(&(slice, core));
-        if watched.interested.is_empty() && watched.dropped_at.is_none() {
-            let until = now + limits::INTEREST_KEPT;
-            watched.dropped_at = Some(until);
+        watched.waiting.remove(&(projection, core));
+        if watched.interested.is_empty() && watched.expires_at.is_none() {
+            let until = now + limits::IDLE_INTEREST_TTL;
+            watched.expires_at = Some(until);
             self.idle.insert((until, data_info_id));
         }
     }
@@ -258,11 +263,11 @@ impl Interests {
         data_info_id: DataInfoId,
         from: DatumVersion,
         to: DatumVersion,
-        changes: &[Change],
-        needs: &mut Vec<Need>,
+        changes: &[DatumChange],
+        actions: &mut Vec<InterestAction>,
     ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
-            tell_no_interest(data_info_id, needs);
+            cancel_interest(data_info_id, actions);
             return;
         };
         let Some(view) = &mut watched.view else {
@@ -273,12 +278,12 @@ impl Interests {
         }
         if from != view.version {
             // One request at a time: its response follows this notice, or the request is retried.
-            if !watched.asked_owner {
-                self.ask_owner(now, data_info_id, needs);
+            if !watched.is_awaiting_owner {
+                self.send_interest(now, data_info_id, actions);
             }
             return;
         }
-        self.viewed.take(&view.publishers);
+        self.viewed.subtract(&view.publishers);
         view.apply(to, changes);
         self.viewed.add(&view.publishers);
         self.mark_changed(data_info_id);
@@ -290,13 +295,13 @@ impl Interests {
         data_info_id: DataInfoId,
         version: DatumVersion,
         publishers: Vec<Arc<Publisher>>,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<InterestAction>,
     ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
-            tell_no_interest(data_info_id, needs);
+            cancel_interest(data_info_id, actions);
             return;
         };
-        watched.asked_owner = false;
+        watched.is_awaiting_owner = false;
         if watched
             .view
             .as_ref()
@@ -304,19 +309,23 @@ impl Interests {
         {
             return;
         }
-        let view = View::new(version, publishers);
+        let view = DatumView::new(version, publishers);
         self.viewed.add(&view.publishers);
-        if let Some(former) = watched.view.replace(view) {
-            self.viewed.take(&former.publishers);
+        if let Some(replaced) = watched.view.replace(view) {
+            self.viewed.subtract(&replaced.publishers);
         }
         self.mark_changed(data_info_id);
     }
 
     /// Handles the owner's confirmation that the view is current.
-    pub(super) fn on_unchanged(&mut self, data_info_id: DataInfoId, needs: &mut Vec<Need>) {
+    pub(super) fn on_unchanged(
+        &mut self,
+        data_info_id: DataInfoId,
+        actions: &mut Vec<InterestAction>,
+    ) {
         match self.watched.get_mut(&data_info_id) {
-            Some(watched) => watched.asked_owner = false,
-            None => tell_no_interest(data_info_id, needs),
+            Some(watched) => watched.is_awaiting_owner = false,
+            None => cancel_interest(data_info_id, actions),
         }
     }
 
@@ -327,22 +336,22 @@ impl Interests {
 
     /// Schedules the bodies that a core missed while its channel was full.
     pub(super) fn on_uncongested(&mut self, core: CoreId) {
-        for (data_info_id, slice) in self.congested.remove(&core).into_iter().flatten() {
-            self.body_wanted(core, data_info_id, slice);
+        for (data_info_id, projection) in self.congested.remove(&core).into_iter().flatten() {
+            self.request_body(core, data_info_id, projection);
         }
     }
 
     /// Sends the interests in this range of ring hashes to their owners, even if a request is
     /// pending.
-    pub(super) fn ask_anew(
+    pub(super) fn resend_interests(
         &mut self,
         now: Instant,
-        places: RangeInclusive<u64>,
-        needs: &mut Vec<Need>,
+        hashes: RangeInclusive<u64>,
+        actions: &mut Vec<InterestAction>,
     ) {
-        let meant: Vec<_> = self.roster.within(places).cloned().collect();
-        for data_info_id in meant {
-            self.ask_owner(now, data_info_id, needs);
+        let selected: Vec<_> = self.index.within(hashes).cloned().collect();
+        for data_info_id in selected {
+            self.send_interest(now, data_info_id, actions);
         }
     }
 
@@ -359,9 +368,9 @@ impl Interests {
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
-        operators: &MetaState,
+        meta: &MetaState,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<InterestAction>,
     ) {
         while let Some((at, _)) = self.postponed.first()
             && *at <= now.monotonic
@@ -375,12 +384,12 @@ impl Interests {
         }
         while let Some(data_info_id) = self.changed.pop_front() {
             if !self.postpone(now.monotonic, &data_info_id) {
-                self.hand_out(now.monotonic, data_info_id, operators, stats, needs);
+                self.send_bodies(now.monotonic, data_info_id, meta, stats, actions);
             }
         }
         self.evict();
-        self.ask_again(now.monotonic, needs);
-        self.drop_idle(now.monotonic, needs);
+        self.retry_unanswered(now.monotonic, actions);
+        self.drop_idle(now.monotonic, actions);
     }
 
     /// Postpones a service whose bodies were sent too recently, unless a core is waiting for one.
@@ -389,8 +398,8 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(data_info_id) else {
             return false;
         };
-        let until = watched.rests_until.filter(|until| *until > now);
-        let until = until.filter(|_| watched.asking.is_empty());
+        let until = watched.merges_until.filter(|until| *until > now);
+        let until = until.filter(|_| watched.waiting.is_empty());
         if let Some(until) = until {
             watched.postponed_until = Some(until);
             self.postponed.insert((until, data_info_id.clone()));
@@ -398,16 +407,21 @@ impl Interests {
         until.is_some()
     }
 
-    fn ask_owner(&mut self, now: Instant, data_info_id: DataInfoId, needs: &mut Vec<Need>) {
+    fn send_interest(
+        &mut self,
+        now: Instant,
+        data_info_id: DataInfoId,
+        actions: &mut Vec<InterestAction>,
+    ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
         let have = watched
             .view
             .as_ref()
-            .map_or(DatumVersion::NOTHING_KNOWN, |view| view.version);
-        if !watched.asked_owner {
-            watched.asked_owner = true;
+            .map_or(DatumVersion::UNKNOWN, |view| view.version);
+        if !watched.is_awaiting_owner {
+            watched.is_awaiting_owner = true;
             // Bounded by the watched services: each has at most one pending request.
             self.unanswered
                 .push_back((now + limits::RESEND_AFTER, data_info_id.clone()));
@@ -416,7 +430,7 @@ impl Interests {
             data_info_id: data_info_id.clone(),
             have,
         };
-        needs.push(Need::Tell(interest));
+        actions.push(InterestAction::ToOwner(interest));
     }
 
     fn mark_changed(&mut self, data_info_id: DataInfoId) {
@@ -424,9 +438,9 @@ impl Interests {
             return;
         };
         // Bounded by the watched services: each is in `changed` or `postponed` at most once.
-        if !std::mem::replace(&mut watched.changed, true) {
+        if !std::mem::replace(&mut watched.is_changed, true) {
             self.changed.push_back(data_info_id);
-        } else if !watched.asking.is_empty()
+        } else if !watched.waiting.is_empty()
             && let Some(at) = watched.postponed_until.take()
         {
             self.postponed.remove(&(at, data_info_id.clone()));
@@ -439,72 +453,75 @@ impl Interests {
     ///
     /// While the changes of a large list are being merged, a requesting core gets the body that the
     /// others already have, and the next one together with them.
-    fn hand_out(
+    fn send_bodies(
         &mut self,
         now: Instant,
         data_info_id: DataInfoId,
-        operators: &MetaState,
+        meta: &MetaState,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<InterestAction>,
     ) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
-        watched.changed = false;
+        watched.is_changed = false;
         let Some(view) = &watched.view else {
             return;
         };
-        let asking = std::mem::take(&mut watched.asking);
-        let rests_until = watched.rests_until.filter(|until| *until > now);
+        let waiting = std::mem::take(&mut watched.waiting);
+        let merges_until = watched.merges_until.filter(|until| *until > now);
         let (mut encoded_bytes, mut is_behind) = (0, false);
-        for (slice, cores) in &watched.interested {
-            let held = watched.bodies.get(slice);
-            let merged = held.filter(|held| rests_until.is_some() && held.costs_much());
-            let newest = view.slice_version(slice);
-            let version = merged.map_or(newest, |held| held.version);
+        for (projection, cores) in &watched.interested {
+            let previous = watched.bodies.get(projection);
+            let merged =
+                previous.filter(|previous| merges_until.is_some() && previous.is_expensive());
+            let newest = view.projection_version(projection);
+            let version = merged.map_or(newest, |previous| previous.version);
             is_behind |= version < newest;
-            let is_newer = held.is_none_or(|held| held.version < version);
-            let wants = |core: &CoreId| is_newer || asking.contains(&(slice.clone(), *core));
-            if !cores.iter().any(wants) {
+            let is_newer = previous.is_none_or(|previous| previous.version < version);
+            let needs_body =
+                |core: &CoreId| is_newer || waiting.contains(&(projection.clone(), *core));
+            if !cores.iter().any(needs_body) {
                 continue;
             }
-            let cached = held.filter(|body| body.version == version);
+            let cached = previous.filter(|body| body.version == version);
             let body = match cached.and_then(|body| body.bytes.clone()) {
                 Some(bytes) => bytes,
                 None => {
-                    let (bytes, made_of) = watched.body_of(slice, version, || {
-                        stats.bodies_encoded += 1;
-                        view.encode(&data_info_id, slice, self.worlds, operators)
-                    });
-                    encoded_bytes += made_of;
+                    let (bytes, uncompressed_bytes) =
+                        watched.build_body(projection, version, || {
+                            stats.bodies_encoded += 1;
+                            view.encode(&data_info_id, projection, self.visibility, meta)
+                        });
+                    encoded_bytes += uncompressed_bytes;
                     self.cached_bytes += bytes.len();
                     // Bounded by `evict` at the end of the turn.
                     self.cached
-                        .push_back((data_info_id.clone(), slice.clone(), version));
-                    let body = Body::new(version, bytes.clone(), made_of);
-                    let former = watched.bodies.insert(slice.clone(), body);
-                    self.cached_bytes -= former.map_or(0, |body| body.len());
+                        .push_back((data_info_id.clone(), projection.clone(), version));
+                    let body = CachedBody::new(version, bytes.clone(), uncompressed_bytes);
+                    let replaced = watched.bodies.insert(projection.clone(), body);
+                    self.cached_bytes -= replaced.map_or(0, |body| body.len());
                     bytes
                 }
             };
-            for &core in cores.iter().filter(|core| wants(core)) {
+            for &core in cores.iter().filter(|core| needs_body(core)) {
                 if let Some(missed) = self.congested.get_mut(&core) {
-                    missed.insert((data_info_id.clone(), slice.clone()));
+                    missed.insert((data_info_id.clone(), projection.clone()));
                     continue;
                 }
-                needs.push(Need::Body {
+                actions.push(InterestAction::Body {
                     core,
                     data_info_id: data_info_id.clone(),
-                    slice: slice.clone(),
+                    projection: projection.clone(),
                     version,
                     body: body.clone(),
                 });
             }
         }
-        let pause = self.floor.max(pause_after(encoded_bytes));
-        watched.rests_until = rests_until.max((!pause.is_zero()).then(|| now + pause));
-        if let Some(until) = watched.rests_until.filter(|_| is_behind) {
-            watched.changed = true;
+        let delay = self.push_interval_min.max(merge_delay(encoded_bytes));
+        watched.merges_until = merges_until.max((!delay.is_zero()).then(|| now + delay));
+        if let Some(until) = watched.merges_until.filter(|_| is_behind) {
+            watched.is_changed = true;
             watched.postponed_until = Some(until);
             self.postponed.insert((until, data_info_id));
         }
@@ -514,23 +531,23 @@ impl Interests {
         while self.cached.len() > 1 && self.cached_bytes > self.cached_bytes_max
             || self.cached.len() > limits::BODY_CACHE_ENTRIES_MAX
         {
-            let Some((data_info_id, slice, version)) = self.cached.pop_front() else {
+            let Some((data_info_id, projection, version)) = self.cached.pop_front() else {
                 return;
             };
             let Some(watched) = self.watched.get_mut(&data_info_id) else {
                 continue;
             };
-            if let Some(body) = watched.bodies.get_mut(&slice)
+            if let Some(body) = watched.bodies.get_mut(&projection)
                 && body.version == version
             {
                 self.cached_bytes -= body.len();
                 body.bytes = None;
-                watched.forget_unwanted(&slice);
+                watched.remove_if_unused(&projection);
             }
         }
     }
 
-    fn ask_again(&mut self, now: Instant, needs: &mut Vec<Need>) {
+    fn retry_unanswered(&mut self, now: Instant, actions: &mut Vec<InterestAction>) {
         while let Some((at, _)) = self.unanswered.front()
             && *at <= now
         {
@@ -538,43 +555,43 @@ impl Interests {
                 return;
             };
             if let Some(watched) = self.watched.get_mut(&data_info_id)
-                && watched.asked_owner
+                && watched.is_awaiting_owner
             {
-                watched.asked_owner = false;
-                self.ask_owner(now, data_info_id, needs);
+                watched.is_awaiting_owner = false;
+                self.send_interest(now, data_info_id, actions);
             }
         }
     }
 
-    fn drop_idle(&mut self, now: Instant, needs: &mut Vec<Need>) {
+    fn drop_idle(&mut self, now: Instant, actions: &mut Vec<InterestAction>) {
         while let Some((at, _)) = self.idle.first()
             && (*at <= now || self.idle.len() > limits::IDLE_INTERESTS_MAX)
             && let Some((_, data_info_id)) = self.idle.pop_first()
         {
             let dropped = self.watched.remove(&data_info_id);
             let bodies = dropped.iter().flat_map(|watched| watched.bodies.values());
-            self.cached_bytes -= bodies.map(Body::len).sum::<usize>();
+            self.cached_bytes -= bodies.map(CachedBody::len).sum::<usize>();
             if let Some(view) = dropped.and_then(|watched| watched.view) {
-                self.viewed.take(&view.publishers);
+                self.viewed.subtract(&view.publishers);
             }
-            self.roster.remove(&data_info_id);
-            needs.push(Need::Tell(ToData::NoInterest { data_info_id }));
+            self.index.remove(&data_info_id);
+            actions.push(InterestAction::ToOwner(ToData::NoInterest { data_info_id }));
         }
     }
 }
 
-impl Body {
-    fn new(version: DatumVersion, bytes: Bytes, made_of: usize) -> Self {
+impl CachedBody {
+    fn new(version: DatumVersion, bytes: Bytes, uncompressed_bytes: usize) -> Self {
         Self {
             version,
             bytes: Some(bytes),
-            made_of,
+            uncompressed_bytes,
         }
     }
 
     /// Whether the body is cached, and large enough to delay encoding its successor.
-    fn costs_much(&self) -> bool {
-        self.bytes.is_some() && !pause_after(self.made_of).is_zero()
+    fn is_expensive(&self) -> bool {
+        self.bytes.is_some() && !merge_delay(self.uncompressed_bytes).is_zero()
     }
 
     fn len(&self) -> usize {
@@ -583,40 +600,42 @@ impl Body {
 }
 
 /// How long the changes of a list are merged after this many bytes of it were encoded.
-fn pause_after(bytes: usize) -> Duration {
+fn merge_delay(bytes: usize) -> Duration {
     Duration::from_millis((bytes / limits::LIST_BYTES_PER_MS) as u64)
 }
 
 /// Cancels an interest that the owner has recorded but this session does not have.
-fn tell_no_interest(data_info_id: DataInfoId, needs: &mut Vec<Need>) {
-    needs.push(Need::Tell(ToData::NoInterest { data_info_id }));
+fn cancel_interest(data_info_id: DataInfoId, actions: &mut Vec<InterestAction>) {
+    actions.push(InterestAction::ToOwner(ToData::NoInterest { data_info_id }));
 }
 
-impl Watched {
+impl WatchedService {
     /// Builds a body, and returns it with its size before compression. A compressed body reuses the
     /// cached uncompressed one of the same version.
-    fn body_of(
+    fn build_body(
         &self,
-        slice: &Slice,
+        projection: &Projection,
         version: DatumVersion,
         encode: impl FnOnce() -> Bytes,
     ) -> (Bytes, usize) {
-        let Some(unpacked) = slice.unpacked() else {
+        let Some(uncompressed) = projection.uncompressed() else {
             let bytes = encode();
             return (bytes.clone(), bytes.len());
         };
-        let told = self.bodies.get(&unpacked);
-        let told = told.filter(|body| body.version == version);
-        let bytes = told.and_then(|body| body.bytes.clone());
+        let existing = self.bodies.get(&uncompressed);
+        let existing = existing.filter(|body| body.version == version);
+        let bytes = existing.and_then(|body| body.bytes.clone());
         let bytes = bytes.unwrap_or_else(encode);
-        (packed::pack(bytes.clone()), bytes.len())
+        (packed::compress(bytes.clone()), bytes.len())
     }
 
     /// Removes the entry of a projection that has neither subscribers nor a cached body.
-    fn forget_unwanted(&mut self, slice: &Slice) {
-        let is_gone = |body: &Body| body.bytes.is_none();
-        if !self.interested.contains_key(slice) && self.bodies.get(slice).is_some_and(is_gone) {
-            self.bodies.remove(slice);
+    fn remove_if_unused(&mut self, projection: &Projection) {
+        let is_evicted = |body: &CachedBody| body.bytes.is_none();
+        if !self.interested.contains_key(projection)
+            && self.bodies.get(projection).is_some_and(is_evicted)
+        {
+            self.bodies.remove(projection);
         }
     }
 
@@ -625,12 +644,12 @@ impl Watched {
             view: None,
             interested: BTreeMap::new(),
             bodies: BTreeMap::new(),
-            asking: BTreeSet::new(),
-            changed: false,
-            rests_until: None,
+            waiting: BTreeSet::new(),
+            is_changed: false,
+            merges_until: None,
             postponed_until: None,
-            asked_owner: false,
-            dropped_at: None,
+            is_awaiting_owner: false,
+            expires_at: None,
         }
     }
 }

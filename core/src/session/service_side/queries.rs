@@ -3,30 +3,34 @@
 use std::sync::Arc;
 
 use crate::limits;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::DataInfoId;
 use crate::query::topic::TopicKey;
 use crate::query::{
-    Answer, Cursor, DataInfoIdRow, Gathered, HeldPublisher, Query, Selection, Slice,
+    DataInfoIdRow, PageBuilder, PageCursor, Query, QueryResult, ResultPage, Selection,
+    SharedPublisher,
 };
 
 use super::interests::Interests;
-use super::registrations::Registrations;
+use super::registrations::SessionRegistrations;
 use super::roster::merged;
 
 /// A read-only view of the service side.
 pub(in crate::session) struct ServiceQueries<'a> {
-    pub(super) registrations: &'a Registrations,
+    pub(super) registrations: &'a SessionRegistrations,
     pub(super) interests: &'a Interests,
 }
 
 impl ServiceQueries<'_> {
     /// Returns `None` if the query is not for this side.
-    pub(in crate::session) fn answer(&self, query: &Query) -> Option<Answer> {
+    pub(in crate::session) fn answer(&self, query: &Query) -> Option<QueryResult> {
         Some(match query {
-            Query::Publishers { of, after } => Answer::Publishers(self.publishers(of, after)),
-            Query::DataInfoIds { after } => Answer::DataInfoIds(self.data_info_ids(after)),
-            Query::Parts { of } => Answer::Parts(self.parts(of)),
+            Query::Publishers {
+                selection: services,
+                after,
+            } => QueryResult::Publishers(self.publishers(services, after)),
+            Query::DataInfoIds { after } => QueryResult::DataInfoIds(self.data_info_ids(after)),
+            Query::Topics { services } => QueryResult::Topics(self.topics(services)),
             _ => return None,
         })
     }
@@ -36,46 +40,46 @@ impl ServiceQueries<'_> {
     }
 
     /// Counts the publishers of these clients that are in a grace period.
-    pub(in crate::session) fn count_in_grace(&self, clients: &Clients) -> usize {
+    pub(in crate::session) fn count_in_grace(&self, clients: &ClientSelector) -> usize {
         self.registrations.in_grace_of(clients)
     }
 
-    fn publishers(&self, of: &Selection, after: &Cursor) -> Slice<HeldPublisher> {
-        let (first, within) = service_of(after);
-        let mut gathered = Gathered::default();
-        if let Selection::DataInfoId(wanted) = of {
-            let next = self.gather_publishers(of, wanted, within, &mut gathered);
-            return gathered.until(next);
+    fn publishers(&self, of: &Selection, after: &PageCursor) -> ResultPage<SharedPublisher> {
+        let (first, start) = resume_point(after);
+        let mut page = PageBuilder::default();
+        if let Selection::DataInfoId(service) = of {
+            let next = self.add_publishers(of, service, start, &mut page);
+            return page.finish(next);
         }
         for id in self.registrations.services_from(first) {
             // Only the service at which the previous page ended is resumed in the middle.
-            let within = if first == Some(id) { within } else { 0 };
-            if let Some(next) = self.gather_publishers(of, id, within, &mut gathered) {
-                return gathered.until(Some(next));
+            let start = if first == Some(id) { start } else { 0 };
+            if let Some(next) = self.add_publishers(of, id, start, &mut page) {
+                return page.finish(Some(next));
             }
         }
-        gathered.until(None)
+        page.finish(None)
     }
 
     /// Adds the publishers of one service, starting at a position. Returns the next cursor if the
     /// page fills up.
-    fn gather_publishers(
+    fn add_publishers(
         &self,
         of: &Selection,
         id: &DataInfoId,
-        within: u64,
-        gathered: &mut Gathered<HeldPublisher>,
-    ) -> Option<Cursor> {
-        for (place, publisher) in self.registrations.of_service_from(id, within) {
-            if gathered.is_full() {
-                return Some(Cursor::Service {
+        start: u64,
+        page: &mut PageBuilder<SharedPublisher>,
+    ) -> Option<PageCursor> {
+        for (position, publisher) in self.registrations.scan_from(id, start) {
+            if page.is_full() {
+                return Some(PageCursor::Service {
                     data_info_id: id.clone(),
-                    within: place,
+                    position,
                 });
             }
-            gathered.look();
-            if let Some(publisher) = publisher.filter(|it| of.means_peer(it.address.into())) {
-                gathered.add(HeldPublisher {
+            page.count_scanned();
+            if let Some(publisher) = publisher.filter(|it| of.includes_peer(it.address.into())) {
+                page.add(SharedPublisher {
                     data_info_id: id.clone(),
                     publisher: Arc::clone(publisher),
                 });
@@ -84,46 +88,46 @@ impl ServiceQueries<'_> {
         None
     }
 
-    fn data_info_ids(&self, after: &Cursor) -> Slice<DataInfoIdRow> {
-        let (first, _) = service_of(after);
-        let mut gathered = Gathered::default();
+    fn data_info_ids(&self, after: &PageCursor) -> ResultPage<DataInfoIdRow> {
+        let (first, _) = resume_point(after);
+        let mut page = PageBuilder::default();
         let published = self.registrations.services_from(first);
         for id in merged(published, self.interests.services_from(first)) {
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::Service {
+            if page.is_full() {
+                return page.finish(Some(PageCursor::Service {
                     data_info_id: id.clone(),
-                    within: 0,
+                    position: 0,
                 }));
             }
-            gathered.look();
-            gathered.add(DataInfoIdRow {
+            page.count_scanned();
+            page.add(DataInfoIdRow {
                 data_info_id: id.clone(),
                 publishers: self.registrations.count_of(id) as u64,
             });
         }
-        gathered.until(None)
+        page.finish(None)
     }
 
-    fn parts(&self, of: &[DataInfoId]) -> Vec<TopicKey> {
-        let parts = of.iter().flat_map(|id| {
-            let slices = self.interests.parts_of(id);
-            slices.map(|slice| TopicKey {
+    fn topics(&self, of: &[DataInfoId]) -> Vec<TopicKey> {
+        let topics = of.iter().flat_map(|id| {
+            let projections = self.interests.projections_of(id);
+            projections.map(|projection| TopicKey {
                 data_info_id: id.clone(),
-                slice: slice.clone(),
+                projection: projection.clone(),
             })
         });
-        let parts = parts.filter(TopicKey::counts_subscribers);
-        parts.take(limits::QUERY_LOOKS_MAX).collect()
+        let topics = topics.filter(TopicKey::counts_subscribers);
+        topics.take(limits::QUERY_SCAN_ENTRIES_MAX).collect()
     }
 }
 
 /// The service, and the position within it, at which a scan continues.
-fn service_of(after: &Cursor) -> (Option<&DataInfoId>, u64) {
+fn resume_point(after: &PageCursor) -> (Option<&DataInfoId>, u64) {
     match after {
-        Cursor::Service {
+        PageCursor::Service {
             data_info_id,
-            within,
-        } => (Some(data_info_id), *within),
+            position: start,
+        } => (Some(data_info_id), *start),
         _ => (None, 0),
     }
 }

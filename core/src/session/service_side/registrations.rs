@@ -14,57 +14,57 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Bound, Denial, Removal, ToData, Token};
+use crate::cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use crate::session::lane::{Asked, Denied, EndedBy, Tally};
-use crate::session::options::Rules;
-use crate::session::refusal::Refusal;
-pub(super) use ledger::{LOOKED_AT, Publish};
-use ledger::{Ledger, Noted, Withdrawn};
-use service::Service;
-use unconfirmed::{Change, Changes, Unconfirmed};
+use crate::session::lane::{ClosedBy, CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::options::SessionOptions;
+use crate::session::refusal::RefusalReason;
+use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
+pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
+use service::ServiceRegistrations;
+use unconfirmed::{ChangeKind, UnconfirmedChange, UnconfirmedChanges};
 
 /// A request that has not been answered yet.
 #[derive(Debug)]
-pub(super) struct Waiting {
-    pub(super) asked: Asked,
+pub(super) struct PendingResponse {
+    pub(super) origin: RequestOrigin,
     pub(super) register_id: RegisterId,
     pub(super) version: i64,
-    pub(super) tally: Tally,
+    pub(super) count_change: CountChange,
 }
 
-impl Waiting {
-    pub(super) fn new(asked: Asked, register_id: RegisterId, version: i64) -> Self {
+impl PendingResponse {
+    pub(super) fn new(origin: RequestOrigin, register_id: RegisterId, version: i64) -> Self {
         Self {
-            asked,
+            origin,
             register_id,
             version,
-            tally: Tally::Same,
+            count_change: CountChange::Unchanged,
         }
     }
 
-    fn taken(self) -> Need {
-        let outcome = Ok(self.tally);
-        Need::Answer {
-            waiting: self,
+    fn accepted(self) -> RegistrationAction {
+        let outcome = Ok(self.count_change);
+        RegistrationAction::Respond {
+            pending: self,
             outcome,
         }
     }
 
-    fn refused(self, data_info_id: DataInfoId, refusal: Refusal) -> Need {
-        let denied = Denied {
+    fn refused(self, data_info_id: DataInfoId, refusal: RefusalReason) -> RegistrationAction {
+        let denied = ServiceRefusal {
             data_info_id,
             refusal,
         };
-        Need::Answer {
-            waiting: self,
+        RegistrationAction::Respond {
+            pending: self,
             outcome: Err(Box::new(denied)),
         }
     }
@@ -72,41 +72,41 @@ impl Waiting {
 
 /// Work that the registrations leave to the service side.
 #[derive(Debug)]
-pub(super) enum Need {
-    Answer {
-        waiting: Waiting,
-        outcome: Result<Tally, Box<Denied>>,
+pub(super) enum RegistrationAction {
+    Respond {
+        pending: PendingResponse,
+        outcome: Result<CountChange, Box<ServiceRefusal>>,
     },
-    Tell(ToData),
+    ToOwner(ToData),
 }
 
 /// The registrations of the services whose home is this core.
 #[derive(Debug)]
-pub(super) struct Registrations {
-    ledger: Ledger,
-    changes: Changes,
+pub(super) struct SessionRegistrations {
+    ledger: ClaimLedger,
+    changes: UnconfirmedChanges,
     /// The connections that the server closed, by the end of their grace period.
     graces: VecDeque<(Instant, ConnectId)>,
     /// The node is shutting down. Its clients move to other nodes, so their publishers stay.
-    draining: bool,
+    is_draining: bool,
     /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
     /// Owners count as making progress until this time.
-    confirms_until: Instant,
+    busy_until: Instant,
     /// How long publishers stay after the server closes their connection.
-    grace: Duration,
+    grace_period: Duration,
 }
 
-impl Registrations {
-    pub(super) fn new(seed: Seed, rules: &Rules) -> Self {
+impl SessionRegistrations {
+    pub(super) fn new(seed: Seed, options: &SessionOptions) -> Self {
         Self {
-            ledger: Ledger::new(seed, rules.memory.share()),
-            changes: Changes::default(),
+            ledger: ClaimLedger::new(seed, options.memory.share()),
+            changes: UnconfirmedChanges::default(),
             graces: VecDeque::new(),
-            draining: false,
+            is_draining: false,
             has_confirmed: false,
-            confirms_until: Instant::default(),
-            grace: rules.grace,
+            busy_until: Instant::default(),
+            grace_period: options.grace_period,
         }
     }
 
@@ -120,27 +120,29 @@ impl Registrations {
     }
 
     /// Scans the publishers of a service from a position, including vacant positions.
-    pub(super) fn of_service_from(
+    pub(super) fn scan_from(
         &self,
         data_info_id: &DataInfoId,
-        place: u64,
+        position: u64,
     ) -> impl Iterator<Item = (u64, Option<&Arc<Publisher>>)> {
         let service = self.ledger.service(data_info_id).into_iter();
-        service.flat_map(move |service| service.places_from(place))
+        service.flat_map(move |service| service.scan_from(position))
     }
 
     /// The active publishers of a service, in no particular order.
-    pub(super) fn standing(
+    pub(super) fn active(
         &self,
         data_info_id: &DataInfoId,
     ) -> impl Iterator<Item = &Arc<Publisher>> {
         let service = self.ledger.service(data_info_id).into_iter();
-        service.flat_map(Service::publishers)
+        service.flat_map(ServiceRegistrations::publishers)
     }
 
     /// The number of publishers of a service on this node.
     pub(super) fn count_of(&self, data_info_id: &DataInfoId) -> usize {
-        self.ledger.service(data_info_id).map_or(0, Service::len)
+        self.ledger
+            .service(data_info_id)
+            .map_or(0, ServiceRegistrations::len)
     }
 
     /// The services with registrations in ring order, starting at `first`.
@@ -154,73 +156,73 @@ impl Registrations {
     /// The services with registrations in this range of ring hashes.
     pub(super) fn services_within(
         &self,
-        places: RangeInclusive<u64>,
+        hashes: RangeInclusive<u64>,
     ) -> impl Iterator<Item = &DataInfoId> {
-        self.ledger.services_within(places)
+        self.ledger.services_within(hashes)
     }
 
     /// The number of publishers in a grace period.
     pub(super) fn in_grace(&self) -> usize {
-        let ended = self.graces.iter();
-        ended
-            .map(|&(_, connect_id)| self.ledger.count_declared(connect_id))
+        let closed = self.graces.iter();
+        closed
+            .map(|&(_, connect_id)| self.ledger.claim_count(connect_id))
             .sum()
     }
 
     /// Prefetches the memory that [`Self::register`] will need.
-    pub(super) fn look_at(&self, publishes: [Option<Publish<'_>>; LOOKED_AT]) {
-        self.ledger.look_at(publishes);
+    pub(super) fn prefetch(&self, publishes: [Option<PrefetchTarget<'_>>; PREFETCH_BATCH]) {
+        self.ledger.prefetch(publishes);
     }
 
     /// Records a publish. Returns the token to send it to the owner with, or `None` if it is refused
     /// or stale.
     pub(super) fn register(
         &mut self,
-        mut waiting: Waiting,
+        mut pending: PendingResponse,
         data_info_id: &mut DataInfoId,
         publisher: &Arc<Publisher>,
         stats: &mut Stats,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let token = self.changes.next_token();
-        let noted = match self.ledger.declare(data_info_id, publisher, token) {
-            Ok(noted) => noted,
+        let outcome = match self.ledger.claim(data_info_id, publisher, token) {
+            Ok(outcome) => outcome,
             Err(refusal) => {
-                needs.push(waiting.refused(data_info_id.clone(), refusal));
+                actions.push(pending.refused(data_info_id.clone(), refusal));
                 return None;
             }
         };
-        let Noted {
-            stands,
-            tally,
-            former,
-        } = noted;
-        waiting.tally = tally;
-        if !stands {
+        let ClaimOutcome {
+            is_active,
+            count_change,
+            previous,
+        } = outcome;
+        pending.count_change = count_change;
+        if !is_active {
             stats.registrations_stale += 1;
-            let standing = self.ledger.find(data_info_id, &publisher.register_id);
+            let active = self.ledger.find(data_info_id, &publisher.register_id);
             // The active claim may be unconfirmed with no request waiting for it. Then this request
             // waits.
-            let told = standing.and_then(|it| self.changes.find(it.told));
-            match told.filter(|change| change.waiting.is_none()) {
-                Some(change) => change.waiting = Some(waiting),
-                None => needs.push(waiting.taken()),
+            let sent = active.and_then(|it| self.changes.find(it.last_token));
+            match sent.filter(|change| change.pending.is_none()) {
+                Some(change) => change.pending = Some(pending),
+                None => actions.push(pending.accepted()),
             }
             return None;
         }
-        let former = former.map(|(former, told)| {
-            if let Some(before) = self.changes.find(told) {
+        let previous = previous.map(|(previous, sent)| {
+            if let Some(before) = self.changes.find(sent) {
                 before.next = Some(token);
             }
-            former
+            previous
         });
         let register_id = publisher.register_id.clone();
-        self.changes.await_done(
+        self.changes.insert(
             token,
             data_info_id,
             register_id,
-            Change::Put(former),
-            Some(waiting),
+            ChangeKind::Put(previous),
+            Some(pending),
         );
         Some(token)
     }
@@ -229,125 +231,140 @@ impl Registrations {
     /// request.
     pub(super) fn unregister(
         &mut self,
-        mut waiting: Waiting,
+        mut pending: PendingResponse,
         data_info_id: DataInfoId,
         register_id: RegisterId,
         holder: Holder,
-        order: Order,
-        needs: &mut Vec<Need>,
+        precedence: Precedence,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let connect_id = holder.connect_id;
-        let declared = self.ledger.count_declared(connect_id);
-        let standing = self.ledger.find(&data_info_id, &register_id);
-        let is_newest = standing.is_none_or(|standing| {
-            let publisher = &standing.publisher;
-            publisher.holder == holder || publisher.order.on_session() <= order.on_session()
+        let claims = self.ledger.claim_count(connect_id);
+        let active = self.ledger.find(&data_info_id, &register_id);
+        let is_newest = active.is_none_or(|active| {
+            let publisher = &active.publisher;
+            publisher.holder == holder
+                || publisher.precedence.session_key() <= precedence.session_key()
         });
         if is_newest {
-            self.ledger.strike_out(&data_info_id, &register_id);
+            self.ledger.remove_all_claims(&data_info_id, &register_id);
         } else {
             // The claim of a newer connection stays. Only this connection's claim is removed.
             self.ledger
                 .withdraw(connect_id, &data_info_id, &register_id);
             self.ledger
-                .forget_declared(connect_id, &data_info_id, &register_id);
+                .unindex_claim(connect_id, &data_info_id, &register_id);
         }
-        if self.ledger.count_declared(connect_id) < declared {
-            waiting.tally = Tally::Removed;
+        if self.ledger.claim_count(connect_id) < claims {
+            pending.count_change = CountChange::Removed;
         }
         if !is_newest {
-            needs.push(waiting.taken());
+            actions.push(pending.accepted());
             return;
         }
         let removal = Removal {
             holder,
-            order,
+            precedence,
             may_return: false,
             successor: None,
         };
-        self.tell_removed(data_info_id, register_id, removal, Some(waiting), needs);
+        self.send_removal(data_info_id, register_id, removal, Some(pending), actions);
     }
 
     /// Handles the owner's confirmation or rejection of a change.
-    pub(super) fn on_done(&mut self, token: Token, refused: Option<Denial>, needs: &mut Vec<Need>) {
+    pub(super) fn on_done(
+        &mut self,
+        token: Token,
+        refused: Option<Denial>,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
         self.has_confirmed = true;
         let Some(change) = self.changes.take(token) else {
             return;
         };
         match refused {
-            None => needs.extend(change.waiting.map(Waiting::taken)),
-            Some(Denial::Removed(removed)) => self.on_forbidden(token, change, removed, needs),
-            Some(Denial::NoRoom(bound)) => self.on_no_room(token, change, bound, needs),
+            None => actions.extend(change.pending.map(PendingResponse::accepted)),
+            Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
+            Some(Denial::NoRoom(bound)) => self.on_limit_reached(token, change, bound, actions),
         }
     }
 
     /// The owner hit a limit. The change is rolled back, and the client may retry.
-    fn on_no_room(
+    fn on_limit_reached(
         &mut self,
         token: Token,
-        change: Unconfirmed,
-        bound: Bound,
-        needs: &mut Vec<Need>,
+        change: UnconfirmedChange,
+        bound: OwnerLimit,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        if let (Some(waiting), Change::Put(former)) = (change.waiting, change.change) {
+        if let (Some(pending), ChangeKind::Put(previous)) = (change.pending, change.change) {
             match change.next.and_then(|next| self.changes.find(next)) {
-                Some(next) => next.follow(former, waiting.tally),
-                None => self.ledger.undo(&data_info_id, &register_id, token, former),
+                Some(next) => next.inherit(previous, pending.count_change),
+                None => self
+                    .ledger
+                    .roll_back(&data_info_id, &register_id, token, previous),
             }
-            needs.push(waiting.refused(data_info_id, bound.into()));
+            actions.push(pending.refused(data_info_id, bound.into()));
             return;
         }
         // The client was already answered and will not retry. So the change is resent as after a
         // timeout, until the owner has room.
-        let again = self.changes.next_token();
+        let retry_token = self.changes.next_token();
         if self
             .ledger
-            .tell_later(&data_info_id, &register_id, token, again)
+            .replace_token(&data_info_id, &register_id, token, retry_token)
         {
-            let change = Change::Put(None);
+            let change = ChangeKind::Put(None);
             self.changes
-                .await_done(again, &data_info_id, register_id, change, None);
+                .insert(retry_token, &data_info_id, register_id, change, None);
         }
     }
 
     /// The owner rejected the registration because of a tombstone.
-    fn on_forbidden(
+    fn on_superseded(
         &mut self,
         token: Token,
-        change: Unconfirmed,
-        removed: Order,
-        needs: &mut Vec<Need>,
+        change: UnconfirmedChange,
+        removed: Precedence,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let (data_info_id, register_id) = (change.data_info_id, change.register_id);
-        let stands = self.ledger.note_refused(&data_info_id, &register_id, token);
-        match change.waiting {
-            Some(waiting) => {
-                let refusal = Refusal::Superseded { by: removed };
-                needs.push(waiting.refused(data_info_id, refusal));
+        let is_active = self
+            .ledger
+            .record_refused(&data_info_id, &register_id, token);
+        match change.pending {
+            Some(pending) => {
+                let refusal = RefusalReason::Superseded { by: removed };
+                actions.push(pending.refused(data_info_id, refusal));
             }
-            None if stands => self.tell_again(data_info_id, register_id, removed, needs),
+            None if is_active => self.resend_above(data_info_id, register_id, removed, actions),
             None => {}
         }
     }
 
     /// Resends the active claim with a precedence above the tombstone. The client was already
     /// answered, so it will not retry.
-    fn tell_again(
+    fn resend_above(
         &mut self,
         data_info_id: DataInfoId,
         register_id: RegisterId,
-        removed: Order,
-        needs: &mut Vec<Need>,
+        removed: Precedence,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let token = self.changes.next_token();
         let raised = self
             .ledger
             .raise_above(&data_info_id, &register_id, removed, token);
         if let Some(publisher) = raised {
-            self.changes
-                .await_done(token, &data_info_id, register_id, Change::Put(None), None);
-            needs.push(Need::Tell(ToData::Put {
+            self.changes.insert(
+                token,
+                &data_info_id,
+                register_id,
+                ChangeKind::Put(None),
+                None,
+            );
+            actions.push(RegistrationAction::ToOwner(ToData::Put {
                 data_info_id,
                 publisher,
                 token,
@@ -361,88 +378,94 @@ impl Registrations {
         &mut self,
         now: Instant,
         connect_id: ConnectId,
-        ended_by: EndedBy,
-        needs: &mut Vec<Need>,
+        closed_by: ClosedBy,
+        actions: &mut Vec<RegistrationAction>,
     ) {
-        match ended_by {
-            _ if self.draining => {}
-            EndedBy::Peer | EndedBy::Silence => self.remove_all_of(connect_id, true, needs),
-            EndedBy::Us if self.ledger.count_declared(connect_id) == 0 => {}
+        match closed_by {
+            _ if self.is_draining => {}
+            ClosedBy::Client | ClosedBy::IdleTimeout => {
+                self.remove_all_of(connect_id, true, actions)
+            }
+            ClosedBy::Server if self.ledger.claim_count(connect_id) == 0 => {}
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
             // Bounded by the stored publishers: only a connection that has some gets a grace
             // period.
-            EndedBy::Us => {
-                let grace = if connect_id.is_foreign() {
-                    self.grace.max(limits::NACOS_GRACE_MIN)
+            ClosedBy::Server => {
+                let grace = if connect_id.is_gateway() {
+                    self.grace_period.max(limits::NACOS_GRACE_MIN)
                 } else {
-                    self.grace
+                    self.grace_period
                 };
                 let ends_at = now + grace;
-                let place = self.graces.partition_point(|&(at, _)| at <= ends_at);
-                self.graces.insert(place, (ends_at, connect_id));
+                let position = self.graces.partition_point(|&(at, _)| at <= ends_at);
+                self.graces.insert(position, (ends_at, connect_id));
             }
         }
     }
 
     /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
     /// same change.
-    pub(super) fn take_back(
+    pub(super) fn withdraw(
         &mut self,
-        mut waiting: Waiting,
+        mut pending: PendingResponse,
         data_info_id: DataInfoId,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<RegistrationAction>,
     ) {
-        let connect_id = waiting.asked.connect_id;
-        let register_id = waiting.register_id.clone();
-        let declared = self.ledger.count_declared(connect_id);
+        let connect_id = pending.origin.connect_id;
+        let register_id = pending.register_id.clone();
+        let claims = self.ledger.claim_count(connect_id);
         self.ledger
-            .forget_declared(connect_id, &data_info_id, &register_id);
-        if self.ledger.count_declared(connect_id) < declared {
-            waiting.tally = Tally::Removed;
+            .unindex_claim(connect_id, &data_info_id, &register_id);
+        if self.ledger.claim_count(connect_id) < claims {
+            pending.count_change = CountChange::Removed;
         }
-        needs.push(waiting.taken());
-        self.withdraw(connect_id, data_info_id, register_id, false, needs);
+        actions.push(pending.accepted());
+        self.remove_claim(connect_id, data_info_id, register_id, false, actions);
     }
 
     /// Removes the publishers of these clients that are in a grace period.
-    pub(super) fn expel(&mut self, clients: &Clients, needs: &mut Vec<Need>) {
-        let ended = self.graces.iter().map(|&(_, connect_id)| connect_id);
-        for connect_id in ended.collect::<Vec<_>>() {
-            self.take_off(connect_id, clients, needs);
+    pub(super) fn expel(
+        &mut self,
+        clients: &ClientSelector,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let closed = self.graces.iter().map(|&(_, connect_id)| connect_id);
+        for connect_id in closed.collect::<Vec<_>>() {
+            self.drop_publishers(connect_id, clients, actions);
         }
     }
 
     /// Counts the publishers of these clients that are in a grace period.
-    pub(super) fn in_grace_of(&self, clients: &Clients) -> usize {
-        let ended = self.graces.iter();
-        ended
-            .map(|&(_, connect_id)| self.ledger.declared_for(connect_id, clients).count())
+    pub(super) fn in_grace_of(&self, clients: &ClientSelector) -> usize {
+        let closed = self.graces.iter();
+        closed
+            .map(|&(_, connect_id)| self.ledger.claims_for(connect_id, clients).count())
             .sum()
     }
 
     /// Removes the publishers that a connection holds for these clients. Returns their number.
-    pub(super) fn take_off(
+    pub(super) fn drop_publishers(
         &mut self,
         connect_id: ConnectId,
-        clients: &Clients,
-        needs: &mut Vec<Need>,
+        clients: &ClientSelector,
+        actions: &mut Vec<RegistrationAction>,
     ) -> usize {
-        let declared = self.ledger.declared_for(connect_id, clients);
-        let declared: Vec<_> = declared.cloned().collect();
-        let count = declared.len();
-        for (register_id, data_info_id) in declared {
+        let claims = self.ledger.claims_for(connect_id, clients);
+        let claims: Vec<_> = claims.cloned().collect();
+        let count = claims.len();
+        for (register_id, data_info_id) in claims {
             self.ledger
-                .forget_declared(connect_id, &data_info_id, &register_id);
-            self.withdraw(connect_id, data_info_id, register_id, false, needs);
+                .unindex_claim(connect_id, &data_info_id, &register_id);
+            self.remove_claim(connect_id, data_info_id, register_id, false, actions);
         }
         count
     }
 
     /// Moves all claims to a new incarnation of this session.
-    pub(super) fn live_anew(&mut self, incarnation: u64) {
-        let is_awaited = |token| self.changes.have(token);
-        self.ledger.live_anew(incarnation, is_awaited);
+    pub(super) fn set_incarnation(&mut self, incarnation: u64) {
+        let is_unconfirmed = |token| self.changes.contains(token);
+        self.ledger.set_incarnation(incarnation, is_unconfirmed);
     }
 
     /// The precedence of the active claim, if the owner has confirmed it to this incarnation.
@@ -450,50 +473,55 @@ impl Registrations {
         &self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Option<Order> {
-        let standing = self.ledger.find(data_info_id, register_id)?;
-        let is_confirmed = standing.is_confirmed(|token| self.changes.have(token));
-        is_confirmed.then_some(standing.publisher.order)
+    ) -> Option<Precedence> {
+        let active = self.ledger.find(data_info_id, register_id)?;
+        let is_confirmed = active.is_confirmed(|token| self.changes.contains(token));
+        is_confirmed.then_some(active.publisher.precedence)
     }
 
     /// Stops removing the publishers of closed connections, because the node is shutting down.
     pub(super) fn drain(&mut self) {
-        self.draining = true;
+        self.is_draining = true;
         self.graces.clear();
     }
 
     /// Removes all claims of a connection, active or not.
-    fn remove_all_of(&mut self, connect_id: ConnectId, may_return: bool, needs: &mut Vec<Need>) {
-        for (register_id, data_info_id) in self.ledger.take_declared(connect_id) {
-            self.withdraw(connect_id, data_info_id, register_id, may_return, needs);
+    fn remove_all_of(
+        &mut self,
+        connect_id: ConnectId,
+        may_return: bool,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        for (register_id, data_info_id) in self.ledger.take_claims(connect_id) {
+            self.remove_claim(connect_id, data_info_id, register_id, may_return, actions);
         }
     }
 
     /// Removes a connection's claim, and notifies the owner if it was the active one.
-    fn withdraw(
+    fn remove_claim(
         &mut self,
         connect_id: ConnectId,
         data_info_id: DataInfoId,
         register_id: RegisterId,
         may_return: bool,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let withdrawn = self
             .ledger
             .withdraw(connect_id, &data_info_id, &register_id);
-        if let Some(Withdrawn {
+        if let Some(WithdrawnClaim {
             holder,
-            order,
+            precedence,
             successor,
         }) = withdrawn
         {
             let removal = Removal {
                 holder,
-                order,
+                precedence,
                 may_return,
                 successor,
             };
-            self.tell_removed(data_info_id, register_id, removal, None, needs);
+            self.send_removal(data_info_id, register_id, removal, None, actions);
         }
     }
 
@@ -505,40 +533,40 @@ impl Registrations {
             .min()
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Now, needs: &mut Vec<Need>) {
+    pub(super) fn handle_timeout(&mut self, now: Now, actions: &mut Vec<RegistrationAction>) {
         let now = now.monotonic;
         if std::mem::take(&mut self.has_confirmed) {
-            self.confirms_until = now + limits::RESEND_AFTER;
+            self.busy_until = now + limits::RESEND_AFTER;
         }
         self.changes.end_turn(now);
         while let Some(token) = self.changes.pop_overdue(now) {
-            self.resend(now, token, needs);
+            self.on_overdue(now, token, actions);
         }
         while let Some(&(at, connect_id)) = self.graces.front()
             && at <= now
         {
             self.graces.pop_front();
-            self.remove_all_of(connect_id, false, needs);
+            self.remove_all_of(connect_id, false, actions);
         }
     }
 
-    fn tell_removed(
+    fn send_removal(
         &mut self,
         data_info_id: DataInfoId,
         register_id: RegisterId,
         removal: Removal,
-        waiting: Option<Waiting>,
-        needs: &mut Vec<Need>,
+        pending: Option<PendingResponse>,
+        actions: &mut Vec<RegistrationAction>,
     ) {
         let removal = Box::new(removal);
-        let change = Change::Remove(removal.clone());
+        let change = ChangeKind::Remove(removal.clone());
         let token = self.changes.next_token();
         if removal.successor.is_some() {
-            self.ledger.note_told(&data_info_id, &register_id, token);
+            self.ledger.record_sent(&data_info_id, &register_id, token);
         }
         self.changes
-            .await_done(token, &data_info_id, register_id.clone(), change, waiting);
-        needs.push(Need::Tell(ToData::Remove {
+            .insert(token, &data_info_id, register_id.clone(), change, pending);
+        actions.push(RegistrationAction::ToOwner(ToData::Remove {
             data_info_id,
             register_id,
             removal,
@@ -547,14 +575,14 @@ impl Registrations {
     }
 
     /// Resends the unconfirmed changes of the selected services, built from the current state.
-    pub(super) fn tell_anew(
+    pub(super) fn resend_unconfirmed(
         &mut self,
-        is_meant: impl Fn(&DataInfoId) -> bool,
-        needs: &mut Vec<Need>,
+        is_selected: impl Fn(&DataInfoId) -> bool,
+        actions: &mut Vec<RegistrationAction>,
     ) {
-        for token in self.changes.of(is_meant) {
-            if let Some(message) = self.word_on(token) {
-                needs.push(Need::Tell(message));
+        for token in self.changes.tokens_of(is_selected) {
+            if let Some(message) = self.rebuild_message(token) {
+                actions.push(RegistrationAction::ToOwner(message));
             }
         }
     }
@@ -564,23 +592,23 @@ impl Registrations {
     /// The client is answered, because this session keeps the registration. The change is resent
     /// only if no owner has confirmed anything recently: resending to a busy owner would double its
     /// load. After `OVERDUE_MAX` timeouts it is resent anyway, in case it was lost.
-    fn resend(&mut self, now: Instant, token: Token, needs: &mut Vec<Need>) {
+    fn on_overdue(&mut self, now: Instant, token: Token, actions: &mut Vec<RegistrationAction>) {
         let Some(unconfirmed) = self.changes.find(token) else {
             return;
         };
-        if let Some(waiting) = unconfirmed.waiting.take() {
-            needs.push(waiting.taken());
+        if let Some(pending) = unconfirmed.pending.take() {
+            actions.push(pending.accepted());
         }
-        unconfirmed.overdue += 1;
-        let is_due = now >= self.confirms_until || unconfirmed.overdue >= limits::OVERDUE_MAX;
+        unconfirmed.timeouts += 1;
+        let is_due = now >= self.busy_until || unconfirmed.timeouts >= limits::RESEND_DEFERRALS_MAX;
         if is_due {
-            unconfirmed.overdue = 0;
+            unconfirmed.timeouts = 0;
         }
-        match self.word_on(token) {
+        match self.rebuild_message(token) {
             Some(message) => {
                 self.changes.retry_at(now + limits::RESEND_AFTER, token);
                 if is_due {
-                    needs.push(Need::Tell(message));
+                    actions.push(RegistrationAction::ToOwner(message));
                 }
             }
             None => drop(self.changes.take(token)),
@@ -589,24 +617,24 @@ impl Registrations {
 
     /// Rebuilds the message of an unconfirmed change from the current state. Returns `None` if the
     /// registration was removed or resent meanwhile, which is a pending change of its own.
-    fn word_on(&mut self, token: Token) -> Option<ToData> {
+    fn rebuild_message(&mut self, token: Token) -> Option<ToData> {
         let unconfirmed = self.changes.find(token)?;
         let data_info_id = unconfirmed.data_info_id.clone();
         let register_id = unconfirmed.register_id.clone();
-        let standing = self.ledger.find(&data_info_id, &register_id);
+        let active = self.ledger.find(&data_info_id, &register_id);
         match &unconfirmed.change {
-            Change::Put(_) => {
-                let standing = standing.filter(|standing| standing.told == token)?;
+            ChangeKind::Put(_) => {
+                let active = active.filter(|active| active.last_token == token)?;
                 Some(ToData::Put {
-                    publisher: Arc::clone(&standing.publisher),
+                    publisher: Arc::clone(&active.publisher),
                     data_info_id,
                     token,
                 })
             }
-            Change::Remove(removal) => {
+            ChangeKind::Remove(removal) => {
                 let mut removal = removal.clone();
                 // The original successor may be gone, and a later registration must not be removed.
-                removal.successor = standing.map(|standing| Arc::clone(&standing.publisher));
+                removal.successor = active.map(|active| Arc::clone(&active.publisher));
                 Some(ToData::Remove {
                     data_info_id,
                     register_id,

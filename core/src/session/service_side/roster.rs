@@ -8,13 +8,13 @@ use crate::model::names::DataInfoId;
 /// Services in ring order. The order of a hash table changes when it grows. This index changes only
 /// when a service is added or removed.
 #[derive(Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct ServiceIndex {
     /// The ring hash is stored inline, so a lookup rarely dereferences other ids. `None` sorts
     /// first, and serves as a range bound.
     services: BTreeSet<(u64, Option<DataInfoId>)>,
 }
 
-impl Roster {
+impl ServiceIndex {
     pub(super) fn add(&mut self, id: &DataInfoId) {
         self.services.insert(entry(id));
     }
@@ -24,7 +24,10 @@ impl Roster {
     }
 
     /// The services starting at `first`, or all if it is `None`.
-    pub(super) fn from(&self, first: Option<&DataInfoId>) -> impl Iterator<Item = &DataInfoId> {
+    pub(super) fn starting_at(
+        &self,
+        first: Option<&DataInfoId>,
+    ) -> impl Iterator<Item = &DataInfoId> {
         let services = match first {
             Some(first) => self.services.range(entry(first)..),
             None => self.services.range(..),
@@ -33,9 +36,9 @@ impl Roster {
     }
 
     /// The services in this range of ring hashes.
-    pub(super) fn within(&self, places: RangeInclusive<u64>) -> impl Iterator<Item = &DataInfoId> {
-        let services = self.services.range((*places.start(), None)..);
-        let services = services.take_while(move |(place, _)| place <= places.end());
+    pub(super) fn within(&self, hashes: RangeInclusive<u64>) -> impl Iterator<Item = &DataInfoId> {
+        let services = self.services.range((*hashes.start(), None)..);
+        let services = services.take_while(move |(hash, _)| hash <= hashes.end());
         services.filter_map(|(_, id)| id.as_ref())
     }
 }
@@ -71,44 +74,46 @@ mod tests {
             .collect()
     }
 
-    fn roster(ids: &[DataInfoId]) -> Roster {
-        let mut roster = Roster::default();
-        ids.iter().for_each(|id| roster.add(id));
-        roster
+    fn index_of(ids: &[DataInfoId]) -> ServiceIndex {
+        let mut index = ServiceIndex::default();
+        ids.iter().for_each(|id| index.add(id));
+        index
     }
 
     #[test]
-    fn a_walk_goes_on_where_it_was_though_that_service_has_left() {
+    fn a_scan_resumes_after_its_service_was_removed() {
         let mut ids = ids(0..100);
-        let mut roster = roster(&ids);
+        let mut index = index_of(&ids);
         ids.sort_unstable();
 
-        let first: Vec<_> = roster.from(None).take(40).cloned().collect();
-        roster.remove(&ids[40]);
-        roster.remove(&ids[39]);
-        let rest: Vec<_> = roster.from(Some(&ids[40])).cloned().collect();
+        let first: Vec<_> = index.starting_at(None).take(40).cloned().collect();
+        index.remove(&ids[40]);
+        index.remove(&ids[39]);
+        let rest: Vec<_> = index.starting_at(Some(&ids[40])).cloned().collect();
 
         assert_eq!(first, ids[..40]);
         assert_eq!(rest, ids[41..]);
     }
 
     #[test]
-    fn a_part_of_the_ring_has_its_first_service_and_its_last() {
+    fn a_hash_range_includes_both_ends() {
         let mut ids = ids(0..100);
-        let roster = roster(&ids);
+        let index = index_of(&ids);
         ids.sort_unstable();
 
-        let within = roster.within(ids[20].ring_hash()..=ids[50].ring_hash());
+        let within = index.within(ids[20].ring_hash()..=ids[50].ring_hash());
 
         assert_eq!(within.cloned().collect::<Vec<_>>(), ids[20..=50]);
     }
 
     #[test]
-    fn what_is_in_both_comes_once() {
+    fn merging_removes_duplicates() {
         let (even, third) = (ids((0..60).step_by(2)), ids((0..60).step_by(3)));
-        let (even, third) = (roster(&even), roster(&third));
+        let (even, third) = (index_of(&even), index_of(&third));
 
-        let both: Vec<_> = merged(even.from(None), third.from(None)).cloned().collect();
+        let both: Vec<_> = merged(even.starting_at(None), third.starting_at(None))
+            .cloned()
+            .collect();
 
         let mut expected = ids((0..60).filter(|number| number % 2 == 0 || number % 3 == 0));
         expected.sort_unstable();

@@ -2,53 +2,53 @@
 
 use std::net::IpAddr;
 
-use super::node::{Node, ZONE, declared, taken};
+use super::node::{TestSessionNode, ZONE, accepted, registration_info};
 use crate::meta::{MetaCommand, OffApp, OffClient};
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, Scope};
 use crate::protocol::sofa::Boxes;
-use crate::query::Order;
-use crate::session::request::{Declared, Request};
-use crate::session::{EndedBy, Event};
+use crate::query::AdminCommand;
+use crate::session::request::{ClientRequest, RegistrationInfo};
+use crate::session::{ClosedBy, Event};
 
 const SHARED: [u8; 4] = [10, 1, 1, 1];
 
 /// Opens a connection from the shared address.
-fn open(node: &mut Node, core: u16, port: u16) -> ConnectId {
+fn open(node: &mut TestSessionNode, core: u16, port: u16) -> ConnectId {
     let shared = IpAddr::from(SHARED);
     node.open_from(core, &format!("{shared}:{port}"))
 }
 
 /// The registration of this application, with its name as the id.
-fn said(app: &str, id: &str, version: i64) -> Declared {
-    Declared {
+fn registration_of(app: &str, id: &str, version: i64) -> RegistrationInfo {
+    RegistrationInfo {
         app: app.into(),
-        ..declared(id, app, version, ZONE)
+        ..registration_info(id, app, version, ZONE)
     }
 }
 
-fn publish(node: &mut Node, on: ConnectId, app: &str, id: &str, version: i64) {
+fn publish(node: &mut TestSessionNode, on: ConnectId, app: &str, id: &str, version: i64) {
     let units: Vec<u16> = app.encode_utf16().collect();
-    let request = Request::Publisher {
-        declared: said(app, id, version),
+    let request = ClientRequest::Publisher {
+        info: registration_of(app, id, version),
         boxes: Some(Boxes::from_utf16([units.as_slice()])),
     };
-    node.ask(on, request);
+    node.request(on, request);
     node.run();
 }
 
-fn subscribe(node: &mut Node, on: ConnectId, app: &str, id: &str) {
-    let request = Request::Subscriber {
-        declared: said(app, id, 1),
+fn subscribe(node: &mut TestSessionNode, on: ConnectId, app: &str, id: &str) {
+    let request = ClientRequest::Subscriber {
+        info: registration_of(app, id, 1),
         scope: Scope::DataCenter,
-        takes_packed: false,
+        accepts_compressed: false,
         registers: true,
     };
-    node.ask(on, request);
+    node.request(on, request);
     node.run();
 }
 
-fn take_off(node: &mut Node, app: &str, publishers: bool, subscribers: bool) {
+fn disable(node: &mut TestSessionNode, app: &str, publishers: bool, subscribers: bool) {
     let client = OffClient {
         ip: SHARED.into(),
         publishers,
@@ -56,18 +56,18 @@ fn take_off(node: &mut Node, app: &str, publishers: bool, subscribers: bool) {
     };
     let app = Some(app.into());
     let off = MetaCommand::AppsOff(vec![OffApp { app, client }]);
-    node.tell_all(|| Event::Meta(off.clone()));
+    node.send_to_all(|| Event::Meta(off.clone()));
 }
 
-fn take_on(node: &mut Node, app: &str) {
+fn enable(node: &mut TestSessionNode, app: &str) {
     let on = MetaCommand::AppsOpen(vec![(SHARED.into(), app.into())]);
-    node.tell_all(|| Event::Meta(on.clone()));
+    node.send_to_all(|| Event::Meta(on.clone()));
 }
 
 #[test]
-fn one_of_two_applications_behind_an_address_is_off() {
+fn one_of_two_applications_at_an_address_can_be_disabled() {
     for cores in [1, 2] {
-        let mut node = Node::new(cores);
+        let mut node = TestSessionNode::new(cores);
         let (pay, shop) = (open(&mut node, 0, 7), open(&mut node, cores - 1, 8));
         for core in 0..cores {
             let id = node.service_at(core);
@@ -78,7 +78,7 @@ fn one_of_two_applications_behind_an_address_is_off() {
         }
         node.settle();
 
-        take_off(&mut node, "pay", true, true);
+        disable(&mut node, "pay", true, true);
 
         for core in 0..cores {
             let id = node.service_at(core);
@@ -92,7 +92,7 @@ fn one_of_two_applications_behind_an_address_is_off() {
 }
 
 #[test]
-fn one_of_two_applications_on_a_connection_is_off() {
+fn one_of_two_applications_on_a_connection_can_be_disabled() {
     for cores in [1, 2] {
         for (is_there, off, left) in [
             (true, "pay", "shop"),
@@ -100,7 +100,7 @@ fn one_of_two_applications_on_a_connection_is_off() {
             (false, "pay", "shop"),
             (false, "shop", "pay"),
         ] {
-            let mut node = Node::new(cores);
+            let mut node = TestSessionNode::new(cores);
             let client = open(&mut node, 0, 7);
             let id = node.service_at(cores - 1);
             for app in ["pay", "shop"] {
@@ -109,23 +109,23 @@ fn one_of_two_applications_on_a_connection_is_off() {
             }
             node.settle();
             if !is_there {
-                node.close(client, EndedBy::Us);
+                node.close(client, ClosedBy::Server);
             }
 
-            take_off(&mut node, off, true, true);
+            disable(&mut node, off, true, true);
 
             assert_eq!(node.stored(&id), [left]);
             let mut pushes = node.delivered();
-            let told = pushes.pop().map(|push| push.register_ids);
-            assert_eq!(told, is_there.then(|| vec![left.to_owned()]));
+            let pushed = pushes.pop().map(|push| push.register_ids);
+            assert_eq!(pushed, is_there.then(|| vec![left.to_owned()]));
             assert_eq!(node.stats().subscribers, u64::from(is_there));
         }
     }
 }
 
 #[test]
-fn one_side_of_an_application_can_be_off() {
-    let mut node = Node::new(2);
+fn one_side_of_an_application_can_be_disabled() {
+    let mut node = TestSessionNode::new(2);
     let (pay, shop) = (open(&mut node, 0, 7), open(&mut node, 1, 8));
     for (app, client) in [("pay", pay), ("shop", shop)] {
         publish(&mut node, client, app, "s", 1);
@@ -133,63 +133,63 @@ fn one_side_of_an_application_can_be_off() {
     }
     node.settle();
 
-    take_off(&mut node, "pay", false, true);
+    disable(&mut node, "pay", false, true);
 
     assert_eq!(node.stored("s"), ["pay", "shop"]);
     publish(&mut node, pay, "pay", "s", 2);
     publish(&mut node, shop, "shop", "s", 2);
     assert!(node.delivered().iter().all(|push| push.connect_id == shop));
-    take_off(&mut node, "shop", true, false);
+    disable(&mut node, "shop", true, false);
     assert_eq!(node.stored("s"), ["pay"]);
     assert_eq!(node.delivered().len(), 1, "it is still told");
 }
 
 #[test]
-fn an_application_stays_off_on_a_new_connection_until_it_is_on() {
+fn an_application_stays_disabled_after_a_reconnect() {
     for cores in [1, 2] {
-        let mut node = Node::new(cores);
+        let mut node = TestSessionNode::new(cores);
         let (watcher, shop) = (node.open(0), open(&mut node, 0, 8));
         node.subscribe(watcher, "s", "sub");
         publish(&mut node, shop, "shop", "s", 1);
-        take_off(&mut node, "pay", true, true);
+        disable(&mut node, "pay", true, true);
         node.settle();
         node.now.wall_ms += 1_000;
 
         let publisher = open(&mut node, cores - 1, 9);
         publish(&mut node, publisher, "pay", "s", 1);
-        assert_eq!(node.last_answer(), &taken("pay", 1));
+        assert_eq!(node.last_response(), &accepted("pay", 1));
         let subscriber = open(&mut node, cores - 1, 10);
         subscribe(&mut node, subscriber, "pay", "s");
         assert_eq!(node.stored("s"), ["shop"]);
-        let shown = node.delivered();
-        assert_eq!(shown.len(), 1);
-        assert!(shown[0].connect_id == subscriber && shown[0].zones.is_empty());
+        let visible = node.delivered();
+        assert_eq!(visible.len(), 1);
+        assert!(visible[0].connect_id == subscriber && visible[0].zones.is_empty());
 
-        take_on(&mut node, "pay");
+        enable(&mut node, "pay");
 
         assert_eq!(node.closed, [publisher, subscriber]);
         let back = open(&mut node, cores - 1, 11);
         subscribe(&mut node, back, "pay", "s");
         let lists = node.delivered();
         let list = lists.iter().rfind(|push| push.connect_id == back);
-        assert!(list.is_some_and(|list| list.version > shown[0].version));
+        assert!(list.is_some_and(|list| list.version > visible[0].version));
         publish(&mut node, back, "pay", "s", 2);
         assert_eq!(node.stored("s"), ["pay", "shop"]);
     }
 }
 
 #[test]
-fn who_is_let_back_costs_others_behind_the_address_nothing() {
-    let mut node = Node::new(1);
+fn enabling_an_application_does_not_affect_others_at_the_address() {
+    let mut node = TestSessionNode::new(1);
     let shop = open(&mut node, 0, 8);
     publish(&mut node, shop, "shop", "s", 1);
-    take_off(&mut node, "pay", true, true);
+    disable(&mut node, "pay", true, true);
     node.now.wall_ms += 5_000;
     let pay = open(&mut node, 0, 7);
     subscribe(&mut node, pay, "pay", "s");
     node.settle();
     let version = node.version("s");
-    take_on(&mut node, "pay");
+    enable(&mut node, "pay");
 
     subscribe(&mut node, shop, "shop", "s");
     node.settle();
@@ -201,19 +201,19 @@ fn who_is_let_back_costs_others_behind_the_address_nothing() {
 }
 
 #[test]
-fn an_application_that_is_taken_off_in_a_grace_is_gone_at_once() {
+fn disabling_an_application_ends_its_grace_period() {
     for cores in [1, 2] {
-        let mut node = Node::new(cores);
+        let mut node = TestSessionNode::new(cores);
         let (pay, shop) = (open(&mut node, 0, 7), open(&mut node, 0, 8));
         for core in 0..cores {
             let id = node.service_at(core);
             publish(&mut node, pay, "pay", &id, 1);
             publish(&mut node, shop, "shop", &id, 1);
         }
-        node.close(pay, EndedBy::Us);
-        node.close(shop, EndedBy::Us);
+        node.close(pay, ClosedBy::Server);
+        node.close(shop, ClosedBy::Server);
 
-        take_off(&mut node, "pay", true, false);
+        disable(&mut node, "pay", true, false);
 
         for core in 0..cores {
             let id = node.service_at(core);
@@ -224,22 +224,22 @@ fn an_application_that_is_taken_off_in_a_grace_is_gone_at_once() {
 }
 
 #[test]
-fn an_application_can_be_told_to_register_anew() {
-    let mut node = Node::new(2);
+fn an_application_can_be_made_to_register_again() {
+    let mut node = TestSessionNode::new(2);
     let (pay, shop) = (open(&mut node, 0, 7), open(&mut node, 1, 8));
     publish(&mut node, pay, "pay", "s", 1);
     publish(&mut node, shop, "shop", "s", 1);
-    let clients = Clients::of_apps([(SHARED.into(), "pay".into())]);
+    let clients = ClientSelector::by_apps([(SHARED.into(), "pay".into())]);
     assert_eq!(
-        [0, 1].map(|core| node.session(core).touches(&clients, true)),
+        [0, 1].map(|core| node.session(core).count_affected(&clients, true)),
         [1, 0]
     );
 
-    node.tell_all(|| Event::Order(Order::Off(clients.clone())));
+    node.send_to_all(|| Event::AdminCommand(AdminCommand::DropRegistrations(clients.clone())));
     assert_eq!(node.stored("s"), ["shop"]);
     publish(&mut node, pay, "pay", "s", 2);
     assert_eq!(node.stored("s"), ["pay", "shop"]);
 
-    node.tell_all(|| Event::Order(Order::Open(clients.clone())));
+    node.send_to_all(|| Event::AdminCommand(AdminCommand::Reconnect(clients.clone())));
     assert_eq!(node.closed, [pay]);
 }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use super::node::{Node, ZONE, declared};
+use super::node::{TestSessionNode, ZONE, registration_info};
 use crate::limits;
-use crate::session::request::Request;
-use crate::session::{EndedBy, Event};
+use crate::session::request::ClientRequest;
+use crate::session::{ClosedBy, Event};
 
 #[test]
-fn what_a_closed_connection_holds_goes_at_once() {
-    for ended_by in [EndedBy::Peer, EndedBy::Silence] {
-        let mut node = Node::new(2);
+fn a_client_close_removes_its_publishers_at_once() {
+    for ended_by in [ClosedBy::Client, ClosedBy::IdleTimeout] {
+        let mut node = TestSessionNode::new(2);
         let client = node.open(0);
         for core in 0..2 {
             let service = node.service_at(core);
@@ -27,18 +27,18 @@ fn what_a_closed_connection_holds_goes_at_once() {
 }
 
 #[test]
-fn a_connection_that_we_ended_keeps_its_publishers_for_a_grace() {
-    let mut node = Node::new(1);
+fn a_server_close_keeps_the_publishers_for_a_grace_period() {
+    let mut node = TestSessionNode::new(1);
     let (client, watcher) = (node.open(0), node.open(0));
     node.publish(client, "s", 1, "here");
     node.subscribe(watcher, "s", "sub");
     node.settle();
 
-    node.close(client, EndedBy::Us);
-    node.pass(limits::GRACE - Duration::from_millis(1));
+    node.close(client, ClosedBy::Server);
+    node.advance(limits::GRACE - Duration::from_millis(1));
     assert_eq!(node.stored("s"), ["here"]);
     assert_eq!(node.stats().publishers_in_grace, 1);
-    node.pass(Duration::from_millis(1));
+    node.advance(Duration::from_millis(1));
 
     assert!(node.stored("s").is_empty());
     assert!(node.delivered()[0].zones.is_empty());
@@ -47,39 +47,39 @@ fn a_connection_that_we_ended_keeps_its_publishers_for_a_grace() {
 
 #[test]
 fn a_client_that_comes_back_within_the_grace_takes_over() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let old = node.open(0);
     node.publish(old, "s", 1, "here");
     let version = node.version("s");
-    node.close(old, EndedBy::Us);
+    node.close(old, ClosedBy::Server);
 
     let new = node.open(1);
     node.publish(new, "s", 1, "here");
-    node.pass(limits::GRACE * 2);
+    node.advance(limits::GRACE * 2);
 
     assert_eq!(node.stored("s"), ["here"]);
     assert_eq!(node.version("s"), version);
 }
 
 #[test]
-fn what_awaits_its_client_stands_again_until_the_grace_is_over() {
-    let mut node = Node::new(1);
+fn a_claim_in_its_grace_period_can_become_active_again() {
+    let mut node = TestSessionNode::new(1);
     let old = node.open(0);
     node.publish(old, "s", 1, "old");
     let new = node.open(0);
     node.publish(new, "s", 1, "new");
-    node.close(old, EndedBy::Us);
+    node.close(old, ClosedBy::Server);
 
-    node.close(new, EndedBy::Peer);
+    node.close(new, ClosedBy::Client);
 
     assert_eq!(node.stored("s"), ["old"]);
-    node.pass(limits::GRACE);
+    node.advance(limits::GRACE);
     assert!(node.stored("s").is_empty());
 }
 
 #[test]
-fn who_withdraws_takes_nothing_from_others_that_publish_the_same() {
-    let mut node = Node::new(2);
+fn withdrawing_keeps_the_claims_of_other_connections() {
+    let mut node = TestSessionNode::new(2);
     let (one, other) = (node.open(0), node.open(1));
     for (client, text) in [(one, "of one"), (other, "of the other")] {
         node.publish(client, "s", 1, text);
@@ -87,8 +87,11 @@ fn who_withdraws_takes_nothing_from_others_that_publish_the_same() {
     assert_eq!(node.stored("s"), ["of the other"]);
 
     for (client, left) in [(other, &["of one"][..]), (one, &[])] {
-        node.ask(client, Request::Withdraw(declared("s", "pub", 1, ZONE)));
-        node.pass(Duration::ZERO);
+        node.request(
+            client,
+            ClientRequest::Withdraw(registration_info("s", "pub", 1, ZONE)),
+        );
+        node.advance(Duration::ZERO);
 
         assert_eq!(node.stored("s"), left);
     }
@@ -97,7 +100,7 @@ fn who_withdraws_takes_nothing_from_others_that_publish_the_same() {
 
 #[test]
 fn nothing_is_removed_while_draining() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let clients: Vec<_> = (0..10).map(|index| node.open(index % 2)).collect();
     for (index, &client) in clients.iter().enumerate() {
         node.publish_as(&format!("pub-{index}"), "z", client, "s", 1, "here");
@@ -105,43 +108,43 @@ fn nothing_is_removed_while_draining() {
     let watcher = node.open(0);
     node.subscribe(watcher, "s", "sub");
     node.settle();
-    node.close(clients[0], EndedBy::Us);
+    node.close(clients[0], ClosedBy::Server);
     let version = node.version("s");
 
-    node.tell_all(|| Event::Draining);
+    node.send_to_all(|| Event::Draining);
     for &client in &clients[1..] {
-        node.close(client, EndedBy::Peer);
+        node.close(client, ClosedBy::Client);
     }
-    node.pass(limits::GRACE * 2);
+    node.advance(limits::GRACE * 2);
 
     assert_eq!(node.version("s"), version);
     assert!(node.sent().is_empty());
 }
 
 #[test]
-fn the_end_of_a_connection_that_reused_a_slot_is_not_the_end_of_the_next() {
-    let mut node = Node::new(1);
+fn a_close_does_not_affect_the_next_connection_in_the_slot() {
+    let mut node = TestSessionNode::new(1);
     let old = node.open(0);
     node.publish(old, "s", 1, "old");
-    node.close(old, EndedBy::Peer);
+    node.close(old, ClosedBy::Client);
     let new = node.reopen(old);
     node.publish(new, "s", 1, "new");
 
-    node.close(old, EndedBy::Peer);
+    node.close(old, ClosedBy::Client);
 
     assert_eq!(node.stored("s"), ["new"]);
 }
 
 #[test]
 fn messages_for_a_connection_that_is_gone_do_nothing() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     let push = node.sent();
-    node.close(client, EndedBy::Peer);
+    node.close(client, ClosedBy::Client);
 
     node.acknowledge(&push[0]);
-    node.tell(0, Event::Writable(client));
+    node.send(0, Event::Writable(client));
     node.unpublish(client, "s", 2);
     node.subscribe(client, "s", "sub");
 
@@ -151,14 +154,14 @@ fn messages_for_a_connection_that_is_gone_do_nothing() {
 }
 
 #[test]
-fn the_end_of_a_subscriber_leaves_nothing_behind() {
-    let mut node = Node::new(2);
+fn a_closed_subscriber_leaves_no_state() {
+    let mut node = TestSessionNode::new(2);
     for index in 0..50_u16 {
         let client = node.open(index % 2);
         node.subscribe(client, "s", "sub");
-        node.close(client, EndedBy::Peer);
+        node.close(client, ClosedBy::Client);
     }
-    node.pass(limits::INTEREST_KEPT);
+    node.advance(limits::IDLE_INTEREST_TTL);
 
     let stats = node.stats();
     assert_eq!((stats.subscribers, stats.pushes_in_flight), (0, 0));

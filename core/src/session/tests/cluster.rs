@@ -3,26 +3,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::node::{ZONE, asked, declared, service};
-use crate::cluster::exchange::{Change, ToData, ToSession, Token};
+use super::node::{ZONE, registration_info, request_event, service};
+use crate::cluster::exchange::{DatumChange, ToData, ToSession, Token};
 use crate::cluster::link::Roles;
-use crate::cluster::peer_message::{Content, Parcel};
-use crate::cluster::resync::Declare;
-use crate::cluster::slots::{Epoch, Node, NodeState, Row, SessionNode, Table};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::resync::Resync;
+use crate::cluster::slots::{
+    NodeState, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
+};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::model::names::{ConnectId, CoreId, Incarnation, Member, NodeId, RegisterId, Scope};
+use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-use crate::session::request::Request;
-use crate::session::{Effect, Event, Place, Session};
+use crate::session::request::ClientRequest;
+use crate::session::{Effect, Event, Session, SessionIdentity};
 use crate::support::tables::Seed;
 
 const HERE: NodeId = NodeId(1);
 const OWNER: NodeId = NodeId(2);
 const NEXT: NodeId = NodeId(3);
-const LIFE: Incarnation = Incarnation(7);
+const INCARNATION: Incarnation = Incarnation(7);
 const ID: &str = "pub";
 const NOW: Now = Now {
     monotonic: Instant(1_000_000_000),
@@ -30,74 +32,74 @@ const NOW: Now = Now {
 };
 
 /// A session with one client, and all messages that it sent to owners.
-struct Among {
+struct ClusterFixture {
     session: Session,
     client: ConnectId,
-    said: Vec<(NodeId, Content)>,
-    row: Row,
-    epoch: Epoch,
-    life: Incarnation,
+    sent: Vec<(NodeId, PeerPayload)>,
+    row: SlotRow,
+    epoch: TableVersion,
+    incarnation: Incarnation,
     now: Now,
 }
 
-impl Among {
+impl ClusterFixture {
     /// The client subscribes to a service that another node owns, and publishes it.
     fn publishing() -> Self {
         let core = CoreId(0);
-        let place = Place::alone(Member { node: HERE, core }, LIFE.0, 1);
-        let mut among = Self {
-            session: Session::new(place, Seed(1)),
+        let identity = SessionIdentity::new(NodeCore { node: HERE, core }, INCARNATION.0, 1);
+        let mut fixture = Self {
+            session: Session::new(identity, Seed(1)),
             client: ConnectId {
                 core,
                 slot: 1,
                 generation: 0,
             },
-            said: Vec::new(),
-            row: Row::of(OWNER),
-            epoch: Epoch {
+            sent: Vec::new(),
+            row: SlotRow::owned_by(OWNER),
+            epoch: TableVersion {
                 generation: 0,
                 number: 1,
             },
-            life: LIFE,
+            incarnation: INCARNATION,
             now: NOW,
         };
-        let (table, mut out) = (among.table(), Vec::new());
-        among.session.join(NOW, Seed(2), table, &mut out);
-        among.hear(Event::Opened {
-            connect_id: among.client,
+        let (table, mut out) = (fixture.table(), Vec::new());
+        fixture.session.join(NOW, Seed(2), table, &mut out);
+        fixture.handle(Event::Opened {
+            connect_id: fixture.client,
             stamp: 9,
             peer: ([10, 0, 0, 1], 4000).into(),
             local: ([10, 0, 0, 100], 9600).into(),
         });
-        among.ask(Request::Subscriber {
-            declared: declared("s", "sub", 1, ZONE),
+        fixture.request(ClientRequest::Subscriber {
+            info: registration_info("s", "sub", 1, ZONE),
             scope: Scope::DataCenter,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: true,
         });
-        among.ask(Request::Publisher {
-            declared: declared("s", ID, 1, ZONE),
+        fixture.request(ClientRequest::Publisher {
+            info: registration_info("s", ID, 1, ZONE),
             boxes: Some(Boxes::from_utf16([[b'x'.into()].as_slice()])),
         });
-        among
+        fixture
     }
 
-    fn table(&self) -> Arc<Table> {
-        let node = |id| Node {
+    fn table(&self) -> Arc<SlotTable> {
+        let node = |id| SlotTableNode {
             id,
-            incarnation: self.life,
+            incarnation: self.incarnation,
             roles: Roles::ALL,
             weight: 1,
             state: NodeState::Working,
-            remembers: true,
+            has_previous_data: true,
         };
         let session = |node| SessionNode {
             node,
-            incarnation: self.life,
+            incarnation: self.incarnation,
         };
         let all = [HERE, OWNER, NEXT];
         let rows = vec![self.row.clone(); 2];
-        Arc::new(Table::new(
+        Arc::new(SlotTable::new(
             self.epoch,
             all.map(node).into(),
             all.map(session).into(),
@@ -105,24 +107,24 @@ impl Among {
         ))
     }
 
-    fn ask(&mut self, request: Request) {
-        self.hear(asked(self.client, request));
+    fn request(&mut self, request: ClientRequest) {
+        self.handle(request_event(self.client, request));
     }
 
-    fn hear(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         let mut out = Vec::new();
         self.session.handle(self.now, event, &mut out);
         self.session.handle_timeout(self.now, &mut out);
-        self.said.extend(out.into_iter().filter_map(|effect| {
-            let Effect::ToNode { node, parcel } = effect else {
+        self.sent.extend(out.into_iter().filter_map(|effect| {
+            let Effect::ToNode { node, message } = effect else {
                 return None;
             };
-            Some((node, parcel.content))
+            Some((node, message.content))
         }));
     }
 
     /// Advances the time, and runs only the session's own timers.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let end = self.now.monotonic + time;
         while let Some(due) = self.session.next_timeout().filter(|due| *due <= end) {
             self.now.monotonic = due.max(self.now.monotonic);
@@ -132,25 +134,25 @@ impl Among {
     }
 
     /// Delivers a message from the owner.
-    fn answer(&mut self, message: ToSession) {
-        let parcel = Parcel {
-            incarnation: self.life,
-            epoch: self.epoch,
-            counter: self.row.counter,
+    fn reply(&mut self, message: ToSession) {
+        let peer_message = PeerMessage {
+            incarnation: self.incarnation,
+            table_version: self.epoch,
+            epoch: self.row.epoch,
             slot: self.table().slot_of(&service("s")),
-            content: Content::ToSession(message),
+            content: PeerPayload::ToSession(message),
         };
-        self.hear(Event::FromNode {
+        self.handle(Event::FromNode {
             node: self.row.owner,
-            parcel: Box::new(parcel),
+            message: Box::new(peer_message),
         });
     }
 
     /// The latest change of the publisher that was sent to the owner.
     fn put(&self) -> (Token, Arc<Publisher>) {
-        let mut said = self.said.iter().rev();
-        let put = said.find_map(|(_, content)| match content {
-            Content::ToData(ToData::Put {
+        let mut sent = self.sent.iter().rev();
+        let put = sent.find_map(|(_, content)| match content {
+            PeerPayload::ToData(ToData::Put {
                 token, publisher, ..
             }) => Some((*token, Arc::clone(publisher))),
             _ => None,
@@ -160,7 +162,7 @@ impl Among {
 
     fn confirm(&mut self) {
         let (token, _) = self.put();
-        self.answer(ToSession::Done {
+        self.reply(ToSession::Done {
             token,
             refused: None,
         });
@@ -170,59 +172,59 @@ impl Among {
     fn lose(&mut self) {
         let (_, publisher) = self.put();
         let [shown, gone] = [7, 8].map(DatumVersion::new);
-        self.answer(ToSession::Snapshot {
+        self.reply(ToSession::Snapshot {
             data_info_id: service("s"),
             version: shown,
             publishers: vec![publisher],
         });
-        self.answer(ToSession::Notice {
+        self.reply(ToSession::Notice {
             data_info_id: service("s"),
             from: shown,
             to: gone,
-            changes: [Change::Removed(RegisterId::new(ID))].into(),
+            changes: [DatumChange::Removed(RegisterId::new(ID))].into(),
         });
     }
 
     /// Moves the slot to another node with a complete handover.
-    fn give_to_next(&mut self, from: Option<NodeId>) {
+    fn hand_over(&mut self, from: Option<NodeId>) {
         self.row.owner = NEXT;
-        self.row.counter = self.row.counter.next();
+        self.row.epoch = self.row.epoch.next();
         self.row.is_complete = false;
-        self.row.from = from;
+        self.row.handoff_from = from;
         self.follow();
     }
 
     fn follow(&mut self) {
         self.epoch = self.epoch.next();
         let table = self.table();
-        self.hear(Event::Table(table));
+        self.handle(Event::Table(table));
     }
 
     /// Moves the slot to another node, and returns the resync that it receives.
-    fn declared_to_next(&mut self) -> Declare {
-        self.give_to_next(None);
-        self.take_declared().expect("it has a claim")
+    fn resync_to_next(&mut self) -> Resync {
+        self.hand_over(None);
+        self.take_resync().expect("it has a claim")
     }
 
     /// Takes the resync that was sent to the next owner, if any.
-    fn take_declared(&mut self) -> Option<Declare> {
-        let of_slot = |(node, content): (NodeId, Content)| match content {
-            Content::Declare(declare) if node == NEXT => Some(declare),
+    fn take_resync(&mut self) -> Option<Resync> {
+        let of_slot = |(node, content): (NodeId, PeerPayload)| match content {
+            PeerPayload::Resync(declare) if node == NEXT => Some(declare),
             _ => None,
         };
-        let declares = std::mem::take(&mut self.said).into_iter();
+        let declares = std::mem::take(&mut self.sent).into_iter();
         let mut declares = declares.filter_map(of_slot);
         declares.find(|declare| !declare.claims.is_empty())
     }
 }
 
 #[test]
-fn what_was_taken_back_elsewhere_is_told_to_the_next_owner() {
-    let mut among = Among::publishing();
-    among.confirm();
-    among.lose();
+fn a_removal_made_elsewhere_is_sent_to_the_next_owner() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.confirm();
+    fixture.lose();
 
-    let declare = among.declared_to_next();
+    let declare = fixture.resync_to_next();
 
     let [(_, claim)] = &*declare.claims else {
         panic!("{declare:?}");
@@ -234,90 +236,93 @@ fn what_was_taken_back_elsewhere_is_told_to_the_next_owner() {
         (data_info_id, register_id),
         (&service("s"), &claim.register_id)
     );
-    assert!(removed.forbids_late(claim.order));
-    assert!(!removed.forbids_version_of(claim.order));
+    assert!(removed.supersedes_late(claim.precedence));
+    assert!(!removed.supersedes_version_of(claim.precedence));
 }
 
 #[test]
 fn a_removal_is_forgotten_in_time_although_no_other_follows() {
-    let mut among = Among::publishing();
-    among.confirm();
-    among.lose();
+    let mut fixture = ClusterFixture::publishing();
+    fixture.confirm();
+    fixture.lose();
 
-    among.pass(limits::TOMBSTONE_KEPT - limits::DIGESTS_EVERY);
-    assert!(among.session.gauge().memory_removals > 0);
+    fixture.advance(limits::TOMBSTONE_TTL - limits::DIGEST_INTERVAL);
+    assert!(fixture.session.refresh_stats().memory_removals > 0);
 
-    among.pass(2 * limits::DIGESTS_EVERY);
-    assert_eq!(among.session.gauge().memory_removals, 0);
-    assert_eq!(among.declared_to_next().removed, []);
+    fixture.advance(2 * limits::DIGEST_INTERVAL);
+    assert_eq!(fixture.session.refresh_stats().memory_removals, 0);
+    assert_eq!(fixture.resync_to_next().removed, []);
 }
 
 #[test]
-fn an_owner_that_is_handed_everything_is_told_what_clients_publish_if_that_ends_early() {
-    let mut among = Among::publishing();
-    among.confirm();
+fn an_interrupted_handover_triggers_a_resync() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.confirm();
 
-    among.give_to_next(Some(OWNER));
-    assert_eq!(among.take_declared(), None);
+    fixture.hand_over(Some(OWNER));
+    assert_eq!(fixture.take_resync(), None);
 
-    among.row.from = None;
-    among.follow();
-    assert!(among.take_declared().is_some());
+    fixture.row.handoff_from = None;
+    fixture.follow();
+    assert!(fixture.take_resync().is_some());
 }
 
 #[test]
-fn what_the_owner_has_not_confirmed_may_come_after_what_was_taken_back() {
-    let mut among = Among::publishing();
-    among.lose();
-    among.confirm();
+fn an_unconfirmed_registration_may_follow_a_removal() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.lose();
+    fixture.confirm();
 
-    assert_eq!(among.declared_to_next().removed, []);
+    assert_eq!(fixture.resync_to_next().removed, []);
 }
 
 #[test]
-fn what_was_confirmed_to_a_former_life_of_the_session_proves_nothing() {
-    let mut among = Among::publishing();
-    among.confirm();
-    among.life = Incarnation(8);
-    among.session.live_anew(among.life);
-    among.follow();
-    among.lose();
+fn a_confirmation_to_an_earlier_incarnation_proves_nothing() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.confirm();
+    fixture.incarnation = Incarnation(8);
+    fixture.session.set_incarnation(fixture.incarnation);
+    fixture.follow();
+    fixture.lose();
 
-    assert_eq!(among.declared_to_next().removed, []);
+    assert_eq!(fixture.resync_to_next().removed, []);
 }
 
 #[test]
 fn a_table_with_another_slot_count_is_ignored() {
-    let mut among = Among::publishing();
-    let table = among.table();
-    let larger = Table::new(
-        table.epoch().next(),
+    let mut fixture = ClusterFixture::publishing();
+    let table = fixture.table();
+    let larger = SlotTable::new(
+        table.version().next(),
         table.nodes().to_vec(),
         Vec::new(),
-        vec![Row::of(NEXT); 128],
+        vec![SlotRow::owned_by(NEXT); 128],
     );
 
-    among.hear(Event::Table(Arc::new(larger)));
+    fixture.handle(Event::Table(Arc::new(larger)));
 
-    among.said.clear();
-    among.ask(Request::Publisher {
-        declared: declared("s", ID, 2, ZONE),
+    fixture.sent.clear();
+    fixture.request(ClientRequest::Publisher {
+        info: registration_info("s", ID, 2, ZONE),
         boxes: Some(["y"].into_iter().collect()),
     });
-    assert!(matches!(among.said[..], [(OWNER, Content::ToData(_))]));
+    assert!(matches!(
+        fixture.sent[..],
+        [(OWNER, PeerPayload::ToData(_))]
+    ));
 }
 
 #[test]
 fn a_publisher_larger_than_a_journal_record_is_refused() {
-    let mut among = Among::publishing();
-    among.said.clear();
+    let mut fixture = ClusterFixture::publishing();
+    fixture.sent.clear();
     let text = "x".repeat(limits::PUBLISHER_BYTES_MAX);
 
-    among.ask(Request::Publisher {
-        declared: declared("s", "large", 1, ZONE),
+    fixture.request(ClientRequest::Publisher {
+        info: registration_info("s", "large", 1, ZONE),
         boxes: Some([&*text].into_iter().collect()),
     });
 
-    assert!(among.said.is_empty());
-    assert_eq!(among.session.gauge().refused_list_bytes, 1);
+    assert!(fixture.sent.is_empty());
+    assert_eq!(fixture.session.refresh_stats().refused_list_bytes, 1);
 }

@@ -1,11 +1,11 @@
 //! Subscribers that join, leave and rejoin while pushes are in flight.
 
-use super::node::Node;
+use super::node::TestSessionNode;
 use crate::model::names::Scope;
 
 #[test]
 fn a_group_that_left_takes_its_push_with_it() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     let push = node.sent();
@@ -19,8 +19,8 @@ fn a_group_that_left_takes_its_push_with_it() {
 }
 
 #[test]
-fn an_answer_to_a_group_that_left_counts_not_for_the_next_in_its_place() {
-    let mut node = Node::new(1);
+fn a_response_for_a_removed_group_does_not_count_for_its_successor() {
+    let mut node = TestSessionNode::new(1);
     let (client, other) = (node.open(0), node.open(0));
     node.subscribe(client, "s", "sub");
     node.subscribe(other, "s", "sub");
@@ -38,8 +38,8 @@ fn an_answer_to_a_group_that_left_counts_not_for_the_next_in_its_place() {
 }
 
 #[test]
-fn a_client_that_subscribes_again_in_pause_is_not_kept_waiting() {
-    let mut node = Node::new(1);
+fn resubscribing_skips_the_backoff() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "first");
     let push = node.sent();
@@ -48,12 +48,12 @@ fn a_client_that_subscribes_again_in_pause_is_not_kept_waiting() {
     node.subscribe(client, "s", "second");
 
     let pushes = node.sent();
-    let told: Vec<_> = pushes
+    let pushed: Vec<_> = pushes
         .iter()
         .map(|push| push.register_ids.as_slice())
         .collect();
     assert_eq!(
-        told,
+        pushed,
         [["first"], ["second"]],
         "each gets a first push of its own"
     );
@@ -61,7 +61,7 @@ fn a_client_that_subscribes_again_in_pause_is_not_kept_waiting() {
 
 #[test]
 fn a_registration_in_another_scope_or_zone_moves() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish_in("zone-a", client, "s", 1, "in a");
     node.subscribe_in(Scope::Zone, "zone-a", client, "s", "sub");
@@ -84,8 +84,8 @@ fn a_registration_in_another_scope_or_zone_moves() {
 }
 
 #[test]
-fn one_that_moves_leaves_the_others_their_seats() {
-    let mut node = Node::new(1);
+fn moving_one_subscriber_keeps_the_others_in_their_group() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for register_id in ["moves", "stays"] {
         node.subscribe_in(Scope::Zone, "zone-a", client, "s", register_id);
@@ -106,7 +106,7 @@ fn one_that_moves_leaves_the_others_their_seats() {
 
 #[test]
 fn an_unsubscription_that_names_another_scope_ends_the_subscription() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe_in(Scope::Zone, "zone-b", client, "s", "sub");
     node.settle();

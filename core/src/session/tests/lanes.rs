@@ -1,76 +1,76 @@
 //! Flow control between cores: credit, parked requests and full channels.
 
-use super::node::{Node, ZONE, declared, service};
+use super::node::{TestSessionNode, ZONE, registration_info, service};
 use crate::limits;
 use crate::model::names::{ConnectId, CoreId, Scope};
 use crate::protocol::sofa::Boxes;
-use crate::session::request::Request;
-use crate::session::{EndedBy, Event};
+use crate::session::request::ClientRequest;
+use crate::session::{ClosedBy, Event};
 
-fn publisher(id: &str, index: u32) -> Request {
-    Request::Publisher {
-        declared: declared(id, &format!("pub-{index}"), 1, ZONE),
+fn publisher(id: &str, index: u32) -> ClientRequest {
+    ClientRequest::Publisher {
+        info: registration_info(id, &format!("pub-{index}"), 1, ZONE),
         boxes: Some(Boxes::default()),
     }
 }
 
 /// Uses up all credit of core 0 at core 1.
-fn exhaust(node: &mut Node, client: ConnectId, id: &str) {
-    node.lanes_are_held = true;
+fn exhaust(node: &mut TestSessionNode, client: ConnectId, id: &str) {
+    node.channels_are_paused = true;
     for index in 0..limits::CREDITS_PER_CORE {
         assert!(node.engines[0].admit(client, &service(id)));
-        node.ask(client, publisher(id, index));
+        node.request(client, publisher(id, index));
     }
 }
 
 #[test]
 fn a_request_without_credit_waits_and_is_resumed_when_there_is_some() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let (busy, waiting) = (node.open(0), node.open(0));
     exhaust(&mut node, busy, &remote);
 
     assert!(!node.engines[0].admit(waiting, &service(&remote)));
     assert_eq!(node.stats().queue_parked_requests, 1);
-    node.lanes_are_held = false;
+    node.channels_are_paused = false;
     node.run();
 
     assert_eq!(node.resumed, [waiting]);
     assert!(node.engines[0].admit(waiting, &service(&remote)));
-    assert_eq!(node.answers.len(), limits::CREDITS_PER_CORE as usize);
+    assert_eq!(node.responses.len(), limits::CREDITS_PER_CORE as usize);
 }
 
 #[test]
 fn long_registrations_take_credit_by_their_bytes() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let client = node.open(0);
-    node.lanes_are_held = true;
+    node.channels_are_paused = true;
     let long = "x".repeat(4 << 20);
 
-    let mut asked = 0;
+    let mut requests = 0;
     while node.engines[0].admit(client, &service(&remote)) {
-        asked += 1;
-        node.publish_without_turns(client, &remote, asked, &long);
+        requests += 1;
+        node.publish_without_turns(client, &remote, requests, &long);
     }
 
-    assert_eq!(asked, 16);
-    node.lanes_are_held = false;
+    assert_eq!(requests, 16);
+    node.channels_are_paused = false;
     node.run();
-    assert_eq!(node.answers.len(), 16);
+    assert_eq!(node.responses.len(), 16);
     exhaust(&mut node, client, &remote);
     assert!(!node.engines[0].admit(client, &service(&remote)));
 }
 
 #[test]
-fn a_silent_core_holds_up_nobody_who_wants_another() {
-    let mut node = Node::new(3);
+fn a_stalled_core_does_not_delay_requests_to_other_cores() {
+    let mut node = TestSessionNode::new(3);
     let (silent, other) = (node.service_at(1), node.service_at(2));
     let (busy, waiting, client) = (node.open(0), node.open(0), node.open(0));
-    node.silent = Some(CoreId(1));
+    node.stalled_core = Some(CoreId(1));
     for index in 0..limits::CREDITS_PER_CORE {
         assert!(node.engines[0].admit(busy, &service(&silent)));
-        node.ask(busy, publisher(&silent, index));
+        node.request(busy, publisher(&silent, index));
     }
     assert!(!node.engines[0].admit(waiting, &service(&silent)));
 
@@ -89,25 +89,25 @@ fn a_silent_core_holds_up_nobody_who_wants_another() {
 }
 
 #[test]
-fn connections_that_end_while_a_core_is_silent_are_forgotten() {
-    let mut node = Node::new(2);
+fn connections_that_close_while_parked_are_forgotten() {
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let busy = node.open(0);
     exhaust(&mut node, busy, &remote);
 
-    for _ in 0..3 * limits::PARKED_GONE_MAX {
+    for _ in 0..3 * limits::PARKED_CLOSED_MAX {
         let client = node.open(0);
         assert!(!node.engines[0].admit(client, &service(&remote)));
-        node.close(client, EndedBy::Peer);
+        node.close(client, ClosedBy::Client);
     }
 
     let parked = node.stats().queue_parked_requests as usize;
-    assert!(parked <= limits::PARKED_GONE_MAX + 10, "{parked}");
+    assert!(parked <= limits::PARKED_CLOSED_MAX + 10, "{parked}");
 }
 
 #[test]
-fn the_own_core_needs_no_credit() {
-    let mut node = Node::new(2);
+fn the_local_core_needs_no_credit() {
+    let mut node = TestSessionNode::new(2);
     let (local, remote) = (node.service_at(0), node.service_at(1));
     let client = node.open(0);
     exhaust(&mut node, client, &remote);
@@ -116,8 +116,8 @@ fn the_own_core_needs_no_credit() {
 }
 
 #[test]
-fn connections_that_ended_while_they_waited_use_up_nobodys_turn() {
-    let mut node = Node::new(2);
+fn closed_connections_do_not_use_up_resumptions() {
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let busy = node.open(0);
     exhaust(&mut node, busy, &remote);
@@ -130,10 +130,10 @@ fn connections_that_ended_while_they_waited_use_up_nobodys_turn() {
     let waiting = node.open(0);
     assert!(!node.engines[0].admit(waiting, &service(&remote)));
     for client in ended {
-        node.close(client, EndedBy::Peer);
+        node.close(client, ClosedBy::Client);
     }
 
-    node.lanes_are_held = false;
+    node.channels_are_paused = false;
     node.run();
 
     assert_eq!(node.resumed, [waiting]);
@@ -141,7 +141,7 @@ fn connections_that_ended_while_they_waited_use_up_nobodys_turn() {
 
 #[test]
 fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let busy = node.open(0);
     node.subscribe(busy, &remote, "first");
@@ -153,7 +153,7 @@ fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
         assert!(!node.engines[0].admit(client, &service(&remote)));
     }
 
-    node.lanes_are_held = false;
+    node.channels_are_paused = false;
     node.run();
     let mut served = 0;
     while !node.resumed.is_empty() {
@@ -171,7 +171,7 @@ fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
 
 #[test]
 fn watches_give_their_credit_back() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let client = node.open(0);
     let remote = node.service_at(1);
 
@@ -184,22 +184,22 @@ fn watches_give_their_credit_back() {
 }
 
 #[test]
-fn a_core_without_room_in_its_lane_gets_the_newest_body_when_there_is_some() {
-    let mut node = Node::new(2);
+fn a_congested_core_gets_the_latest_body_afterwards() {
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let client = node.open(0);
     node.subscribe(client, &remote, "sub");
     node.settle();
-    let congested = |full| Event::Congested {
+    let congested = |is_full| Event::Congested {
         core: CoreId(0),
-        full,
+        is_full,
     };
-    node.tell(1, congested(true));
+    node.send(1, congested(true));
     node.publish(client, &remote, 1, "one");
     node.publish(client, &remote, 2, "two");
     assert!(node.sent().is_empty());
 
-    node.tell(1, congested(false));
+    node.send(1, congested(false));
     node.run();
 
     let pushes = node.delivered();
@@ -208,22 +208,22 @@ fn a_core_without_room_in_its_lane_gets_the_newest_body_when_there_is_some() {
 }
 
 #[test]
-fn a_core_that_left_while_its_lane_was_full_is_sent_nothing() {
-    let mut node = Node::new(2);
+fn a_core_that_unwatched_while_congested_gets_nothing() {
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let client = node.open(0);
     node.subscribe(client, &remote, "sub");
     node.settle();
-    let congested = |full| Event::Congested {
+    let congested = |is_full| Event::Congested {
         core: CoreId(0),
-        full,
+        is_full,
     };
-    node.tell(1, congested(true));
+    node.send(1, congested(true));
     node.publish(client, &remote, 1, "one");
     node.unsubscribe(client, &remote, "sub");
     node.bodies_sent = 0;
 
-    node.tell(1, congested(false));
+    node.send(1, congested(false));
     node.run();
 
     assert_eq!(node.bodies_sent, 0);
@@ -231,14 +231,14 @@ fn a_core_that_left_while_its_lane_was_full_is_sent_nothing() {
 
 #[test]
 fn a_registration_and_the_close_after_it_arrive_in_their_order() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let client = node.open(0);
-    node.lanes_are_held = true;
+    node.channels_are_paused = true;
     node.publish(client, &remote, 1, "here");
-    node.close(client, EndedBy::Peer);
+    node.close(client, ClosedBy::Client);
 
-    node.lanes_are_held = false;
+    node.channels_are_paused = false;
     node.run();
 
     assert!(node.stored(&remote).is_empty());
@@ -247,7 +247,7 @@ fn a_registration_and_the_close_after_it_arrive_in_their_order() {
 
 #[test]
 fn scopes_that_see_the_same_share_one_watch() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let remote = node.service_at(1);
     let client = node.open(0);
 

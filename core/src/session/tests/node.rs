@@ -12,37 +12,39 @@ use crate::data::{self, Data};
 use crate::engine::{ClientEffect, Engine, EngineOptions, FederationEffect, Observer};
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::names::{
+    ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
+};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt::{self, Decoded, Protocol};
 use crate::protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
-use crate::session::answer::{Answer, Kind, ReplyTo};
-use crate::session::lane::{Lane, ToSocket};
-use crate::session::request::{Declared, Request};
-use crate::session::{EndedBy, Event, Place, Rules, Session};
+use crate::session::answer::{ClientResponse, RegistrationKind, ReplyTo};
+use crate::session::lane::{CoreMessage, ToSocket};
+use crate::session::request::{ClientRequest, RegistrationInfo};
+use crate::session::{ClosedBy, Event, Session, SessionIdentity, SessionOptions};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 /// The default zone of test clients.
 pub(super) const ZONE: &str = "zone-a";
 
-pub(super) struct Node {
+pub(super) struct TestSessionNode {
     pub(super) now: Now,
     pub(super) engines: Vec<Engine<OwnerFaults>>,
     /// Drops the messages to owners.
-    pub(super) owner_is_silent: bool,
+    pub(super) drops_owner_requests: bool,
     /// Drops the messages from owners.
-    pub(super) owner_is_mute: bool,
+    pub(super) drops_owner_replies: bool,
     /// The connections whose send buffer is full.
     pub(super) full: BTreeSet<ConnectId>,
     /// Pushes are never reported as written to the kernel.
     pub(super) kernel_is_stuck: bool,
-    pub(super) answers: Vec<(ConnectId, Answer)>,
-    pub(super) pushes: Vec<Push>,
+    pub(super) responses: Vec<(ConnectId, ClientResponse)>,
+    pub(super) pushes: Vec<DecodedPush>,
     pub(super) closed: Vec<ConnectId>,
     /// The clients whose registrations operators dropped.
-    pub(super) taken_off: Vec<SocketAddr>,
+    pub(super) dropped_clients: Vec<SocketAddr>,
     pub(super) resumed: Vec<ConnectId>,
     /// The subscriptions in other data centers.
     pub(super) followed: BTreeSet<(Name, DataInfoId)>,
@@ -51,13 +53,13 @@ pub(super) struct Node {
     pub(super) bodies_sent: usize,
     /// The size of the latest push.
     pub(super) push_bytes: usize,
-    pub(super) lanes: VecDeque<(CoreId, CoreId, Lane)>,
+    pub(super) channels: VecDeque<(CoreId, CoreId, CoreMessage)>,
     /// Pauses all channels between cores.
-    pub(super) lanes_are_held: bool,
+    pub(super) channels_are_paused: bool,
     /// A core that does not read its channels.
-    pub(super) silent: Option<CoreId>,
+    pub(super) stalled_core: Option<CoreId>,
     /// The pushes recorded by `settle_recording`.
-    pub(super) history: Vec<Push>,
+    pub(super) history: Vec<DecodedPush>,
     slots: u32,
 }
 
@@ -89,7 +91,7 @@ impl Observer for OwnerFaults {
 
 /// A push as its client decodes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Push {
+pub(super) struct DecodedPush {
     pub(super) connect_id: ConnectId,
     pub(super) request_id: u32,
     pub(super) version: i64,
@@ -103,7 +105,7 @@ pub(super) struct Push {
     pub(super) value: Option<String>,
 }
 
-impl Push {
+impl DecodedPush {
     /// The published strings of the default zone.
     pub(super) fn texts(&self) -> Vec<&str> {
         let texts = self.zones.get(ZONE).into_iter().flatten();
@@ -111,29 +113,34 @@ impl Push {
     }
 }
 
-impl Node {
+impl TestSessionNode {
     pub(super) fn new(cores: u16) -> Self {
-        Self::with_rules(cores, &Rules::default())
+        Self::with_options(cores, &SessionOptions::default())
     }
 
-    pub(super) fn with_rules(cores: u16, rules: &Rules) -> Self {
-        Self::with_lists_of(cores, rules, limits::LIST_BYTES)
+    pub(super) fn with_options(cores: u16, options: &SessionOptions) -> Self {
+        Self::with_list_limit(cores, options, limits::LIST_BYTES_DEFAULT)
     }
 
     /// A node with this size limit for provider lists.
-    pub(super) fn with_lists_of(cores: u16, rules: &Rules, list_bytes_max: usize) -> Self {
+    pub(super) fn with_list_limit(
+        cores: u16,
+        rules: &SessionOptions,
+        list_bytes_max: usize,
+    ) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
         };
         let engine = |core| {
-            let me = Member {
+            let me = NodeCore {
                 node: NodeId(1),
                 core: CoreId(core),
             };
-            let session = Session::with_rules(Place::alone(me, 77, cores), Seed(1), rules.clone());
-            let data = Data::new(Seed(2), DatumVersion::NOTHING_KNOWN, Journal::off());
-            let data = data.within(list_bytes_max, Arc::clone(&rules.memory));
+            let session =
+                Session::with_options(SessionIdentity::new(me, 77, cores), Seed(1), rules.clone());
+            let data = Data::new(Seed(2), DatumVersion::UNKNOWN, Journal::off());
+            let data = data.with_limits(list_bytes_max, Arc::clone(&rules.memory));
             let options = EngineOptions {
                 me,
                 cores,
@@ -144,22 +151,22 @@ impl Node {
         Self {
             now,
             engines: (0..cores).map(engine).collect(),
-            owner_is_silent: false,
-            owner_is_mute: false,
+            drops_owner_requests: false,
+            drops_owner_replies: false,
             full: BTreeSet::new(),
             kernel_is_stuck: false,
-            answers: Vec::new(),
+            responses: Vec::new(),
             pushes: Vec::new(),
             closed: Vec::new(),
-            taken_off: Vec::new(),
+            dropped_clients: Vec::new(),
             resumed: Vec::new(),
             followed: BTreeSet::new(),
             to_owners: Vec::new(),
             bodies_sent: 0,
             push_bytes: 0,
-            lanes: VecDeque::new(),
-            lanes_are_held: false,
-            silent: None,
+            channels: VecDeque::new(),
+            channels_are_paused: false,
+            stalled_core: None,
             history: Vec::new(),
             slots: 0,
         }
@@ -170,8 +177,8 @@ impl Node {
     pub(super) fn recover(&mut self, id: &str, texts: &[String]) {
         let publishers = texts.iter().enumerate().map(|(number, text)| Publisher {
             register_id: RegisterId::new(&number.to_string()),
-            holder: Holder::NOBODY,
-            order: Order {
+            holder: Holder::RESTORED,
+            precedence: Precedence {
                 version: 1,
                 timestamp: 5,
                 stamp: 1,
@@ -188,7 +195,7 @@ impl Node {
             publishers: publishers.map(Arc::new).collect(),
         };
         let owner = self.session(0).home(&service.data_info_id);
-        let (now, grace) = (self.now.monotonic, limits::RETURN_GRACE);
+        let (now, grace) = (self.now.monotonic, limits::RESTART_GRACE);
         let data = self.engines[owner.index()].data_mut();
         data.recover(now, grace, vec![service]);
         data.serve(now);
@@ -212,16 +219,16 @@ impl Node {
             peer: peer.parse().expect("an address"),
             local: SocketAddr::from(([10, 0, 0, 100], 9600)),
         };
-        self.tell(core, opened);
+        self.send(core, opened);
         connect_id
     }
 
-    pub(super) fn close(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
+    pub(super) fn close(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
         let closed = Event::Closed {
             connect_id,
-            ended_by,
+            closed_by,
         };
-        self.tell(connect_id.core.0, closed);
+        self.send(connect_id.core.0, closed);
         self.run();
     }
 
@@ -251,20 +258,20 @@ impl Node {
         text: &str,
     ) {
         let units: Vec<u16> = text.encode_utf16().collect();
-        let request = Request::Publisher {
-            declared: declared(id, register_id, version, zone),
+        let request = ClientRequest::Publisher {
+            info: registration_info(id, register_id, version, zone),
             boxes: Some(Boxes::from_utf16([units.as_slice()])),
         };
-        self.ask(on, request);
+        self.request(on, request);
         self.run();
     }
 
     pub(super) fn unpublish(&mut self, on: ConnectId, id: &str, version: i64) {
-        let request = Request::Publisher {
-            declared: declared(id, "pub", version, ZONE),
+        let request = ClientRequest::Publisher {
+            info: registration_info(id, "pub", version, ZONE),
             boxes: None,
         };
-        self.ask(on, request);
+        self.request(on, request);
         self.run();
     }
 
@@ -280,55 +287,55 @@ impl Node {
         id: &str,
         register_id: &str,
     ) {
-        let request = Request::Subscriber {
-            declared: declared(id, register_id, 1, zone),
+        let request = ClientRequest::Subscriber {
+            info: registration_info(id, register_id, 1, zone),
             scope,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: true,
         };
-        self.ask(on, request);
+        self.request(on, request);
         self.run();
     }
 
     pub(super) fn unsubscribe(&mut self, on: ConnectId, id: &str, register_id: &str) {
-        let request = Request::Subscriber {
-            declared: declared(id, register_id, 2, ZONE),
+        let request = ClientRequest::Subscriber {
+            info: registration_info(id, register_id, 2, ZONE),
             scope: Scope::DataCenter,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: false,
         };
-        self.ask(on, request);
+        self.request(on, request);
         self.run();
     }
 
     pub(super) fn configure(&mut self, on: ConnectId, id: &str, register_id: &str) {
-        let request = Request::Configurator {
-            declared: declared(id, register_id, 0, ZONE),
+        let request = ClientRequest::Configurator {
+            info: registration_info(id, register_id, 0, ZONE),
             registers: true,
         };
-        self.ask(on, request);
+        self.request(on, request);
         self.run();
     }
 
-    pub(super) fn ask(&mut self, on: ConnectId, request: Request) {
-        self.tell(on.core.0, asked(on, request));
+    pub(super) fn request(&mut self, on: ConnectId, request: ClientRequest) {
+        self.send(on.core.0, request_event(on, request));
     }
 
-    pub(super) fn acknowledge(&mut self, push: &Push) {
-        self.answer_push(push, true);
+    pub(super) fn acknowledge(&mut self, push: &DecodedPush) {
+        self.respond_to_push(push, true);
     }
 
-    pub(super) fn refuse(&mut self, push: &Push) {
-        self.answer_push(push, false);
+    pub(super) fn refuse(&mut self, push: &DecodedPush) {
+        self.respond_to_push(push, false);
     }
 
-    fn answer_push(&mut self, push: &Push, delivered: bool) {
-        self.answer_without_turns(push, delivered);
+    fn respond_to_push(&mut self, push: &DecodedPush, delivered: bool) {
+        self.respond_without_turns(push, delivered);
         self.run();
     }
 
     /// Acknowledges and returns the pushes so far, without those that the acknowledgements trigger.
-    pub(super) fn delivered(&mut self) -> Vec<Push> {
+    pub(super) fn delivered(&mut self) -> Vec<DecodedPush> {
         let pushes = std::mem::take(&mut self.pushes);
         for push in &pushes {
             self.acknowledge(push);
@@ -342,23 +349,23 @@ impl Node {
     }
 
     /// Returns the pushes so far without acknowledging them.
-    pub(super) fn sent(&mut self) -> Vec<Push> {
+    pub(super) fn sent(&mut self) -> Vec<DecodedPush> {
         std::mem::take(&mut self.pushes)
     }
 
-    pub(super) fn last_answer(&self) -> &Answer {
-        let (_, answer) = self.answers.last().expect("an answer");
-        answer
+    pub(super) fn last_response(&self) -> &ClientResponse {
+        let (_, response) = self.responses.last().expect("an answer");
+        response
     }
 
-    pub(super) fn tell_all(&mut self, event: impl Fn() -> Event) {
+    pub(super) fn send_to_all(&mut self, event: impl Fn() -> Event) {
         for core in 0..self.core_count() {
-            self.tell(core, event());
+            self.send(core, event());
         }
         self.run();
     }
 
-    pub(super) fn tell(&mut self, core: u16, event: Event) {
+    pub(super) fn send(&mut self, core: u16, event: Event) {
         self.drive(core, |engine| engine.enqueue(event));
     }
 
@@ -375,17 +382,17 @@ impl Node {
     pub(super) fn run(&mut self) {
         loop {
             let mut is_quiet = true;
-            while !self.lanes_are_held
+            while !self.channels_are_paused
                 && let Some(next) =
-                    (self.lanes.iter()).position(|(_, to, _)| Some(*to) != self.silent)
-                && let Some((from, to, message)) = self.lanes.remove(next)
+                    (self.channels.iter()).position(|(_, to, _)| Some(*to) != self.stalled_core)
+                && let Some((from, to, message)) = self.channels.remove(next)
             {
                 is_quiet = false;
                 let message = Event::FromCore {
                     core: from,
                     message,
                 };
-                self.tell(to.0, message);
+                self.send(to.0, message);
             }
             for core in 0..self.core_count() {
                 is_quiet &= !self.turn(core);
@@ -397,7 +404,7 @@ impl Node {
     }
 
     /// Advances the time, and fires each timer at its deadline.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now.monotonic + time;
         while let Some(next) = self.next_timeout().filter(|&next| next <= end) {
             self.set_time(next.max(self.now.monotonic));
@@ -414,8 +421,8 @@ impl Node {
     pub(super) fn stats(&mut self) -> Stats {
         let mut sum = Stats::default();
         for engine in &mut self.engines {
-            sum.add(engine.session().gauge());
-            sum.add(engine.data_mut().gauge());
+            sum.add(engine.session().refresh_stats());
+            sum.add(engine.data_mut().refresh_stats());
         }
         sum
     }
@@ -460,21 +467,21 @@ impl Node {
         text: &str,
     ) {
         let units: Vec<u16> = text.encode_utf16().collect();
-        let request = Request::Publisher {
-            declared: declared(id, "pub", version, ZONE),
+        let request = ClientRequest::Publisher {
+            info: registration_info(id, "pub", version, ZONE),
             boxes: Some(Boxes::from_utf16([units.as_slice()])),
         };
-        self.ask(on, request);
+        self.request(on, request);
     }
 
     /// Responds to a push without running a turn.
-    pub(super) fn answer_without_turns(&mut self, push: &Push, delivered: bool) {
+    pub(super) fn respond_without_turns(&mut self, push: &DecodedPush, is_delivered: bool) {
         let acknowledged = Event::Acknowledged {
             connect_id: push.connect_id,
             request_id: push.request_id,
-            delivered,
+            is_delivered,
         };
-        self.tell(push.connect_id.core.0, acknowledged);
+        self.send(push.connect_id.core.0, acknowledged);
     }
 
     /// Like `settle`, but records the pushes.
@@ -489,7 +496,7 @@ impl Node {
     }
 
     /// The first string of the latest recorded push to a client.
-    pub(super) fn held_by(&self, client: ConnectId) -> Option<&str> {
+    pub(super) fn last_pushed_to(&self, client: ConnectId) -> Option<&str> {
         let mut pushes = self.history.iter().rev();
         let last = pushes.find(|push| push.connect_id == client)?;
         last.texts().first().copied()
@@ -507,7 +514,7 @@ impl Node {
             peer: SocketAddr::from(([10, 0, 0, 99], 4000)),
             local: SocketAddr::from(([10, 0, 0, 100], 9600)),
         };
-        self.tell(ended.core.0, opened);
+        self.send(ended.core.0, opened);
         connect_id
     }
 
@@ -532,18 +539,20 @@ impl Node {
     fn drive(&mut self, core: u16, input: impl FnOnce(&mut Engine<OwnerFaults>)) {
         let engine = &mut self.engines[usize::from(core)];
         engine.set_time(self.now);
-        engine.observer.drops_requests = self.owner_is_silent;
-        engine.observer.drops_replies = self.owner_is_mute;
+        engine.observer.drops_requests = self.drops_owner_requests;
+        engine.observer.drops_replies = self.drops_owner_replies;
         input(engine);
         engine.settle();
         self.to_owners.append(&mut engine.observer.requests);
         let output = std::mem::take(&mut engine.output);
         assert!(output.peers.is_empty(), "this node is standalone");
-        self.taken_off.extend(output.taken_offline.concat());
+        self.dropped_clients.extend(output.taken_offline.concat());
         for (to, message) in output.cores {
-            self.bodies_sent +=
-                usize::from(matches!(message, Lane::ToSocket(ToSocket::Body { .. })));
-            self.lanes.push_back((CoreId(core), to, message));
+            self.bodies_sent += usize::from(matches!(
+                message,
+                CoreMessage::ToSocket(ToSocket::Body { .. })
+            ));
+            self.channels.push_back((CoreId(core), to, message));
         }
         for effect in output.federation {
             match effect {
@@ -560,8 +569,10 @@ impl Node {
         for effect in output.clients {
             match effect {
                 ClientEffect::Answer {
-                    connect_id, answer, ..
-                } => self.answers.push((connect_id, answer)),
+                    connect_id,
+                    answer: response,
+                    ..
+                } => self.responses.push((connect_id, response)),
                 ClientEffect::Push {
                     connect_id,
                     request_id,
@@ -573,7 +584,7 @@ impl Node {
     }
 
     /// Delivers a delayed message to the shard on the session's core.
-    pub(super) fn tell_data(&mut self, session: Member, message: ToData) {
+    pub(super) fn send_to_shard(&mut self, session: NodeCore, message: ToData) {
         self.drive(session.core.0, |engine| {
             engine.handle_data_event(data::Event::FromSession { session, message });
             engine.route_data_effects();
@@ -583,7 +594,7 @@ impl Node {
     fn push(&mut self, core: u16, connect_id: ConnectId, request_id: u32) {
         let session = self.engines[usize::from(core)].session();
         if self.full.contains(&connect_id) {
-            session.no_room(connect_id, request_id);
+            session.on_blocked(connect_id, request_id);
             return;
         }
         let mut bytes = Vec::new();
@@ -591,7 +602,7 @@ impl Node {
             return;
         };
         bytes.extend_from_slice(&written.body);
-        bytes.extend(written.tail.into_iter().flatten());
+        bytes.extend(written.checksum.into_iter().flatten());
         self.push_bytes = bytes.len();
         self.pushes.push(read(connect_id, &bytes));
         if !self.kernel_is_stuck {
@@ -599,12 +610,12 @@ impl Node {
                 connect_id,
                 request_id,
             };
-            self.tell(core, sent);
+            self.send(core, sent);
         }
     }
 }
 
-fn read(connect_id: ConnectId, bytes: &[u8]) -> Push {
+fn read(connect_id: ConnectId, bytes: &[u8]) -> DecodedPush {
     let Ok(Decoded::Frame { frame, len }) = bolt::decode(bytes) else {
         panic!("a push is not a frame");
     };
@@ -612,7 +623,7 @@ fn read(connect_id: ConnectId, bytes: &[u8]) -> Push {
     let request_id = frame.request_id;
     if frame.class == received_config_data::CLASS.as_bytes() {
         let push = ReceivedConfigData::decode(frame.content).expect("a value");
-        return Push {
+        return DecodedPush {
             connect_id,
             request_id,
             version: push.version.expect("never null"),
@@ -626,7 +637,7 @@ fn read(connect_id: ConnectId, bytes: &[u8]) -> Push {
     let push = ReceivedData::decode(frame.content).expect("a push");
     let zones = push.data.iter();
     let register_ids = push.subscriber_regist_ids.into_iter();
-    Push {
+    DecodedPush {
         connect_id,
         request_id,
         version: push.version.expect("never null"),
@@ -652,8 +663,8 @@ pub(super) fn service(name: &str) -> DataInfoId {
 }
 
 /// The event for a client request.
-pub(super) fn asked(on: ConnectId, request: Request) -> Event {
-    Event::Asked {
+pub(super) fn request_event(on: ConnectId, request: ClientRequest) -> Event {
+    Event::Request {
         connect_id: on,
         reply_to: ReplyTo {
             protocol: Protocol::V1,
@@ -665,8 +676,13 @@ pub(super) fn asked(on: ConnectId, request: Request) -> Event {
     }
 }
 
-pub(super) fn declared(id: &str, register_id: &str, version: i64, zone: &str) -> Declared {
-    Declared {
+pub(super) fn registration_info(
+    id: &str,
+    register_id: &str,
+    version: i64,
+    zone: &str,
+) -> RegistrationInfo {
+    RegistrationInfo {
         data_info_id: service(id),
         register_id: RegisterId::new(register_id),
         version,
@@ -677,6 +693,10 @@ pub(super) fn declared(id: &str, register_id: &str, version: i64, zone: &str) ->
 }
 
 /// The response to an accepted publisher.
-pub(super) fn taken(register_id: &str, version: i64) -> Answer {
-    Answer::registered(Kind::Publisher, RegisterId::new(register_id), version)
+pub(super) fn accepted(register_id: &str, version: i64) -> ClientResponse {
+    ClientResponse::registered(
+        RegistrationKind::Publisher,
+        RegisterId::new(register_id),
+        version,
+    )
 }

@@ -4,31 +4,31 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::node::{Node, service, taken};
+use super::node::{TestSessionNode, accepted, service};
 use crate::meta::{Blacklist, MetaCommand, MetaState, OffClient, Switch};
-use crate::model::clients::Clients;
-use crate::query::Order;
-use crate::session::{EndedBy, Event};
+use crate::model::clients::ClientSelector;
+use crate::query::AdminCommand;
+use crate::session::{ClosedBy, Event};
 
-fn put(node: &mut Node, version: i64, value: &str) {
+fn put(node: &mut TestSessionNode, version: i64, value: &str) {
     let command = MetaCommand::Put {
         data_info_id: service("config"),
         version,
         value: value.into(),
     };
-    node.tell_all(|| Event::Meta(command.clone()));
+    node.send_to_all(|| Event::Meta(command.clone()));
 }
 
-fn stop_pushes(node: &mut Node, on: bool, version: i64) {
-    let command = MetaCommand::Turn {
+fn stop_pushes(node: &mut TestSessionNode, on: bool, version: i64) {
+    let command = MetaCommand::SetSwitch {
         switch: Switch::StopPush,
         on,
         version,
     };
-    node.tell_all(|| Event::Meta(command.clone()));
+    node.send_to_all(|| Event::Meta(command.clone()));
 }
 
-fn blacklist(node: &mut Node, publishers: &[&str], subscribers: &[&str], version: i64) {
+fn blacklist(node: &mut TestSessionNode, publishers: &[&str], subscribers: &[&str], version: i64) {
     let parse = |ips: &[&str]| -> BTreeSet<IpAddr> {
         let ips = ips.iter().map(|ip| ip.parse().expect("an address"));
         ips.collect()
@@ -41,12 +41,12 @@ fn blacklist(node: &mut Node, publishers: &[&str], subscribers: &[&str], version
         text: "{}".into(),
         version,
     };
-    node.tell_all(|| Event::Meta(command.clone()));
+    node.send_to_all(|| Event::Meta(command.clone()));
 }
 
 #[test]
 fn a_configurator_gets_the_value_its_changes_and_its_removal() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     put(&mut node, 5, "one");
     let client = node.open(1);
     node.configure(client, "config", "conf");
@@ -58,10 +58,10 @@ fn a_configurator_gets_the_value_its_changes_and_its_removal() {
         data_info_id: service("config"),
         version: 6,
     };
-    node.tell_all(|| Event::Meta(remove.clone()));
+    node.send_to_all(|| Event::Meta(remove.clone()));
     let third = node.delivered();
 
-    let told: Vec<_> = [first, second, third]
+    let pushed: Vec<_> = [first, second, third]
         .into_iter()
         .flatten()
         .map(|push| (push.version, push.value))
@@ -71,12 +71,12 @@ fn a_configurator_gets_the_value_its_changes_and_its_removal() {
         (6, Some("two".to_owned())),
         (7, None),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(pushed, expected);
 }
 
 #[test]
-fn a_configurator_of_nothing_is_told_so_and_hears_of_the_first_value() {
-    let mut node = Node::new(1);
+fn a_configurator_of_a_missing_value_gets_an_empty_push_and_then_the_first_value() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.configure(client, "config", "conf");
     let nothing = node.delivered();
@@ -90,7 +90,7 @@ fn a_configurator_of_nothing_is_told_so_and_hears_of_the_first_value() {
 
 #[test]
 fn while_pushing_is_stopped_nothing_is_pushed_and_afterwards_the_newest() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let (old, publisher) = (node.open(0), node.open(0));
     node.subscribe(old, "s", "sub");
     node.settle();
@@ -112,8 +112,8 @@ fn while_pushing_is_stopped_nothing_is_pushed_and_afterwards_the_newest() {
 }
 
 #[test]
-fn when_pushing_goes_on_nobody_is_looked_at_whose_service_has_not_changed() {
-    let mut node = Node::new(1);
+fn resuming_pushes_skips_unchanged_services() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for service in ["changes", "stays", "stays too"] {
         node.subscribe(client, service, service);
@@ -122,19 +122,19 @@ fn when_pushing_goes_on_nobody_is_looked_at_whose_service_has_not_changed() {
     stop_pushes(&mut node, true, 1);
     node.publish(client, "changes", 1, "one");
 
-    let go_on = MetaCommand::Turn {
+    let go_on = MetaCommand::SetSwitch {
         switch: Switch::StopPush,
         on: false,
         version: 2,
     };
-    node.tell(0, Event::Meta(go_on));
+    node.send(0, Event::Meta(go_on));
 
     assert_eq!(node.stats().queue_behind, 1);
 }
 
 #[test]
-fn a_blacklisted_publisher_is_dropped_and_what_it_registers_counts_for_nothing() {
-    let mut node = Node::new(2);
+fn a_blacklisted_publisher_is_dropped_and_its_registrations_are_ignored() {
+    let mut node = TestSessionNode::new(2);
     let client = node.open_from(0, "10.1.1.1:7");
     node.publish(client, "s", 1, "here");
 
@@ -142,13 +142,13 @@ fn a_blacklisted_publisher_is_dropped_and_what_it_registers_counts_for_nothing()
 
     assert!(node.stored("s").is_empty());
     node.publish(client, "s", 2, "here");
-    assert_eq!(node.last_answer(), &taken("pub", 2));
+    assert_eq!(node.last_response(), &accepted("pub", 2));
     assert!(node.stored("s").is_empty());
 }
 
 #[test]
 fn a_list_after_the_blacklist_is_newer_than_the_empty_one() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let publisher = node.open(0);
     node.publish(publisher, "s", 1, "here");
     let client = node.open_from(1, "10.1.1.1:7");
@@ -168,8 +168,8 @@ fn a_list_after_the_blacklist_is_newer_than_the_empty_one() {
 }
 
 #[test]
-fn a_list_after_the_blacklist_is_newer_than_the_empty_one_that_another_core_showed() {
-    let mut node = Node::new(2);
+fn a_list_after_the_blacklist_is_newer_than_the_empty_one_from_another_core() {
+    let mut node = TestSessionNode::new(2);
     let (shown, near) = (node.service_at(1), node.service_at(0));
     let publisher = node.open(0);
     node.publish(publisher, &shown, 1, "here");
@@ -196,14 +196,14 @@ fn a_list_after_the_blacklist_is_newer_than_the_empty_one_that_another_core_show
 
 #[test]
 fn a_list_after_client_on_is_newer_than_the_empty_one_of_the_same_millisecond() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let ip = "10.1.1.1".parse().expect("an address");
     let off = OffClient {
         ip,
         publishers: false,
         subscribers: true,
     };
-    node.tell_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
+    node.send_to_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
     let client = node.open_from(0, "10.1.1.1:7");
     node.subscribe(client, "s", "sub");
     let emptied = node.delivered();
@@ -211,7 +211,7 @@ fn a_list_after_client_on_is_newer_than_the_empty_one_of_the_same_millisecond() 
     node.publish(publisher, "s", 1, "here");
     assert_eq!(node.version("s"), emptied[0].version);
 
-    node.tell_all(|| Event::Meta(MetaCommand::ClientsOpen(vec![ip])));
+    node.send_to_all(|| Event::Meta(MetaCommand::ClientsOpen(vec![ip])));
     let back = node.open_from(0, "10.1.1.1:8");
     node.subscribe(back, "s", "sub");
 
@@ -222,8 +222,8 @@ fn a_list_after_client_on_is_newer_than_the_empty_one_of_the_same_millisecond() 
 }
 
 #[test]
-fn a_blacklisted_subscriber_sees_nobody() {
-    let mut node = Node::new(1);
+fn a_blacklisted_subscriber_gets_an_empty_list() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open_from(0, "10.1.1.1:7");
     node.publish(client, "s", 1, "here");
     node.subscribe(client, "s", "sub");
@@ -245,8 +245,8 @@ fn a_blacklisted_subscriber_sees_nobody() {
 }
 
 #[test]
-fn whoever_comes_on_the_list_later_sees_nobody_at_a_version_above_its_list() {
-    let mut node = Node::new(1);
+fn a_newly_blacklisted_subscriber_gets_an_empty_list_with_a_higher_version() {
+    let mut node = TestSessionNode::new(1);
     let (one, two) = (
         node.open_from(0, "10.1.1.1:7"),
         node.open_from(0, "10.1.1.2:7"),
@@ -267,8 +267,8 @@ fn whoever_comes_on_the_list_later_sees_nobody_at_a_version_above_its_list() {
 }
 
 #[test]
-fn a_subscriber_that_is_off_the_list_and_registers_again_has_one_seat() {
-    let mut node = Node::new(1);
+fn an_unblocked_subscriber_that_registers_again_has_one_subscription() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open_from(0, "10.1.1.1:7");
     blacklist(&mut node, &[], &["10.1.1.1"], 1);
     node.subscribe(client, "s", "sub");
@@ -286,8 +286,8 @@ fn a_subscriber_that_is_off_the_list_and_registers_again_has_one_seat() {
 }
 
 #[test]
-fn a_client_that_is_off_counts_for_nothing_until_it_is_on_again() {
-    let mut node = Node::new(2);
+fn a_disabled_client_is_ignored_until_it_is_enabled() {
+    let mut node = TestSessionNode::new(2);
     let client = node.open_from(1, "10.1.1.1:7");
     node.publish(client, "s", 1, "here");
     node.subscribe(client, "s", "sub");
@@ -299,27 +299,27 @@ fn a_client_that_is_off_counts_for_nothing_until_it_is_on_again() {
         subscribers: true,
     };
 
-    node.tell_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
+    node.send_to_all(|| Event::Meta(MetaCommand::ClientsOff(vec![off])));
     node.publish(client, "s", 2, "here");
 
     assert!(node.stored("s").is_empty());
     assert!(node.sent().is_empty());
-    node.tell_all(|| Event::Meta(MetaCommand::ClientsOpen(vec![ip])));
+    node.send_to_all(|| Event::Meta(MetaCommand::ClientsOpen(vec![ip])));
     assert_eq!(node.closed, [client]);
     node.publish(client, "s", 3, "here");
     assert_eq!(node.stored("s"), ["here"]);
 }
 
 #[test]
-fn a_connection_taken_off_may_register_anew() {
-    let mut node = Node::new(1);
+fn a_dropped_connection_may_register_again() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open_from(0, "10.1.1.1:7");
     let other = node.open_from(0, "10.1.1.1:8");
     node.publish_as("pub", "z", client, "s", 1, "one");
     node.publish_as("other", "z", other, "s", 1, "two");
-    let off = Clients::with(["10.1.1.1:7".parse().expect("an address")]);
+    let off = ClientSelector::by_connections(["10.1.1.1:7".parse().expect("an address")]);
 
-    node.tell_all(|| Event::Order(Order::Off(off.clone())));
+    node.send_to_all(|| Event::AdminCommand(AdminCommand::DropRegistrations(off.clone())));
 
     assert_eq!(node.stored("s"), ["two"]);
     node.publish_as("pub", "z", client, "s", 2, "anew");
@@ -327,8 +327,8 @@ fn a_connection_taken_off_may_register_anew() {
 }
 
 #[test]
-fn a_client_that_may_not_subscribe_costs_nobody_else_anything() {
-    let mut node = Node::new(2);
+fn a_blocked_subscriber_does_not_affect_others() {
+    let mut node = TestSessionNode::new(2);
     let (publisher, watcher) = (node.open(0), node.open(1));
     node.publish(publisher, "s", 1, "here");
     node.subscribe(watcher, "s", "sub");
@@ -349,8 +349,8 @@ fn a_client_that_may_not_subscribe_costs_nobody_else_anything() {
 }
 
 #[test]
-fn who_is_off_the_blacklist_is_closed_to_come_back() {
-    let mut node = Node::new(2);
+fn a_client_removed_from_the_blacklist_is_disconnected() {
+    let mut node = TestSessionNode::new(2);
     let publisher = node.open_from(0, "10.1.1.1:7");
     let subscriber = node.open_from(1, "10.1.1.2:7");
     let other = node.open_from(1, "10.1.1.3:7");
@@ -364,7 +364,7 @@ fn who_is_off_the_blacklist_is_closed_to_come_back() {
 }
 
 #[test]
-fn who_is_taken_off_in_a_grace_is_gone_at_once() {
+fn dropping_a_client_ends_its_grace_period() {
     let off = || {
         let clients = OffClient {
             ip: "10.1.1.1".parse().expect("an address"),
@@ -374,18 +374,22 @@ fn who_is_taken_off_in_a_grace_is_gone_at_once() {
         Event::Meta(MetaCommand::ClientsOff(vec![clients]))
     };
     let peer = "10.1.1.1:7".parse().expect("an address");
-    let connection = || Event::Order(Order::Off(Clients::with([peer])));
-    let orders: [&dyn Fn() -> Event; 2] = [&off, &connection];
-    for order in orders {
-        let mut node = Node::new(2);
+    let connection = || {
+        Event::AdminCommand(AdminCommand::DropRegistrations(
+            ClientSelector::by_connections([peer]),
+        ))
+    };
+    let commands: [&dyn Fn() -> Event; 2] = [&off, &connection];
+    for order in commands {
+        let mut node = TestSessionNode::new(2);
         let client = node.open_from(0, "10.1.1.1:7");
         for core in 0..2 {
             let service = node.service_at(core);
             node.publish(client, &service, 1, "here");
         }
-        node.close(client, EndedBy::Us);
+        node.close(client, ClosedBy::Server);
 
-        node.tell_all(order);
+        node.send_to_all(order);
 
         for core in 0..2 {
             assert!(node.stored(&node.service_at(core)).is_empty());
@@ -395,8 +399,8 @@ fn who_is_taken_off_in_a_grace_is_gone_at_once() {
 }
 
 #[test]
-fn a_state_as_a_whole_brings_what_is_different_and_nothing_twice() {
-    let mut node = Node::new(2);
+fn replacing_the_settings_applies_only_the_differences() {
+    let mut node = TestSessionNode::new(2);
     put(&mut node, 5, "one");
     let client = node.open(1);
     node.configure(client, "config", "conf");
@@ -413,9 +417,9 @@ fn a_state_as_a_whole_brings_what_is_different_and_nothing_twice() {
         state.apply(put).expect("it is newer");
     }
 
-    node.tell_all(|| Event::MetaState(Box::new(state.clone())));
+    node.send_to_all(|| Event::MetaState(Box::new(state.clone())));
     let changed = node.delivered().len();
-    node.tell_all(|| Event::MetaState(Box::new(state.clone())));
+    node.send_to_all(|| Event::MetaState(Box::new(state.clone())));
 
     assert_eq!((changed, node.delivered().len()), (1, 0));
 }

@@ -3,150 +3,150 @@
 
 use std::time::Duration;
 
-use super::node::{Node, taken};
+use super::node::{TestSessionNode, accepted};
 use crate::limits;
-use crate::session::EndedBy;
+use crate::session::ClosedBy;
 
 const MS: Duration = Duration::from_millis(1);
 
 #[test]
 fn a_client_is_answered_in_time_although_the_owner_is_silent() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
 
     node.publish(client, "s", 1, "here");
-    node.pass(limits::ANSWER_WITHIN - MS);
-    assert!(node.answers.is_empty());
-    node.pass(MS);
+    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT - MS);
+    assert!(node.responses.is_empty());
+    node.advance(MS);
 
-    assert_eq!(node.answers, [(client, taken("pub", 1))]);
+    assert_eq!(node.responses, [(client, accepted("pub", 1))]);
 }
 
 #[test]
-fn an_older_connection_is_answered_when_the_owner_has_what_the_newer_said() {
-    let mut node = Node::new(1);
+fn an_older_connection_is_answered_when_the_newer_claim_is_confirmed() {
+    let mut node = TestSessionNode::new(1);
     let (older, newer) = (node.open(0), node.open(0));
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.publish(newer, "s", 1, "here");
-    node.pass(limits::ANSWER_WITHIN);
-    node.answers.clear();
+    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT);
+    node.responses.clear();
 
     node.publish(older, "s", 1, "here");
 
-    assert!(node.answers.is_empty());
-    node.owner_is_silent = false;
-    node.pass(limits::RESEND_AFTER);
-    assert_eq!(node.answers, [(older, taken("pub", 1))]);
+    assert!(node.responses.is_empty());
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
+    assert_eq!(node.responses, [(older, accepted("pub", 1))]);
     assert_eq!(node.stored("s"), ["here"]);
 }
 
 #[test]
-fn an_owner_that_was_silent_gets_what_stands_when_it_is_told_again() {
-    let mut node = Node::new(1);
+fn a_resend_carries_the_active_claim() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.publish(client, "s", 1, "one");
     node.publish(client, "s", 2, "two");
 
-    node.owner_is_silent = false;
-    node.pass(limits::RESEND_AFTER);
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
 
     assert_eq!(node.stored("s"), ["two"]);
-    assert_eq!(node.answers.len(), 2);
+    assert_eq!(node.responses.len(), 2);
     node.to_owners.clear();
-    node.pass(limits::RESEND_AFTER * 4);
+    node.advance(limits::RESEND_AFTER * 4);
     assert!(node.to_owners.is_empty());
 }
 
 #[test]
-fn a_storm_that_a_silent_owner_misses_is_told_once() {
-    let mut node = Node::new(1);
+fn a_lost_burst_of_changes_is_resent_as_one() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     for version in 1..=100 {
         node.publish(client, "s", version, "here");
     }
-    node.pass(limits::RESEND_AFTER);
+    node.advance(limits::RESEND_AFTER);
     node.to_owners.clear();
 
-    node.pass(limits::RESEND_AFTER);
+    node.advance(limits::RESEND_AFTER);
 
     assert_eq!(node.to_owners.len(), 1);
-    assert_eq!(node.answers.len(), 100);
+    assert_eq!(node.responses.len(), 100);
 }
 
 #[test]
-fn a_removal_that_the_owner_missed_is_told_again() {
-    let mut node = Node::new(1);
+fn a_lost_removal_is_resent() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish(client, "s", 1, "here");
-    node.owner_is_silent = true;
-    node.close(client, EndedBy::Peer);
+    node.drops_owner_requests = true;
+    node.close(client, ClosedBy::Client);
     assert_eq!(node.stored("s"), ["here"]);
 
-    node.owner_is_silent = false;
-    node.pass(limits::RESEND_AFTER);
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
 
     assert!(node.stored("s").is_empty());
 }
 
 #[test]
-fn a_removal_told_again_names_no_successor_that_has_gone_meanwhile() {
-    let mut node = Node::new(1);
+fn a_resent_removal_names_no_removed_successor() {
+    let mut node = TestSessionNode::new(1);
     let old = node.open(0);
     node.publish(old, "s", 1, "old");
     let new = node.open(0);
     node.publish(new, "s", 1, "new");
-    node.owner_is_silent = true;
-    node.close(new, EndedBy::Peer);
-    node.owner_is_silent = false;
-    node.close(old, EndedBy::Peer);
+    node.drops_owner_requests = true;
+    node.close(new, ClosedBy::Client);
+    node.drops_owner_requests = false;
+    node.close(old, ClosedBy::Client);
 
-    node.pass(limits::RESEND_AFTER * 2);
+    node.advance(limits::RESEND_AFTER * 2);
 
     assert!(node.stored("s").is_empty());
 }
 
 #[test]
-fn a_removal_told_again_spares_what_was_registered_since() {
-    let mut node = Node::new(1);
+fn a_resent_removal_spares_a_later_registration() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish(client, "s", 1, "one");
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.unpublish(client, "s", 1);
-    node.owner_is_silent = false;
+    node.drops_owner_requests = false;
 
     node.publish(client, "s", 1, "two");
-    node.pass(limits::RESEND_AFTER * 2);
+    node.advance(limits::RESEND_AFTER * 2);
 
     assert_eq!(node.stored("s"), ["two"]);
 }
 
 #[test]
-fn an_unanswered_interest_is_told_again() {
-    let mut node = Node::new(1);
+fn an_unanswered_interest_is_resent() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.subscribe(client, "s", "sub");
     assert!(node.sent().is_empty());
 
-    node.owner_is_silent = false;
-    node.pass(limits::RESEND_AFTER);
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
 
     assert_eq!(node.delivered().len(), 1);
 }
 
 #[test]
-fn a_notice_that_was_lost_is_noticed_at_the_next() {
-    let mut node = Node::new(1);
+fn a_lost_notice_is_detected_at_the_next() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
-    node.owner_is_mute = true;
+    node.drops_owner_replies = true;
     node.publish_as("one", "z", client, "s", 1, "one");
 
-    node.owner_is_mute = false;
+    node.drops_owner_replies = false;
     node.publish_as("two", "z", client, "s", 1, "two");
 
     let pushes = node.delivered();
@@ -155,15 +155,15 @@ fn a_notice_that_was_lost_is_noticed_at_the_next() {
 }
 
 #[test]
-fn notices_that_do_not_fit_cost_one_question() {
-    let mut node = Node::new(1);
+fn many_mismatched_notices_cause_one_request() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
-    node.owner_is_mute = true;
+    node.drops_owner_replies = true;
     node.publish(client, "s", 1, "one");
-    node.owner_is_mute = false;
-    node.owner_is_silent = true;
+    node.drops_owner_replies = false;
+    node.drops_owner_requests = true;
     let notice = |from: u64| crate::cluster::exchange::ToSession::Notice {
         data_info_id: super::node::service("s"),
         from: crate::model::version::DatumVersion::new(from),
@@ -173,7 +173,7 @@ fn notices_that_do_not_fit_cost_one_question() {
     node.to_owners.clear();
 
     for from in 1 << 60..(1 << 60) + 10 {
-        node.tell(0, crate::session::Event::FromData(notice(from)));
+        node.send(0, crate::session::Event::FromData(notice(from)));
     }
 
     assert_eq!(node.to_owners.len(), 1);

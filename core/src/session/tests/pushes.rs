@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
-use super::node::{Node, ZONE, service};
+use super::node::{TestSessionNode, ZONE, service};
 use crate::model::names::{CoreId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::lane::{Lane, Slice, ToSocket};
-use crate::session::{EndedBy, Event};
+use crate::session::lane::{CoreMessage, Projection, ToSocket};
+use crate::session::{ClosedBy, Event};
 
 #[test]
 fn a_subscriber_of_what_nobody_published_gets_an_empty_list_at_version_1() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
 
     node.subscribe(client, "s", "sub");
@@ -24,7 +24,7 @@ fn a_subscriber_of_what_nobody_published_gets_an_empty_list_at_version_1() {
 
 #[test]
 fn a_change_reaches_subscribers_on_every_core() {
-    let mut node = Node::new(3);
+    let mut node = TestSessionNode::new(3);
     let publisher = node.open(0);
     let subscribers = [0, 1, 2].map(|core| node.open(core));
     for subscriber in subscribers {
@@ -45,7 +45,7 @@ fn a_change_reaches_subscribers_on_every_core() {
 
 #[test]
 fn the_last_publisher_that_leaves_is_an_empty_list_at_a_higher_version() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish(client, "s", 1, "here");
     node.subscribe(client, "s", "sub");
@@ -61,7 +61,7 @@ fn the_last_publisher_that_leaves_is_an_empty_list_at_a_higher_version() {
 
 #[test]
 fn a_thousand_subscribers_cost_one_encoding() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let publisher = node.open(0);
     for index in 0..1000_u16 {
         let subscriber = node.open(index % 2);
@@ -80,7 +80,7 @@ fn a_thousand_subscribers_cost_one_encoding() {
 
 #[test]
 fn a_thousand_late_subscribers_cost_one_encoding() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let publisher = node.open(0);
     node.publish(publisher, "s", 1, "here");
     let before = node.stats().bodies_encoded;
@@ -96,7 +96,7 @@ fn a_thousand_late_subscribers_cost_one_encoding() {
 
 #[test]
 fn changes_of_one_turn_cost_one_push() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
@@ -104,11 +104,11 @@ fn changes_of_one_turn_cost_one_push() {
 
     for (index, &publisher) in publishers.iter().enumerate() {
         let units: Vec<u16> = format!("{index:03}").encode_utf16().collect();
-        let request = crate::session::request::Request::Publisher {
-            declared: super::node::declared("s", &format!("pub-{index:03}"), 1, ZONE),
+        let request = crate::session::request::ClientRequest::Publisher {
+            info: super::node::registration_info("s", &format!("pub-{index:03}"), 1, ZONE),
             boxes: Some(crate::protocol::sofa::Boxes::from_utf16([units.as_slice()])),
         };
-        node.ask(publisher, request);
+        node.request(publisher, request);
     }
     node.run();
 
@@ -118,8 +118,8 @@ fn changes_of_one_turn_cost_one_push() {
 }
 
 #[test]
-fn one_change_push_is_on_its_way_and_the_newest_replaces_those_that_wait() {
-    let mut node = Node::new(1);
+fn one_change_push_is_in_flight_and_the_latest_replaces_those_that_wait() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
@@ -139,7 +139,7 @@ fn one_change_push_is_on_its_way_and_the_newest_replaces_those_that_wait() {
 
 #[test]
 fn one_push_serves_all_subscribers_of_a_connection_that_see_the_same() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for (scope, register_id) in [
         (Scope::Zone, "zone-1"),
@@ -168,8 +168,8 @@ fn one_push_serves_all_subscribers_of_a_connection_that_see_the_same() {
 }
 
 #[test]
-fn who_joins_while_a_change_is_on_its_way_gets_an_own_first_push_at_once() {
-    let mut node = Node::new(1);
+fn a_new_subscriber_gets_its_first_push_while_a_change_is_in_flight() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "early");
     node.settle();
@@ -187,7 +187,7 @@ fn who_joins_while_a_change_is_on_its_way_gets_an_own_first_push_at_once() {
 
 #[test]
 fn a_subscriber_that_registers_again_is_pushed_to_again() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish(client, "s", 1, "here");
     node.subscribe(client, "s", "sub");
@@ -202,8 +202,8 @@ fn a_subscriber_that_registers_again_is_pushed_to_again() {
 }
 
 #[test]
-fn an_acknowledgement_of_an_earlier_push_counts_for_nothing() {
-    let mut node = Node::new(1);
+fn an_acknowledgement_of_an_earlier_push_is_ignored() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     let old = node.sent();
@@ -221,7 +221,7 @@ fn an_acknowledgement_of_an_earlier_push_counts_for_nothing() {
 
 #[test]
 fn a_push_never_goes_back_when_the_wall_clock_does() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.publish(client, "s", 1, "one");
@@ -235,8 +235,8 @@ fn a_push_never_goes_back_when_the_wall_clock_does() {
 }
 
 #[test]
-fn an_unsubscribed_client_hears_no_more() {
-    let mut node = Node::new(1);
+fn an_unsubscribed_client_gets_no_more_pushes() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
@@ -250,7 +250,7 @@ fn an_unsubscribed_client_hears_no_more() {
 
 #[test]
 fn a_change_in_another_zone_pushes_nothing_to_zone_subscribers() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe_in(Scope::Zone, "zone-a", client, "s", "a");
     node.subscribe_in(Scope::Zone, "zone-b", client, "s", "b");
@@ -267,7 +267,7 @@ fn a_change_in_another_zone_pushes_nothing_to_zone_subscribers() {
 
 #[test]
 fn a_publisher_that_moves_to_another_zone_changes_both() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.publish_in("zone-a", client, "s", 1, "here");
     node.subscribe_in(Scope::Zone, "zone-a", client, "s", "a");
@@ -289,7 +289,7 @@ fn a_publisher_that_moves_to_another_zone_changes_both() {
 
 #[test]
 fn a_fan_out_ends_although_others_join_and_newer_versions_come() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let publisher = node.open(0);
     let subscribers: Vec<_> = (0..600).map(|_| node.open(0)).collect();
     for &subscriber in &subscribers {
@@ -302,79 +302,79 @@ fn a_fan_out_ends_although_others_join_and_newer_versions_come() {
     node.publish_without_turns(publisher, "s", 2, "two");
     node.turn(0);
     let late = node.open(0);
-    let joins = crate::session::request::Request::Subscriber {
-        declared: super::node::declared("s", "late", 1, ZONE),
+    let joins = crate::session::request::ClientRequest::Subscriber {
+        info: super::node::registration_info("s", "late", 1, ZONE),
         scope: Scope::DataCenter,
-        takes_packed: false,
+        accepts_compressed: false,
         registers: true,
     };
-    node.ask(late, joins);
+    node.request(late, joins);
     node.run();
     node.settle_recording();
 
     for subscriber in subscribers {
-        let held = node.held_by(subscriber);
+        let held = node.last_pushed_to(subscriber);
         assert_eq!(held, Some("two"), "{subscriber}");
     }
 }
 
 #[test]
-fn a_fan_out_over_a_list_that_shrinks_passes_over_nobody() {
-    let mut node = Node::new(1);
+fn a_fan_out_over_a_shrinking_list_skips_no_group() {
+    let mut node = TestSessionNode::new(1);
     let publisher = node.open(0);
     let clients: Vec<_> = (0..1_300).map(|_| node.open(0)).collect();
     for client in &clients {
         node.subscribe(*client, "s", "sub");
     }
     node.settle();
-    let slices = |node: &mut Node, count| {
+    let batches = |node: &mut TestSessionNode, count| {
         for _ in 0..count {
             node.turn(0);
         }
     };
     node.publish_without_turns(publisher, "s", 1, "one");
-    slices(&mut node, 3);
+    batches(&mut node, 3);
     for push in node.sent() {
-        node.answer_without_turns(&push, true);
+        node.respond_without_turns(&push, true);
     }
 
     // The next fan-out continues from the same position, and is about to wrap when the last groups
     // leave.
     node.publish_without_turns(publisher, "s", 2, "two");
-    slices(&mut node, 2);
+    batches(&mut node, 2);
     let (staying, leaving) = clients.split_at(1_200);
     for client in leaving {
-        let ended_by = EndedBy::Peer;
+        let closed_by = ClosedBy::Client;
         let connect_id = *client;
-        node.tell(
+        node.send(
             0,
             Event::Closed {
                 connect_id,
-                ended_by,
+                closed_by,
             },
         );
     }
     node.run();
     node.settle_recording();
 
-    let told = staying
+    let pushed = staying
         .iter()
-        .filter(|client| node.held_by(**client) == Some("two"));
-    assert_eq!(told.count(), staying.len());
+        .filter(|client| node.last_pushed_to(**client) == Some("two"));
+    assert_eq!(pushed.count(), staying.len());
 }
 
 #[test]
 fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let (client, remote) = (node.open(0), node.service_at(1));
     node.subscribe(client, &remote, "sub");
     node.settle();
     let version = node.version(&remote);
     let body = |version, body| Event::FromCore {
         core: CoreId(1),
-        message: Lane::ToSocket(ToSocket::Body {
+        message: CoreMessage::ToSocket(ToSocket::Body {
             data_info_id: service(&remote),
-            slice: Slice::All,
+            projection: Projection::All,
             version,
             body,
         }),
@@ -383,7 +383,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
     let endless = Bytes::from(vec![0; i32::MAX as usize]);
     let after = |count: u64| DatumVersion::new(u64::try_from(version).expect("positive") + count);
 
-    node.tell(0, body(after(1), endless));
+    node.send(0, body(after(1), endless));
     node.run();
 
     assert!(node.sent().is_empty());
@@ -393,7 +393,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
         &str,
         std::iter::Empty<_>,
     )>());
-    node.tell(0, body(after(2), Bytes::from(nobody)));
+    node.send(0, body(after(2), Bytes::from(nobody)));
     node.run();
     assert_eq!(node.delivered().len(), 1);
 }

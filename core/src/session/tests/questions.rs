@@ -3,29 +3,30 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::node::{Node, ZONE, service};
+use super::node::{TestSessionNode, ZONE, service};
 use crate::limits;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::ConnectId;
 use crate::query::{
-    Answer, Counts, Cursor, DataInfoIdRow, HeldPublisher, Order, Query, Selection, Slice,
+    AdminCommand, CoreCounts, DataInfoIdRow, PageCursor, Query, QueryResult, ResultPage, Selection,
+    SharedPublisher,
 };
-use crate::session::EndedBy;
-use crate::session::questions::Facts;
+use crate::session::ClosedBy;
+use crate::session::questions::TransportInfo;
 
-fn ask(node: &Node, query: &Query) -> Answer {
-    let session = || node.session(0).answer(query, |_| Facts::default());
+fn run_query(node: &TestSessionNode, query: &Query) -> QueryResult {
+    let session = || node.session(0).query(query, |_| TransportInfo::default());
     let answer = node.engines[0].data().answer(query).or_else(session);
     answer.expect("a question for one of the roles")
 }
 
 /// The numbers of subscribers and configurators: the running totals, and the result of a scan.
-fn seated(node: &Node) -> [[u64; 2]; 2] {
-    let Answer::Counts(Counts {
+fn subscriber_counts(node: &TestSessionNode) -> [[u64; 2]; 2] {
+    let QueryResult::Counts(CoreCounts {
         subscribers,
         configurators,
         ..
-    }) = ask(node, &Query::Counts)
+    }) = run_query(node, &Query::Counts)
     else {
         panic!("counts are answered with counts");
     };
@@ -34,7 +35,7 @@ fn seated(node: &Node) -> [[u64; 2]; 2] {
 
 #[test]
 fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let clients: [ConnectId; 3] = std::array::from_fn(|_| node.open(0));
     for client in clients {
         node.subscribe(client, "s", "one");
@@ -43,66 +44,86 @@ fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
         node.subscribe(client, "t", "three");
         node.configure(client, "c", "four");
     }
-    assert_eq!(seated(&node), [[9, 3]; 2], "after they have come");
+    assert_eq!(
+        subscriber_counts(&node),
+        [[9, 3]; 2],
+        "after they have come"
+    );
 
     node.unsubscribe(clients[0], "s", "one");
     node.unsubscribe(clients[0], "s", "one");
-    assert_eq!(seated(&node), [[8, 3]; 2], "after one has left");
+    assert_eq!(subscriber_counts(&node), [[8, 3]; 2], "after one has left");
 
-    node.close(clients[1], EndedBy::Peer);
-    assert_eq!(seated(&node), [[5, 2]; 2], "after a connection has ended");
+    node.close(clients[1], ClosedBy::Client);
+    assert_eq!(
+        subscriber_counts(&node),
+        [[5, 2]; 2],
+        "after a connection has ended"
+    );
 
     let off = node.session(0).peer(clients[2]).expect("a connection");
-    node.tell_all(|| crate::session::Event::Order(Order::Off(Clients::with([off]))));
-    assert_eq!(seated(&node), [[2, 1]; 2], "after one was taken off");
+    node.send_to_all(|| {
+        crate::session::Event::AdminCommand(AdminCommand::DropRegistrations(
+            ClientSelector::by_connections([off]),
+        ))
+    });
+    assert_eq!(
+        subscriber_counts(&node),
+        [[2, 1]; 2],
+        "after one was taken off"
+    );
 
     node.configure(clients[2], "c", "four");
-    assert_eq!(seated(&node), [[2, 2]; 2], "after it has come again");
+    assert_eq!(
+        subscriber_counts(&node),
+        [[2, 2]; 2],
+        "after it has come again"
+    );
 }
 
 /// Queries the first core page by page, and returns the pages. Runs `meanwhile` between pages.
-fn slices<T>(
-    node: &mut Node,
-    query: impl Fn(Cursor) -> Query,
-    slice_of: impl Fn(Answer) -> Option<Slice<T>>,
-    mut meanwhile: impl FnMut(&mut Node, usize),
+fn fetch_pages<T>(
+    node: &mut TestSessionNode,
+    query: impl Fn(PageCursor) -> Query,
+    page_of: impl Fn(QueryResult) -> Option<ResultPage<T>>,
+    mut meanwhile: impl FnMut(&mut TestSessionNode, usize),
 ) -> Vec<Vec<T>> {
-    let mut slices = Vec::new();
-    let mut after = Cursor::Start;
+    let mut pages = Vec::new();
+    let mut after = PageCursor::Start;
     loop {
-        let answer = ask(node, &query(after));
-        let slice = slice_of(answer).expect("the rows that were asked for");
-        slices.push(slice.rows);
-        match slice.next {
+        let answer = run_query(node, &query(after));
+        let page = page_of(answer).expect("the rows that were asked for");
+        pages.push(page.rows);
+        match page.next {
             Some(next) => after = next,
-            None => return slices,
+            None => return pages,
         }
-        meanwhile(node, slices.len());
+        meanwhile(node, pages.len());
     }
 }
 
-fn publishers(answer: Answer) -> Option<Slice<HeldPublisher>> {
+fn publishers(answer: QueryResult) -> Option<ResultPage<SharedPublisher>> {
     match answer {
-        Answer::Publishers(slice) => Some(slice),
+        QueryResult::Publishers(page) => Some(page),
         _ => None,
     }
 }
 
-fn ids(answer: Answer) -> Option<Slice<DataInfoIdRow>> {
+fn ids(answer: QueryResult) -> Option<ResultPage<DataInfoIdRow>> {
     match answer {
-        Answer::DataInfoIds(slice) => Some(slice),
+        QueryResult::DataInfoIds(page) => Some(page),
         _ => None,
     }
 }
 
 /// Checks the registered and the stored publishers against the same expectation.
-const LISTINGS: [fn(Selection, Cursor) -> Query; 2] = [
-    |of, after| Query::Publishers { of, after },
-    |of, after| Query::StoredPublishers { of, after },
+const LISTINGS: [fn(Selection, PageCursor) -> Query; 2] = [
+    |selection, after| Query::Publishers { selection, after },
+    |selection, after| Query::StoredPublishers { selection, after },
 ];
 
-fn names(slices: &[Vec<HeldPublisher>]) -> Vec<String> {
-    let rows = slices.iter().flatten();
+fn names(pages: &[Vec<SharedPublisher>]) -> Vec<String> {
+    let rows = pages.iter().flatten();
     let mut names: Vec<_> = rows
         .map(|row| {
             format!(
@@ -116,15 +137,15 @@ fn names(slices: &[Vec<HeldPublisher>]) -> Vec<String> {
     names
 }
 
-fn of_connection(node: &Node, connect_id: ConnectId) -> Selection {
+fn of_connection(node: &TestSessionNode, connect_id: ConnectId) -> Selection {
     let peer = node.session(0).peer(connect_id).expect("a connection");
     Selection::Connections(Arc::new([peer].into()))
 }
 
 #[test]
-fn whoever_stays_is_listed_once_while_others_come_and_go() {
+fn a_stable_publisher_is_listed_once_while_others_change() {
     for listing in LISTINGS {
-        let mut node = Node::new(1);
+        let mut node = TestSessionNode::new(1);
         let client = node.open(0);
         for number in 0..700 {
             let (service, id) = (format!("stays-{}", number % 70), format!("pub-{number}"));
@@ -133,14 +154,14 @@ fn whoever_stays_is_listed_once_while_others_come_and_go() {
         }
 
         let query = |after| listing(Selection::All, after);
-        let told = slices(&mut node, query, publishers, |node, slice| {
-            for number in slice * 100..slice * 100 + 100 {
+        let returned = fetch_pages(&mut node, query, publishers, |node, page| {
+            for number in page * 100..page * 100 + 100 {
                 node.unpublish(client, &format!("goes-{number}"), 2);
                 node.publish(client, &format!("comes-{number}"), 1, "later");
             }
         });
 
-        let stayed = names(&told)
+        let stayed = names(&returned)
             .into_iter()
             .filter(|name| name.starts_with("stays"));
         let mut expected: Vec<_> = (0..700)
@@ -148,14 +169,18 @@ fn whoever_stays_is_listed_once_while_others_come_and_go() {
             .collect();
         expected.sort_unstable();
         assert_eq!(stayed.collect::<Vec<_>>(), expected);
-        assert!(told.iter().all(|rows| rows.len() <= limits::QUERY_ROWS_MAX));
+        assert!(
+            returned
+                .iter()
+                .all(|rows| rows.len() <= limits::QUERY_ROWS_MAX)
+        );
     }
 }
 
 #[test]
-fn a_service_with_many_publishers_is_told_in_slices_too() {
+fn a_service_with_many_publishers_is_paged() {
     for listing in LISTINGS {
-        let mut node = Node::new(1);
+        let mut node = TestSessionNode::new(1);
         let client = node.open(0);
         for number in 0..1_000 {
             let zone = format!("zone-{}", number % 3);
@@ -164,46 +189,50 @@ fn a_service_with_many_publishers_is_told_in_slices_too() {
         for of in [Selection::All, Selection::DataInfoId(service("s"))] {
             let query = |after| listing(of.clone(), after);
 
-            let told = slices(&mut node, query, publishers, |_, _| {});
+            let returned = fetch_pages(&mut node, query, publishers, |_, _| {});
 
             let mut expected: Vec<_> = (0..1_000).map(|number| format!("s pub-{number}")).collect();
             expected.sort_unstable();
-            assert_eq!(names(&told), expected);
-            assert!(told.iter().all(|rows| rows.len() <= limits::QUERY_ROWS_MAX));
+            assert_eq!(names(&returned), expected);
+            assert!(
+                returned
+                    .iter()
+                    .all(|rows| rows.len() <= limits::QUERY_ROWS_MAX)
+            );
         }
     }
 }
 
 #[test]
-fn nobody_is_left_out_when_the_table_of_a_service_grows_meanwhile() {
-    let mut node = Node::new(1);
+fn no_publisher_is_missed_when_the_table_grows_between_pages() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for number in 0..600 {
         node.publish_as(&format!("pub-{number}"), ZONE, client, "s", 1, "here");
     }
 
     let query = |after| Query::Publishers {
-        of: Selection::DataInfoId(service("s")),
+        selection: Selection::DataInfoId(service("s")),
         after,
     };
-    let told = slices(&mut node, query, publishers, |node, slice| {
-        if slice == 1 {
+    let returned = fetch_pages(&mut node, query, publishers, |node, page| {
+        if page == 1 {
             for number in 600..1_200 {
                 node.publish_as(&format!("pub-{number}"), ZONE, client, "s", 1, "later");
             }
         }
     });
 
-    let told: BTreeSet<_> = names(&told).into_iter().collect();
+    let returned: BTreeSet<_> = names(&returned).into_iter().collect();
     for number in 0..600 {
-        assert!(told.contains(&format!("s pub-{number}")), "{number}");
+        assert!(returned.contains(&format!("s pub-{number}")), "{number}");
     }
 }
 
 #[test]
-fn a_slice_looks_at_a_bounded_number_of_entries_whatever_it_is_asked_for() {
+fn a_page_scans_a_bounded_number_of_entries() {
     for listing in LISTINGS {
-        let mut node = Node::new(1);
+        let mut node = TestSessionNode::new(1);
         let (many, few, none) = (node.open(0), node.open(0), node.open(0));
         for number in 0..9_000 {
             node.publish(many, &format!("service-{number}"), 1, "here");
@@ -214,29 +243,29 @@ fn a_slice_looks_at_a_bounded_number_of_entries_whatever_it_is_asked_for() {
             let of = of_connection(&node, of);
             let query = |after| listing(of.clone(), after);
 
-            let told = slices(&mut node, query, publishers, |_, _| {});
+            let returned = fetch_pages(&mut node, query, publishers, |_, _| {});
 
-            assert_eq!(told.iter().map(Vec::len).sum::<usize>(), rows);
+            assert_eq!(returned.iter().map(Vec::len).sum::<usize>(), rows);
             assert!(
-                told.len() > 9_000 / limits::QUERY_LOOKS_MAX,
+                returned.len() > 9_000 / limits::QUERY_SCAN_ENTRIES_MAX,
                 "{}",
-                told.len()
+                returned.len()
             );
         }
     }
 }
 
 #[test]
-fn as_many_connections_as_one_may_ask_for_are_one_walk() {
+fn selecting_many_connections_takes_one_scan() {
     for listing in LISTINGS {
-        let mut node = Node::new(1);
+        let mut node = TestSessionNode::new(1);
         let clients: Vec<_> = (0..100).map(|_| node.open(0)).collect();
         for (number, &client) in clients.iter().cycle().take(1_000).enumerate() {
             node.publish(client, &format!("service-{number}"), 1, "here");
         }
-        let walk = |node: &mut Node, of: Selection| {
+        let walk = |node: &mut TestSessionNode, of: Selection| {
             let query = |after| listing(of.clone(), after);
-            slices(node, query, publishers, |_, _| {})
+            fetch_pages(node, query, publishers, |_, _| {})
         };
         let peers = clients.iter().map(|&client| node.session(0).peer(client));
         let peers: BTreeSet<_> = peers.map(|peer| peer.expect("a connection")).collect();
@@ -250,10 +279,10 @@ fn as_many_connections_as_one_may_ask_for_are_one_walk() {
 }
 
 #[test]
-fn a_slice_ends_with_the_row_that_fills_it_by_its_bytes() {
+fn a_page_ends_with_the_row_that_reaches_the_byte_limit() {
     let text = "x".repeat(limits::QUERY_SLICE_BYTES_MAX / 2);
     for listing in LISTINGS {
-        let mut node = Node::new(1);
+        let mut node = TestSessionNode::new(1);
         let client = node.open(0);
         for number in 0..6 {
             let (service, id) = (format!("service-{}", number % 2), format!("pub-{number}"));
@@ -261,17 +290,17 @@ fn a_slice_ends_with_the_row_that_fills_it_by_its_bytes() {
         }
 
         let query = |after| listing(Selection::All, after);
-        let told = slices(&mut node, query, publishers, |_, _| {});
+        let returned = fetch_pages(&mut node, query, publishers, |_, _| {});
 
-        let with_rows = told.iter().map(Vec::len).filter(|&rows| rows > 0);
+        let with_rows = returned.iter().map(Vec::len).filter(|&rows| rows > 0);
         assert_eq!(with_rows.collect::<Vec<_>>(), [2, 2, 2]);
-        assert_eq!(names(&told).len(), 6);
+        assert_eq!(names(&returned).len(), 6);
     }
 }
 
 #[test]
 fn an_id_comes_once_whether_it_is_published_or_watched() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for number in 0..400 {
         if number % 2 == 0 {
@@ -283,10 +312,10 @@ fn an_id_comes_once_whether_it_is_published_or_watched() {
     }
 
     let query = |after| Query::DataInfoIds { after };
-    let told = slices(&mut node, query, ids, |_, _| {});
+    let returned = fetch_pages(&mut node, query, ids, |_, _| {});
 
-    let mut told: Vec<_> = told.into_iter().flatten().collect();
-    told.sort_by_key(|row| row.data_info_id.data_id().to_owned());
+    let mut returned: Vec<_> = returned.into_iter().flatten().collect();
+    returned.sort_by_key(|row| row.data_info_id.data_id().to_owned());
     let in_use = (0..400).filter(|number| number % 2 == 0 || number % 3 == 0);
     let mut expected: Vec<_> = in_use
         .map(|number| DataInfoIdRow {
@@ -295,12 +324,12 @@ fn an_id_comes_once_whether_it_is_published_or_watched() {
         })
         .collect();
     expected.sort_by_key(|row| row.data_info_id.data_id().to_owned());
-    assert_eq!(told, expected);
+    assert_eq!(returned, expected);
 }
 
 #[test]
-fn every_service_that_clients_subscribe_to_is_told_with_their_number() {
-    let mut node = Node::new(1);
+fn every_subscribed_service_is_listed_with_its_client_count() {
+    let mut node = TestSessionNode::new(1);
     let clients: Vec<_> = (0..3).map(|_| node.open(0)).collect();
     let services: Vec<_> = (0..600).map(|number| format!("s{number}")).collect();
     for (place, name) in services.iter().enumerate() {
@@ -311,23 +340,23 @@ fn every_service_that_clients_subscribe_to_is_told_with_their_number() {
     node.configure(clients[0], "c", "one");
 
     let query = |after| Query::Subscribed { after };
-    let slice_of = |answer| match answer {
-        Answer::Subscribed(slice) => Some(slice),
+    let page_of = |answer| match answer {
+        QueryResult::Subscribed(page) => Some(page),
         _ => None,
     };
-    let rows = slices(&mut node, query, slice_of, |_, _| {}).concat();
+    let rows = fetch_pages(&mut node, query, page_of, |_, _| {}).concat();
 
-    let told: std::collections::BTreeMap<_, _> = rows
+    let returned: std::collections::BTreeMap<_, _> = rows
         .iter()
         .map(|row| (row.data_info_id.data_id(), row.clients))
         .collect();
-    assert_eq!((rows.len(), told.len()), (600, 600));
-    assert_eq!([told["s0"], told["s1"], told["s2"]], [1, 2, 3]);
+    assert_eq!((rows.len(), returned.len()), (600, 600));
+    assert_eq!([returned["s0"], returned["s1"], returned["s2"]], [1, 2, 3]);
 }
 
 #[test]
-fn how_many_clients_follow_a_few_services_is_told_by_their_parts() {
-    let mut node = Node::new(1);
+fn clients_of_selected_services_are_counted_by_topic() {
+    let mut node = TestSessionNode::new(1);
     for number in 0..3 {
         let client = node.open(0);
         node.subscribe(client, "s", "one");
@@ -335,38 +364,42 @@ fn how_many_clients_follow_a_few_services_is_told_by_their_parts() {
         node.subscribe(client, &format!("other-{number}"), "three");
     }
 
-    let of = ["s", "nobody's"].map(service).into();
-    let Answer::Parts(parts) = ask(&node, &Query::Parts { of }) else {
+    let services = ["s", "nobody's"].map(service).into();
+    let QueryResult::Topics(topics) = run_query(&node, &Query::Topics { services }) else {
         panic!("parts are answered with parts");
     };
-    let parts = parts.into();
-    let Answer::Subscribed(told) = ask(&node, &Query::SubscribedTo { parts }) else {
+    let topics = topics.into();
+    let QueryResult::Subscribed(returned) = run_query(&node, &Query::SubscribedTo { topics })
+    else {
         panic!("it is told who subscribes");
     };
 
-    let told = told.rows.iter().map(|row| (&row.data_info_id, row.clients));
-    assert!(told.eq([(&service("s"), 3)]));
+    let returned = returned
+        .rows
+        .iter()
+        .map(|row| (&row.data_info_id, row.clients));
+    assert!(returned.eq([(&service("s"), 3)]));
 }
 
 #[test]
-fn subscribers_and_connections_are_listed_in_slices() {
-    let mut node = Node::new(1);
+fn subscribers_and_connections_are_paged() {
+    let mut node = TestSessionNode::new(1);
     let clients: Vec<_> = (0..600).map(|_| node.open(0)).collect();
     for &client in &clients {
         node.subscribe(client, "s", "one");
         node.subscribe(client, "s", "two");
         node.configure(client, "c", "three");
     }
-    let subscribers = |of: Selection, node: &mut Node| {
+    let subscribers = |of: Selection, node: &mut TestSessionNode| {
         let query = |after| Query::Subscribers {
-            of: of.clone(),
+            selection: of.clone(),
             after,
         };
-        let slice_of = |answer| match answer {
-            Answer::Subscribers(slice) => Some(slice),
+        let page_of = |answer| match answer {
+            QueryResult::Subscribers(page) => Some(page),
             _ => None,
         };
-        slices(node, query, slice_of, |_, _| {}).concat().len()
+        fetch_pages(node, query, page_of, |_, _| {}).concat().len()
     };
 
     assert_eq!(subscribers(Selection::All, &mut node), 1_200);
@@ -382,13 +415,13 @@ fn subscribers_and_connections_are_listed_in_slices() {
     assert_eq!(subscribers(of, &mut node), 2);
 
     let address = node.session(0).peer(clients[7]);
-    let connections = |address, node: &mut Node| {
+    let connections = |address, node: &mut TestSessionNode| {
         let query = |after| Query::Connections { address, after };
-        let slice_of = |answer| match answer {
-            Answer::Connections(slice) => Some(slice),
+        let page_of = |answer| match answer {
+            QueryResult::Connections(page) => Some(page),
             _ => None,
         };
-        slices(node, query, slice_of, |_, _| {}).concat()
+        fetch_pages(node, query, page_of, |_, _| {}).concat()
     };
     assert_eq!(connections(None, &mut node).len(), 600);
     let one = connections(address, &mut node);

@@ -2,37 +2,37 @@
 
 use std::time::Duration;
 
-use super::node::{Node, ZONE, declared, taken};
+use super::node::{TestSessionNode, ZONE, accepted, registration_info};
 use crate::limits;
-use crate::model::names::{DataInfoId, Member, Scope};
-use crate::session::answer::{Answer, Kind};
-use crate::session::request::Request;
-use crate::session::{EndedBy, Refusal, Rules};
-use crate::support::budget::Budget;
+use crate::model::names::{DataInfoId, NodeCore, Scope};
+use crate::session::answer::{ClientResponse, RegistrationKind};
+use crate::session::request::ClientRequest;
+use crate::session::{ClosedBy, RefusalReason, SessionOptions};
+use crate::support::budget::MemoryBudget;
 
-fn refusal(answer: &Answer) -> &Refusal {
+fn refusal(answer: &ClientResponse) -> &RefusalReason {
     match answer {
-        Answer::Refused(refused) => &refused.refusal,
+        ClientResponse::Refused(refused) => &refused.refusal,
         other => panic!("{other:?} is no refusal"),
     }
 }
 
 #[test]
 fn a_lower_version_of_another_connection_is_remembered_and_answered_with_success() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let (client, other) = (node.open(0), node.open(0));
     node.publish(client, "s", 3, "three");
 
     node.publish(other, "s", 2, "two");
 
-    assert_eq!(node.last_answer(), &taken("pub", 2));
+    assert_eq!(node.last_response(), &accepted("pub", 2));
     assert_eq!(node.stored("s"), ["three"]);
     assert_eq!(node.stats().registrations_stale, 1);
 }
 
 #[test]
-fn of_one_connection_the_later_word_counts() {
-    let mut node = Node::new(2);
+fn within_a_connection_the_later_request_wins() {
+    let mut node = TestSessionNode::new(2);
     let client = node.open(0);
     for core in 0..2 {
         let service = node.service_at(core);
@@ -40,7 +40,7 @@ fn of_one_connection_the_later_word_counts() {
         node.unpublish(client, &service, 1);
         node.publish(client, &service, 1, "two");
 
-        assert_eq!(node.last_answer(), &taken("pub", 1));
+        assert_eq!(node.last_response(), &accepted("pub", 1));
         assert_eq!(node.stored(&service), ["two"]);
         node.publish(client, &service, 1, "three");
         assert_eq!(node.stored(&service), ["three"]);
@@ -48,59 +48,59 @@ fn of_one_connection_the_later_word_counts() {
 }
 
 #[test]
-fn a_close_never_buries_who_was_accepted_before_it() {
+fn a_close_leaves_no_tombstone_against_an_earlier_connection() {
     for cores in [1, 2] {
-        let mut node = Node::new(cores);
+        let mut node = TestSessionNode::new(cores);
         let first = node.open(0);
         let second = node.open(cores - 1);
         node.publish(second, "s", 1, "here");
-        node.close(second, EndedBy::Peer);
+        node.close(second, ClosedBy::Client);
 
         node.publish(first, "s", 1, "here");
 
-        assert_eq!(node.last_answer(), &taken("pub", 1));
+        assert_eq!(node.last_response(), &accepted("pub", 1));
         assert_eq!(node.stored("s"), ["here"]);
     }
 }
 
 #[test]
-fn who_was_accepted_first_stands_when_the_one_accepted_later_closes() {
-    let mut node = Node::new(2);
+fn the_earlier_connection_takes_over_when_the_later_closes() {
+    let mut node = TestSessionNode::new(2);
     let first = node.open(0);
     let second = node.open(1);
     node.publish(second, "s", 1, "here");
     node.publish(first, "s", 1, "here");
     let version = node.version("s");
 
-    node.close(second, EndedBy::Peer);
+    node.close(second, ClosedBy::Client);
 
     assert_eq!(node.stored("s"), ["here"]);
     assert_eq!(node.version("s"), version);
 }
 
 #[test]
-fn as_many_connections_as_may_declare_one_id() {
-    let mut node = Node::new(1);
+fn the_claims_on_one_id_are_limited() {
+    let mut node = TestSessionNode::new(1);
     for _ in 0..limits::CLAIMS_PER_REGISTRATION_MAX {
         let client = node.open(0);
         node.publish(client, "s", 1, "here");
-        assert_eq!(node.last_answer(), &taken("pub", 1));
+        assert_eq!(node.last_response(), &accepted("pub", 1));
     }
     let client = node.open(0);
 
     node.publish(client, "s", 1, "here");
 
-    assert_eq!(refusal(node.last_answer()), &Refusal::TooManyClaims);
+    assert_eq!(refusal(node.last_response()), &RefusalReason::TooManyClaims);
     assert_eq!(node.stored("s"), ["here"]);
 }
 
 #[test]
-fn a_list_that_is_full_takes_what_makes_it_no_longer() {
-    let mut node = Node::with_lists_of(1, &Rules::default(), 100);
+fn a_full_list_accepts_changes_that_do_not_grow_it() {
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
     let client = node.open(0);
-    let publish = |node: &mut Node, id: &str, version, len| {
+    let publish = |node: &mut TestSessionNode, id: &str, version, len| {
         node.publish_as(id, ZONE, client, "s", version, &"x".repeat(len));
-        matches!(node.last_answer(), Answer::Registered { .. })
+        matches!(node.last_response(), ClientResponse::Registered { .. })
     };
 
     assert!(publish(&mut node, "a", 1, 60));
@@ -115,27 +115,27 @@ fn a_list_that_is_full_takes_what_makes_it_no_longer() {
 }
 
 #[test]
-fn what_is_declared_and_not_shown_makes_no_list_longer_than_it_may() {
+fn an_inactive_claim_cannot_grow_a_list_beyond_its_limit() {
     for cores in [1, 2] {
-        let mut node = Node::with_lists_of(cores, &Rules::default(), 100);
+        let mut node = TestSessionNode::with_list_limit(cores, &SessionOptions::default(), 100);
         let (long, short) = (node.open(0), node.open(cores - 1));
         for id in ["a", "b", "c"] {
             node.publish_as(id, ZONE, long, "s", 1, &id.repeat(60));
             node.publish_as(id, ZONE, short, "s", 1, "short");
         }
 
-        node.close(short, EndedBy::Peer);
+        node.close(short, ClosedBy::Client);
 
         assert_eq!(node.stored("s"), ["a".repeat(60)]);
         node.publish_as("a", ZONE, long, "s", 2, "short");
-        node.pass(Duration::from_secs(1));
+        node.advance(Duration::from_secs(1));
         assert_eq!(node.stored("s"), ["short".to_owned(), "b".repeat(60)]);
     }
 }
 
 #[test]
-fn what_a_full_list_refuses_leaves_what_was_there_and_costs_nothing() {
-    let mut node = Node::with_lists_of(1, &Rules::default(), 100);
+fn a_refusal_by_a_full_list_is_rolled_back() {
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
     let client = node.open(0);
     node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(60));
     node.publish(client, "s", 1, "here");
@@ -143,37 +143,40 @@ fn what_a_full_list_refuses_leaves_what_was_there_and_costs_nothing() {
 
     for (id, version) in [("pub", 2), ("another", 1)] {
         node.publish_as(id, ZONE, client, "s", version, &"x".repeat(60));
-        let refusal = refusal(node.last_answer());
-        assert!(matches!(refusal, Refusal::ListTooLong { .. }), "{refusal}");
+        let refusal = refusal(node.last_response());
+        assert!(
+            matches!(refusal, RefusalReason::ListTooLong { .. }),
+            "{refusal}"
+        );
     }
 
     assert_eq!(node.stored("s"), ["x".repeat(60), "here".to_owned()]);
     assert_eq!(node.stats().published_bytes, held);
-    node.close(client, EndedBy::Peer);
+    node.close(client, ClosedBy::Client);
     assert!(node.stored("s").is_empty());
     assert_eq!(node.stats().published_bytes, 0);
 }
 
 #[test]
-fn of_several_that_are_on_their_way_the_last_that_was_taken_stands() {
+fn of_several_changes_in_flight_the_last_accepted_stays_active() {
     for (lens, stands) in [
         ([60, 60, 60], None),
         ([60, 5, 60], Some(5)),
         ([6, 60, 60], Some(6)),
     ] {
-        let mut node = Node::with_lists_of(1, &Rules::default(), 100);
+        let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
         let client = node.open(0);
         node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(60));
         let held = node.stats().published_bytes;
         node.to_owners.clear();
 
-        node.owner_is_silent = true;
+        node.drops_owner_requests = true;
         for (version, len) in (1..).zip(lens) {
             node.publish(client, "s", version, &"x".repeat(len));
         }
-        node.owner_is_silent = false;
+        node.drops_owner_requests = false;
         for message in std::mem::take(&mut node.to_owners) {
-            node.tell_data(Member::default(), message);
+            node.send_to_shard(NodeCore::default(), message);
         }
 
         let publishers = node.stats().publishers;
@@ -186,22 +189,22 @@ fn of_several_that_are_on_their_way_the_last_that_was_taken_stands() {
 }
 
 #[test]
-fn who_subscribes_again_under_longer_names_needs_room_for_them() {
-    let rules = Rules {
-        memory: Budget::new(4_800),
-        ..Rules::default()
+fn resubscribing_with_longer_names_needs_more_memory() {
+    let options = SessionOptions {
+        memory: MemoryBudget::new(4_800),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_rules(1, &rules);
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     let mut subscribe = |zone: &str| {
-        let request = Request::Subscriber {
-            declared: declared("s", "sub", 1, zone),
+        let request = ClientRequest::Subscriber {
+            info: registration_info("s", "sub", 1, zone),
             scope: Scope::DataCenter,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: true,
         };
-        node.ask(client, request);
-        matches!(node.last_answer(), Answer::Registered { .. })
+        node.request(client, request);
+        matches!(node.last_response(), ClientResponse::Registered { .. })
     };
 
     assert!(subscribe("short"));
@@ -210,18 +213,18 @@ fn who_subscribes_again_under_longer_names_needs_room_for_them() {
 }
 
 #[test]
-fn a_connection_has_subscribers_in_as_many_zones_as_it_may() {
-    let mut node = Node::new(1);
+fn the_subscriber_zones_of_a_connection_are_limited() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     let mut subscribe = |id: usize, zone: usize| {
-        let request = Request::Subscriber {
-            declared: declared("s", &id.to_string(), 1, &zone.to_string()),
+        let request = ClientRequest::Subscriber {
+            info: registration_info("s", &id.to_string(), 1, &zone.to_string()),
             scope: Scope::Zone,
-            takes_packed: false,
+            accepts_compressed: false,
             registers: true,
         };
-        node.ask(client, request);
-        matches!(node.last_answer(), Answer::Registered { .. })
+        node.request(client, request);
+        matches!(node.last_response(), ClientResponse::Registered { .. })
     };
 
     let most = limits::GROUPS_PER_SERVICE_MAX;
@@ -231,53 +234,56 @@ fn a_connection_has_subscribers_in_as_many_zones_as_it_may() {
 }
 
 #[test]
-fn what_is_longer_than_any_list_may_be_is_refused_for_good() {
-    let mut node = Node::with_lists_of(1, &Rules::default(), 100);
+fn a_publisher_larger_than_the_list_limit_is_refused_permanently() {
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
     let client = node.open(0);
 
     node.publish(client, "s", 1, &"x".repeat(200));
 
-    assert!(refusal(node.last_answer()).is_for_good());
+    assert!(refusal(node.last_response()).is_permanent());
 }
 
 #[test]
-fn whoever_was_there_before_a_restart_comes_back_though_bounds_are_lower_now() {
-    let rules = Rules {
-        memory: Budget::new(1_000),
-        ..Rules::default()
+fn recovered_publishers_return_despite_lower_limits() {
+    let options = SessionOptions {
+        memory: MemoryBudget::new(1_000),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_lists_of(1, &rules, 100);
+    let mut node = TestSessionNode::with_list_limit(1, &options, 100);
     let texts = ["a", "b", "c"].map(|id| id.repeat(60));
     node.recover("s", &texts);
     let stranger = node.open(0);
-    let ask = |node: &mut Node, service| {
+    let ask = |node: &mut TestSessionNode, service| {
         node.publish_as("stranger", ZONE, stranger, service, 1, "short");
-        refusal(node.last_answer()).clone()
+        refusal(node.last_response()).clone()
     };
 
-    assert_eq!(ask(&mut node, "s"), Refusal::ListTooLong { bytes_max: 100 });
-    let no_memory = Refusal::TooManyBytes { limit: 1_000 };
+    assert_eq!(
+        ask(&mut node, "s"),
+        RefusalReason::ListTooLong { bytes_max: 100 }
+    );
+    let no_memory = RefusalReason::TooManyBytes { limit: 1_000 };
     assert_eq!(ask(&mut node, "other"), no_memory);
     // The last one has another incarnation.
     for (id, text) in ["0", "1", "anew"].into_iter().zip(&texts) {
         let client = node.open_from(0, "10.0.0.1:9");
         node.publish_as(id, ZONE, client, "s", 1, text);
-        assert_eq!(node.last_answer(), &taken(id, 1));
+        assert_eq!(node.last_response(), &accepted(id, 1));
     }
 
     assert_eq!(node.stored("s"), texts);
-    node.pass(limits::RETURN_GRACE);
+    node.advance(limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), texts);
     assert_eq!(ask(&mut node, "other"), no_memory);
 }
 
 #[test]
 fn names_and_subscriptions_take_memory_like_everything_else() {
-    let rules = Rules {
-        memory: Budget::new(10_000),
-        ..Rules::default()
+    let options = SessionOptions {
+        memory: MemoryBudget::new(10_000),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_rules(1, &rules);
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     let mut taken = 0;
     loop {
@@ -286,7 +292,7 @@ fn names_and_subscriptions_take_memory_like_everything_else() {
             0 => node.publish_as(&name, ZONE, client, &name, 1, ""),
             _ => node.subscribe(client, &name, &name),
         }
-        if matches!(node.last_answer(), Answer::Refused(_)) {
+        if matches!(node.last_response(), ClientResponse::Refused(_)) {
             break;
         }
         taken += 1;
@@ -294,34 +300,34 @@ fn names_and_subscriptions_take_memory_like_everything_else() {
 
     assert!((2..5).contains(&taken), "{taken}");
     assert!(matches!(
-        refusal(node.last_answer()),
-        Refusal::TooManyBytes { .. }
+        refusal(node.last_response()),
+        RefusalReason::TooManyBytes { .. }
     ));
-    node.close(client, EndedBy::Peer);
+    node.close(client, ClosedBy::Client);
     assert_eq!(node.stats().published_bytes, 0);
 }
 
 #[test]
 fn the_first_subscriber_of_a_service_takes_far_more_than_the_next() {
-    let rules = Rules {
-        memory: Budget::new(4_500),
-        ..Rules::default()
+    let options = SessionOptions {
+        memory: MemoryBudget::new(4_500),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_rules(1, &rules);
-    let mut is_taken = |service: &str| {
+    let mut node = TestSessionNode::with_options(1, &options);
+    let mut is_accepted = |service: &str| {
         let client = node.open(0);
         node.subscribe(client, service, "subscriber");
-        !matches!(node.last_answer(), Answer::Refused(_))
+        !matches!(node.last_response(), ClientResponse::Refused(_))
     };
 
-    assert!(is_taken("one"));
-    assert!(!is_taken("another"));
-    assert!((0..8).all(|_| is_taken("one")));
+    assert!(is_accepted("one"));
+    assert!(!is_accepted("another"));
+    assert!((0..8).all(|_| is_accepted("one")));
 }
 
 #[test]
-fn memory_is_told_by_kind_and_is_none_when_all_have_gone() {
-    let mut node = Node::new(2);
+fn memory_is_reported_by_kind_and_returns_to_zero() {
+    let mut node = TestSessionNode::new(2);
     let (publisher, subscriber) = (node.open(0), node.open(1));
     node.publish(publisher, "a", 1, "short");
     node.subscribe(subscriber, "a", "subscriber");
@@ -334,17 +340,17 @@ fn memory_is_told_by_kind_and_is_none_when_all_have_gone() {
     }
     assert!(stats.memory_subscribers > 0 && stats.memory_connections > 0);
 
-    node.close(subscriber, EndedBy::Peer);
-    node.close(publisher, EndedBy::Peer);
+    node.close(subscriber, ClosedBy::Client);
+    node.close(publisher, ClosedBy::Client);
     node.settle();
     assert!(node.stats().memory_removals > 0);
-    node.pass(2 * limits::EMPTY_DATUM_KEPT);
+    node.advance(2 * limits::EMPTY_DATUM_TTL);
     assert_eq!(node.stats().memory().find(|(_, bytes)| *bytes > 0), None);
 }
 
 #[test]
-fn a_reconnect_takes_over_in_silence() {
-    let mut node = Node::new(2);
+fn a_reconnect_takes_over_without_a_push() {
+    let mut node = TestSessionNode::new(2);
     let (old, watcher) = (node.open(0), node.open(0));
     node.publish(old, "s", 1, "here");
     node.subscribe(watcher, "s", "sub");
@@ -353,7 +359,7 @@ fn a_reconnect_takes_over_in_silence() {
 
     let new = node.open(1);
     node.publish(new, "s", 1, "here");
-    node.close(old, EndedBy::Peer);
+    node.close(old, ClosedBy::Client);
 
     assert_eq!(node.stored("s"), ["here"]);
     assert_eq!(node.version("s"), version);
@@ -361,70 +367,70 @@ fn a_reconnect_takes_over_in_silence() {
 }
 
 #[test]
-fn the_older_connection_cannot_take_back_what_the_newer_has() {
-    let mut node = Node::new(2);
+fn an_older_connection_cannot_unregister_a_newer_claim() {
+    let mut node = TestSessionNode::new(2);
     let old = node.open(0);
     let new = node.open(1);
     node.publish(new, "s", 1, "new");
 
     node.publish(old, "s", 1, "old");
 
-    assert_eq!(node.last_answer(), &taken("pub", 1));
+    assert_eq!(node.last_response(), &accepted("pub", 1));
     assert_eq!(node.stored("s"), ["new"]);
 }
 
 #[test]
-fn what_lost_stands_again_when_the_winner_goes() {
-    let mut node = Node::new(2);
+fn a_displaced_claim_becomes_active_when_the_winner_closes() {
+    let mut node = TestSessionNode::new(2);
     let old = node.open(0);
     node.publish(old, "s", 1, "old");
     let new = node.open(1);
     node.publish(new, "s", 1, "new");
 
-    node.close(new, EndedBy::Peer);
+    node.close(new, ClosedBy::Client);
 
     assert_eq!(node.stored("s"), ["old"]);
-    node.close(old, EndedBy::Peer);
+    node.close(old, ClosedBy::Client);
     assert!(node.stored("s").is_empty());
 }
 
 #[test]
-fn unregistering_removes_whoever_holds_it() {
-    let mut node = Node::new(2);
+fn unregistering_removes_the_claim_of_any_connection() {
+    let mut node = TestSessionNode::new(2);
     let holder = node.open(1);
     node.publish(holder, "s", 1, "here");
     let other = node.open(0);
 
     node.unpublish(other, "s", 2);
 
-    assert_eq!(node.last_answer(), &taken("pub", 2));
+    assert_eq!(node.last_response(), &accepted("pub", 2));
     assert!(node.stored("s").is_empty());
     assert_eq!(node.stats().publishers, 0);
 }
 
 #[test]
-fn unregistering_with_a_lower_version_removes_nobody() {
-    let mut node = Node::new(1);
+fn unregistering_with_a_lower_version_removes_nothing() {
+    let mut node = TestSessionNode::new(1);
     let (client, other) = (node.open(0), node.open(0));
     node.publish(client, "s", 3, "here");
 
     node.unpublish(other, "s", 2);
 
-    assert_eq!(node.last_answer(), &taken("pub", 2));
+    assert_eq!(node.last_response(), &accepted("pub", 2));
     assert_eq!(node.stored("s"), ["here"]);
 }
 
 #[test]
 fn a_late_registration_revives_nothing_that_was_unregistered() {
-    let mut node = Node::new(2);
+    let mut node = TestSessionNode::new(2);
     let (old, new) = (node.open(0), node.open(1));
     node.unpublish(new, "s", 2);
 
     node.publish(old, "s", 1, "late");
 
     assert!(matches!(
-        refusal(node.last_answer()),
-        Refusal::Superseded { by } if by.version == 2
+        refusal(node.last_response()),
+        RefusalReason::Superseded { by } if by.version == 2
     ));
     assert!(node.stored("s").is_empty());
     assert_eq!(node.stats().refused_superseded, 1);
@@ -432,19 +438,19 @@ fn a_late_registration_revives_nothing_that_was_unregistered() {
 
 #[test]
 fn a_refusal_names_the_service_and_the_application() {
-    let rules = Rules {
-        memory: Budget::new(100),
-        ..Rules::default()
+    let options = SessionOptions {
+        memory: MemoryBudget::new(100),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_rules(1, &rules);
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
 
     node.publish(client, "s", 7, &"a".repeat(200));
 
-    let Answer::Refused(refused) = node.last_answer() else {
-        panic!("{:?} is no refusal", node.last_answer());
+    let ClientResponse::Refused(refused) = node.last_response() else {
+        panic!("{:?} is no refusal", node.last_response());
     };
-    assert_eq!(refused.kind, Kind::Publisher);
+    assert_eq!(refused.kind, RegistrationKind::Publisher);
     assert_eq!((refused.version, refused.app.as_str()), (7, "app"));
     assert_eq!(refused.service, DataInfoId::new("s", "", "").to_string());
 }
@@ -452,10 +458,10 @@ fn a_refusal_names_the_service_and_the_application() {
 #[test]
 fn a_refusal_names_the_limit() {
     let refusals = [
-        Refusal::TooManyRegistrations,
-        Refusal::TooManyServices,
-        Refusal::TooManyBytes { limit: 1 << 30 },
-        Refusal::TooManyZones,
+        RefusalReason::TooManyRegistrations,
+        RefusalReason::TooManyServices,
+        RefusalReason::TooManyBytes { limit: 1 << 30 },
+        RefusalReason::TooManyZones,
     ];
 
     let texts = refusals.map(|refusal| refusal.to_string());
@@ -467,8 +473,8 @@ fn a_refusal_names_the_limit() {
 }
 
 #[test]
-fn a_service_has_as_many_zones_as_it_may_and_those_stay_changeable() {
-    let mut node = Node::new(1);
+fn the_zones_of_a_service_are_limited_and_stay_changeable() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for zone in 0..crate::limits::ZONES_PER_DATUM_MAX {
         let (register_id, zone) = (format!("pub-{zone}"), format!("zone-{zone}"));
@@ -477,84 +483,87 @@ fn a_service_has_as_many_zones_as_it_may_and_those_stay_changeable() {
 
     node.publish_as("one-more", "zone-more", client, "s", 1, "here");
 
-    assert_eq!(refusal(node.last_answer()), &Refusal::TooManyZones);
+    assert_eq!(refusal(node.last_response()), &RefusalReason::TooManyZones);
     node.publish_as("pub-7", "zone-7", client, "s", 2, "there");
-    assert_eq!(node.last_answer(), &taken("pub-7", 2));
+    assert_eq!(node.last_response(), &accepted("pub-7", 2));
 }
 
 #[test]
 fn a_connection_at_its_limit_may_still_change_what_it_has() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     for index in 0..crate::limits::REGISTRATIONS_PER_CONNECTION_MAX {
-        let request = Request::Publisher {
-            declared: declared("s", &format!("pub-{index}"), 1, ZONE),
+        let request = ClientRequest::Publisher {
+            info: registration_info("s", &format!("pub-{index}"), 1, ZONE),
             boxes: Some(crate::protocol::sofa::Boxes::default()),
         };
-        node.ask(client, request);
-        node.answers.clear();
+        node.request(client, request);
+        node.responses.clear();
         node.to_owners.clear();
     }
 
     node.publish_as("one-more", ZONE, client, "s", 1, "here");
-    assert_eq!(refusal(node.last_answer()), &Refusal::TooManyRegistrations);
+    assert_eq!(
+        refusal(node.last_response()),
+        &RefusalReason::TooManyRegistrations
+    );
     node.publish_as("pub-7", ZONE, client, "s", 2, "there");
 
-    assert_eq!(node.last_answer(), &taken("pub-7", 2));
+    assert_eq!(node.last_response(), &accepted("pub-7", 2));
 }
 
 #[test]
 fn what_is_published_beyond_the_bound_is_refused_and_replacing_is_not() {
-    let rules = Rules {
-        memory: Budget::new(1_100),
-        ..Rules::default()
+    let options = SessionOptions {
+        memory: MemoryBudget::new(1_100),
+        ..SessionOptions::default()
     };
-    let mut node = Node::with_rules(1, &rules);
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     node.publish(client, "s", 1, &"a".repeat(80));
-    assert_eq!(node.last_answer(), &taken("pub", 1));
+    assert_eq!(node.last_response(), &accepted("pub", 1));
 
     node.publish(client, "s", 2, &"b".repeat(80));
-    assert_eq!(node.last_answer(), &taken("pub", 2));
+    assert_eq!(node.last_response(), &accepted("pub", 2));
     node.publish(client, "other", 1, &"c".repeat(80));
 
     assert_eq!(
-        refusal(node.last_answer()),
-        &Refusal::TooManyBytes { limit: 1_100 }
+        refusal(node.last_response()),
+        &RefusalReason::TooManyBytes { limit: 1_100 }
     );
     assert!(node.stored("other").is_empty());
 }
 
 #[test]
-fn an_owner_that_is_at_work_on_much_is_not_told_twice() {
-    let mut node = Node::new(1);
+fn changes_are_not_resent_to_a_busy_owner() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.publish(client, "late", 1, "a");
-    node.pass(limits::ANSWER_WITHIN / 2);
-    node.owner_is_silent = false;
+    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT / 2);
+    node.drops_owner_requests = false;
     node.publish_as("other", ZONE, client, "s", 1, "b");
     node.to_owners.clear();
 
-    node.pass(limits::ANSWER_WITHIN / 2);
-    assert_eq!(node.last_answer(), &taken("pub", 1));
+    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT / 2);
+    assert_eq!(node.last_response(), &accepted("pub", 1));
     assert!(node.to_owners.is_empty(), "{:?}", node.to_owners);
 
-    node.pass(limits::RESEND_AFTER);
+    node.advance(limits::RESEND_AFTER);
     assert_eq!(node.stored("late"), ["a"]);
 }
 
 #[test]
-fn what_was_lost_is_told_again_however_busy_owners_are() {
-    let mut node = Node::new(1);
+fn a_lost_change_is_eventually_resent_to_a_busy_owner() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    node.owner_is_silent = true;
+    node.drops_owner_requests = true;
     node.publish(client, "lost", 1, "a");
-    node.owner_is_silent = false;
+    node.drops_owner_requests = false;
 
-    for version in 1..=2 * i64::from(limits::OVERDUE_MAX) + 2 {
+    for version in 1..=2 * i64::from(limits::RESEND_DEFERRALS_MAX) + 2 {
         node.publish_as("other", ZONE, client, "s", version, "b");
-        node.pass(limits::RESEND_AFTER / 2);
+        node.advance(limits::RESEND_AFTER / 2);
     }
 
     assert_eq!(node.stored("lost"), ["a"]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::node::Node;
+use super::node::TestSessionNode;
 use crate::limits;
 use crate::session::Event;
 
@@ -10,7 +10,7 @@ const MS: Duration = Duration::from_millis(1);
 
 #[test]
 fn a_refused_push_is_sent_again_after_a_pause_with_what_is_newest() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
@@ -19,9 +19,9 @@ fn a_refused_push_is_sent_again_after_a_pause_with_what_is_newest() {
 
     node.refuse(&push[0]);
     node.publish(client, "s", 2, "two");
-    node.pass(limits::PUSH_RETRY_MIN - MS);
+    node.advance(limits::PUSH_RETRY_MIN - MS);
     assert!(node.sent().is_empty());
-    node.pass(MS);
+    node.advance(MS);
 
     let again = node.delivered();
     assert_eq!(again.len(), 1);
@@ -30,7 +30,7 @@ fn a_refused_push_is_sent_again_after_a_pause_with_what_is_newest() {
 
 #[test]
 fn the_pause_doubles_up_to_its_maximum_and_a_success_ends_it() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     let mut pauses = Vec::new();
@@ -41,7 +41,7 @@ fn the_pause_doubles_up_to_its_maximum_and_a_success_ends_it() {
         let refused_at = node.now.monotonic;
         while node.pushes.is_empty() {
             let next = node.next_timeout().expect("a retry");
-            node.pass(next.since(node.now.monotonic));
+            node.advance(next.since(node.now.monotonic));
         }
         pauses.push(node.now.monotonic.since(refused_at).as_millis());
     }
@@ -52,20 +52,20 @@ fn the_pause_doubles_up_to_its_maximum_and_a_success_ends_it() {
     node.publish(client, "s", 1, "one");
     let push = node.sent();
     node.refuse(&push[0]);
-    node.pass(limits::PUSH_RETRY_MIN);
+    node.advance(limits::PUSH_RETRY_MIN);
     assert_eq!(node.sent().len(), 1);
 }
 
 #[test]
 fn a_push_without_an_answer_is_sent_again() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     assert_eq!(node.sent().len(), 1);
 
-    node.pass(limits::PUSH_TIMEOUT + limits::PUSH_RETRY_MIN - MS);
+    node.advance(limits::PUSH_TIMEOUT + limits::PUSH_RETRY_MIN - MS);
     assert!(node.sent().is_empty());
-    node.pass(MS);
+    node.advance(MS);
 
     assert_eq!(node.delivered().len(), 1);
     let stats = node.stats();
@@ -74,38 +74,38 @@ fn a_push_without_an_answer_is_sent_again() {
 
 #[test]
 fn the_time_to_answer_begins_when_the_last_byte_is_in_the_kernel() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.kernel_is_stuck = true;
     node.subscribe(client, "s", "sub");
     let push = node.sent();
 
-    node.pass(limits::PUSH_TIMEOUT * 5);
+    node.advance(limits::PUSH_TIMEOUT * 5);
     assert!(node.sent().is_empty());
     let sent = Event::Sent {
         connect_id: client,
         request_id: push[0].request_id,
     };
-    node.tell(0, sent);
-    node.pass(limits::PUSH_TIMEOUT);
+    node.send(0, sent);
+    node.advance(limits::PUSH_TIMEOUT);
 
     assert_eq!(node.stats().pushes_timed_out, 1);
 }
 
 #[test]
-fn a_push_without_room_waits_until_there_is_some_and_then_carries_the_newest() {
-    let mut node = Node::new(1);
+fn a_blocked_push_waits_and_then_carries_the_latest_version() {
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     node.settle();
     node.full.insert(client);
     node.publish(client, "s", 1, "one");
     node.publish(client, "s", 2, "two");
-    node.pass(Duration::from_secs(20));
+    node.advance(Duration::from_secs(20));
     assert!(node.sent().is_empty());
 
     node.full.clear();
-    node.tell(0, Event::Writable(client));
+    node.send(0, Event::Writable(client));
     node.run();
 
     let pushes = node.delivered();
@@ -116,11 +116,11 @@ fn a_push_without_room_waits_until_there_is_some_and_then_carries_the_newest() {
 
 #[test]
 fn a_late_answer_to_the_first_try_leaves_the_second_waiting() {
-    let mut node = Node::new(1);
+    let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.subscribe(client, "s", "sub");
     let first = node.sent();
-    node.pass(limits::PUSH_TIMEOUT + limits::PUSH_RETRY_MIN);
+    node.advance(limits::PUSH_TIMEOUT + limits::PUSH_RETRY_MIN);
     assert_eq!(node.sent().len(), 1);
 
     node.acknowledge(&first[0]);

@@ -5,97 +5,100 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
-use rollcall_core::cluster::link::{Hello, Reason};
-use rollcall_core::cluster::peer_message::Content;
-use rollcall_core::cluster::slots::{Counter, Epoch, Slot};
+use rollcall_core::cluster::link::{Hello, LinkRefusalReason};
+use rollcall_core::cluster::peer_message::PeerPayload;
+use rollcall_core::cluster::slots::{Epoch, Slot, TableVersion};
 use rollcall_core::model::names::{DataInfoId, Incarnation, RegisterId};
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
-use super::super::Door;
+use super::super::PeerListener;
 use super::super::tests::{SECRET, identity, run, secret, until};
 use super::*;
 use crate::executor::rt;
 use crate::listener;
 
 /// A node whose data cores all run on one executor.
-struct Node {
-    local: Arc<Local>,
-    cores: Vec<Parcels>,
+struct TestDataNode {
+    local: Arc<LinkEndpoint>,
+    cores: Vec<PeerMessenger>,
     address: SocketAddr,
-    came: Vec<Vec<Came>>,
+    arrivals: Vec<Vec<TestArrival>>,
 }
 
 /// An arrival, without its payload.
 #[derive(Debug, PartialEq)]
-enum Came {
+enum TestArrival {
     Linked(Direction),
-    Said(u64),
+    Message(u64),
 }
 
-impl Node {
+impl TestDataNode {
     fn start(id: u64, cores: u16) -> Self {
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
-        let local = Local::new(identity(id, bound.address), secret(SECRET), None);
+        let local = LinkEndpoint::new(identity(id, bound.address), secret(SECRET), None);
         let start = |core| {
-            let ringer = Ringer::new().expect("a descriptor");
-            Parcels::start(&local, CoreId(core), cores, ringer).expect("a descriptor")
+            let wake_handle = WakeHandle::new().expect("a descriptor");
+            PeerMessenger::start(&local, CoreId(core), cores, wake_handle).expect("a descriptor")
         };
-        let parcels = (0..cores).map(start).collect();
-        Door::open(&local, bound.listeners).expect("a listener");
+        let messengers = (0..cores).map(start).collect();
+        PeerListener::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
-            cores: parcels,
+            cores: messengers,
             address: bound.address,
-            came: (0..cores).map(|_| Vec::new()).collect(),
+            arrivals: (0..cores).map(|_| Vec::new()).collect(),
         }
     }
 
-    fn keep(&mut self, other: &Self) {
+    fn connect_to(&mut self, other: &Self) {
         let it = other.local.identity();
         let entry = (it.node, other.address.to_string().into(), it.incarnation);
         let cores = self.cores.iter_mut();
-        cores.for_each(|core| core.keep([entry.clone()]));
+        cores.for_each(|core| core.set_peers([entry.clone()]));
     }
 
     fn take(&mut self) {
-        for (core, came) in self.cores.iter_mut().zip(&mut self.came) {
-            came.extend(core.take().into_iter().map(|arrival| match arrival {
-                Arrival::Linked(_, direction) => Came::Linked(direction),
-                Arrival::Parcel(_, parcel) => Came::Said(parcel.counter.0),
+        for (core, arrivals) in self.cores.iter_mut().zip(&mut self.arrivals) {
+            arrivals.extend(core.take().into_iter().map(|arrival| match arrival {
+                PeerArrival::Linked(_, direction) => TestArrival::Linked(direction),
+                PeerArrival::Message(_, message) => TestArrival::Message(message.epoch.0),
             }));
         }
     }
 
     fn linked(&self, core: usize, which: Direction) -> usize {
-        let came = self.came[core].iter();
-        came.filter(|it| **it == Came::Linked(which)).count()
+        let arrivals = self.arrivals[core].iter();
+        arrivals
+            .filter(|it| **it == TestArrival::Linked(which))
+            .count()
     }
 
-    fn heard(&self, core: usize) -> Vec<u64> {
-        let came = self.came[core].iter();
-        came.filter_map(|it| match it {
-            Came::Said(number) => Some(*number),
-            Came::Linked(_) => None,
-        })
-        .collect()
+    fn received(&self, core: usize) -> Vec<u64> {
+        let arrivals = self.arrivals[core].iter();
+        arrivals
+            .filter_map(|it| match it {
+                TestArrival::Message(number) => Some(*number),
+                TestArrival::Linked(_) => None,
+            })
+            .collect()
     }
 }
 
-fn parcel(number: u64) -> Box<Parcel> {
+fn numbered_message(number: u64) -> Box<PeerMessage> {
     let content = ToData::NoInterest {
         data_info_id: DataInfoId::new("com.example.Orders", "", ""),
     };
-    about(number, Content::ToData(content))
+    about(number, PeerPayload::ToData(content))
 }
 
-fn about(number: u64, content: Content) -> Box<Parcel> {
-    Box::new(Parcel {
+fn about(number: u64, content: PeerPayload) -> Box<PeerMessage> {
+    Box::new(PeerMessage {
         slot: Slot(7),
-        counter: Counter(number),
+        epoch: Epoch(number),
         incarnation: Incarnation(1),
-        epoch: Epoch::default(),
+        table_version: TableVersion::default(),
         content,
     })
 }
@@ -104,8 +107,8 @@ fn about(number: u64, content: Content) -> Box<Parcel> {
 fn publisher(bytes: usize) -> Arc<Publisher> {
     Arc::new(Publisher {
         register_id: RegisterId::new("id"),
-        holder: Holder::NOBODY,
-        order: Order {
+        holder: Holder::RESTORED,
+        precedence: Precedence {
             version: 1,
             timestamp: 1,
             stamp: 1,
@@ -119,17 +122,17 @@ fn publisher(bytes: usize) -> Arc<Publisher> {
 }
 
 /// A registration that carries this publisher.
-fn put(number: u64, publisher: &Arc<Publisher>) -> Box<Parcel> {
+fn put(number: u64, publisher: &Arc<Publisher>) -> Box<PeerMessage> {
     let content = ToData::Put {
         data_info_id: DataInfoId::new("com.example.Orders", "", ""),
         token: Token(number),
         publisher: Arc::clone(publisher),
     };
-    about(number, Content::ToData(content))
+    about(number, PeerPayload::ToData(content))
 }
 
 /// Waits until each core of `one` has linked to `other` `times` times.
-async fn link(one: &RefCell<Node>, other: &RefCell<Node>, times: usize) {
+async fn link(one: &RefCell<TestDataNode>, other: &RefCell<TestDataNode>, times: usize) {
     until(|| {
         let (mut one, mut other) = (one.borrow_mut(), other.borrow_mut());
         one.take();
@@ -147,64 +150,67 @@ async fn link(one: &RefCell<Node>, other: &RefCell<Node>, times: usize) {
     .await;
 }
 
-fn pair(cores: (u16, u16)) -> (RefCell<Node>, RefCell<Node>) {
-    let (mut one, other) = (Node::start(1, cores.0), Node::start(2, cores.1));
-    one.keep(&other);
+fn pair(cores: (u16, u16)) -> (RefCell<TestDataNode>, RefCell<TestDataNode>) {
+    let (mut one, other) = (
+        TestDataNode::start(1, cores.0),
+        TestDataNode::start(2, cores.1),
+    );
+    one.connect_to(&other);
     (RefCell::new(one), RefCell::new(other))
 }
 
 #[test]
-fn what_a_core_says_lands_at_one_core_of_the_other_node_in_its_sequence() {
+fn messages_of_a_core_arrive_in_order_at_one_remote_core() {
     run(|| async {
         let (one, other) = pair((3, 2));
         link(&one, &other, 1).await;
 
         for number in 0..1_000 {
             for core in &mut one.borrow_mut().cores {
-                core.tell(NodeId(2), parcel(number));
+                core.send(NodeId(2), numbered_message(number));
             }
         }
         until(|| {
             let mut other = other.borrow_mut();
             other.take();
-            other.heard(0).len() + other.heard(1).len() == 3_000
+            other.received(0).len() + other.received(1).len() == 3_000
         })
         .await;
 
         let other = other.borrow();
-        assert_eq!(other.heard(1), (0..1_000).collect::<Vec<_>>());
-        assert_eq!(other.heard(0).len(), 2_000);
-        assert_eq!(other.came[1][0], Came::Linked(Direction::In));
+        assert_eq!(other.received(1), (0..1_000).collect::<Vec<_>>());
+        assert_eq!(other.received(0).len(), 2_000);
+        assert_eq!(other.arrivals[1][0], TestArrival::Linked(Direction::In));
     });
 }
 
 #[test]
-fn both_sides_hear_of_the_link_that_follows_a_cut() {
+fn both_sides_report_the_link_that_follows_a_reset() {
     run(|| async {
         let (one, other) = pair((1, 1));
         link(&one, &other, 1).await;
 
-        one.borrow().cores[0].links.cut(NodeId(2));
-        one.borrow_mut().cores[0].tell(NodeId(2), parcel(1));
+        one.borrow().cores[0].links.reset(NodeId(2));
+        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(1));
         link(&one, &other, 2).await;
-        one.borrow_mut().cores[0].tell(NodeId(2), parcel(2));
+        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(2));
         until(|| {
             let mut other = other.borrow_mut();
             other.take();
-            !other.heard(0).is_empty()
+            !other.received(0).is_empty()
         })
         .await;
 
-        assert_eq!(other.borrow().heard(0), [2]);
+        assert_eq!(other.borrow().received(0), [2]);
     });
 }
 
 #[test]
-fn what_a_former_link_still_brings_is_dropped_once_a_newer_one_has_come() {
+fn a_link_is_superseded_once_a_newer_one_is_up() {
     let hello = Hello {
         identity: identity(1, ([127, 0, 0, 1], 9614).into()),
-        meant: Meant::Address("".into()),
-        purpose: Purpose::data(CoreId(0)),
+        target: DialTarget::Address("".into()),
+        purpose: LinkPurpose::data(CoreId(0)),
         highest_stamp: 0,
         wall_ms: 0,
     };
@@ -213,13 +219,13 @@ fn what_a_former_link_still_brings_is_dropped_once_a_newer_one_has_come() {
         protocol: 1,
         clock_ahead_ms: None,
     };
-    let mut inbox = Inbox::default();
-    inbox.leave_former(&hello);
+    let mut inbox = PeerInbox::default();
+    inbox.supersede_previous(&hello);
     assert!(inbox.is_newest(&peer, 5));
 
     // The first of these two links ends before it delivers anything.
-    inbox.leave_former(&hello);
-    inbox.leave_former(&hello);
+    inbox.supersede_previous(&hello);
+    inbox.supersede_previous(&hello);
 
     assert!(!inbox.is_newest(&peer, 5));
     assert!(inbox.is_newest(&peer, 6));
@@ -228,15 +234,17 @@ fn what_a_former_link_still_brings_is_dropped_once_a_newer_one_has_come() {
 }
 
 #[test]
-fn another_life_of_a_node_is_not_told_what_its_former_one_was_to_hear() {
+fn another_incarnation_refuses_the_link() {
     run(|| async {
-        let other = Node::start(2, 1);
-        let mut one = Node::start(1, 1);
+        let other = TestDataNode::start(2, 1);
+        let mut one = TestDataNode::start(1, 1);
         let it = other.local.identity();
         let address: Box<str> = other.address.to_string().into();
-        one.cores[0].keep([(it.node, address, it.incarnation + 1_000)]);
+        one.cores[0].set_peers([(it.node, address, it.incarnation + 1_000)]);
 
-        let count = || one.local.register().counts().refused_by_peer[Reason::Peer.as_str()];
+        let count = || {
+            one.local.link_table().counts().refused_by_peer[LinkRefusalReason::WrongPeer.as_str()]
+        };
         until(|| count() > 0).await;
 
         assert!(one.cores[0].is_quiet() && other.cores[0].is_quiet());
@@ -250,96 +258,96 @@ fn a_list_of_any_length_arrives_whole() {
         link(&one, &other, 1).await;
         let list = ToSession::Snapshot {
             data_info_id: DataInfoId::new("com.example.Orders", "", ""),
-            version: DatumVersion::NOTHING_KNOWN,
+            version: DatumVersion::UNKNOWN,
             publishers: vec![publisher(1 << 20); 100],
         };
-        let list = about(1, Content::ToSession(list));
+        let list = about(1, PeerPayload::ToSession(list));
 
-        one.borrow_mut().cores[0].tell(NodeId(2), list.clone());
-        one.borrow_mut().cores[0].tell(NodeId(2), parcel(2));
+        one.borrow_mut().cores[0].send(NodeId(2), list.clone());
+        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(2));
         until(|| !other.borrow().cores[0].is_quiet()).await;
         let arrived = other.borrow_mut().cores[0].take();
 
-        assert!(matches!(&arrived[0], Arrival::Parcel(NodeId(1), it) if *it == list));
+        assert!(matches!(&arrived[0], PeerArrival::Message(NodeId(1), it) if *it == list));
         until(|| {
             other.borrow_mut().take();
-            other.borrow().heard(0) == [2]
+            other.borrow().received(0) == [2]
         })
         .await;
     });
 }
 
 #[test]
-fn whatever_is_said_after_a_cut_arrives_in_its_sequence_and_is_encoded_as_it_leaves() {
+fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
     const PARCELS: u64 = 4_000;
     run(|| async {
         let (one, other) = pair((1, 1));
         link(&one, &other, 1).await;
-        one.borrow().cores[0].links.cut(NodeId(2));
+        one.borrow().cores[0].links.reset(NodeId(2));
         link(&one, &other, 2).await;
 
         let publisher = publisher(128 << 10);
         for number in 0..PARCELS {
-            one.borrow_mut().cores[0].tell(NodeId(2), put(number, &publisher));
+            one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
         }
         let longest = Cell::new(0);
         until(|| {
             other.borrow_mut().take();
-            let links = one.borrow().local.register().links();
+            let links = one.borrow().local.link_table().links();
             let queued = links.iter().map(|link| link.queue_bytes).sum();
             longest.set(longest.get().max(queued));
-            other.borrow().heard(0).len() as u64 == PARCELS
+            other.borrow().received(0).len() as u64 == PARCELS
         })
         .await;
 
         let other = other.borrow();
-        assert_eq!(other.heard(0), (0..PARCELS).collect::<Vec<_>>());
+        assert_eq!(other.received(0), (0..PARCELS).collect::<Vec<_>>());
         assert_eq!(other.linked(0, Direction::In), 2);
         assert!(longest.get() < 1 << 20, "{} bytes queued", longest.get());
-        let sent = one.borrow().local.register().counts().sent_bytes;
-        let received = other.local.register().counts().received_bytes;
+        let sent = one.borrow().local.link_table().counts().sent_bytes;
+        let received = other.local.link_table().counts().received_bytes;
         assert!(sent >= PARCELS * (128 << 10) && received >= PARCELS * (128 << 10));
     });
 }
 
 #[test]
-fn who_takes_nothing_up_for_five_seconds_loses_nothing_and_holds_little() {
+fn a_paused_receiver_loses_nothing_and_buffers_little() {
     const PARCELS: u64 = 512;
     run(|| async {
         let (one, other) = pair((1, 1));
         link(&one, &other, 1).await;
         let publisher = publisher(128 << 10);
         for number in 0..PARCELS {
-            one.borrow_mut().cores[0].tell(NodeId(2), put(number, &publisher));
+            one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
         }
 
         rt::sleep(Duration::from_secs(5)).await;
-        let held = other.borrow().cores[0].post.inbox.borrow().bytes;
+        let held = other.borrow().cores[0].queues.inbox.borrow().bytes;
         until(|| {
             other.borrow_mut().take();
-            other.borrow().heard(0).len() as u64 == PARCELS
+            other.borrow().received(0).len() as u64 == PARCELS
         })
         .await;
 
-        assert!(held <= limits::PARCELS_ARRIVED_BYTES_MAX + (256 << 10));
-        assert!(held >= limits::PARCELS_ARRIVED_BYTES_MAX);
+        assert!(held <= limits::PEER_INBOX_BYTES_MAX + (256 << 10));
+        assert!(held >= limits::PEER_INBOX_BYTES_MAX);
         let other = other.borrow();
-        assert_eq!(other.heard(0), (0..PARCELS).collect::<Vec<_>>());
+        assert_eq!(other.received(0), (0..PARCELS).collect::<Vec<_>>());
         assert_eq!(other.linked(0, Direction::In), 1);
     });
 }
 
 /// Sends undecodable stream data.
-struct Rubbish(Cell<bool>);
+struct GarbageSender(Cell<bool>);
 
-impl Service for Rubbish {
-    fn answer(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply {
-        Nobody.answer(from, topic, body)
+impl LinkService for GarbageSender {
+    fn answer(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
+        NullLinkService.answer(from, topic, body)
     }
 
-    fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 
-    fn speak(&self, _: &Peer, _: u64, _: &mut Told, out: &mut Vec<u8>) {
+    fn write_stream(&self, _: &Peer, _: u64, _: &mut PeerEncoder, out: &mut Vec<u8>) {
         if !self.0.replace(true) {
             out.extend(b"rubbish");
         }
@@ -347,55 +355,58 @@ impl Service for Rubbish {
 }
 
 #[test]
-fn a_link_that_brings_what_nobody_can_read_is_cut_and_counted() {
+fn an_undecodable_stream_is_closed_and_counted() {
     run(|| async {
-        let other = Node::start(2, 1);
+        let other = TestDataNode::start(2, 1);
         let address = "127.0.0.1:1".parse().expect("an address");
-        let local = Local::new(identity(1, address), secret(SECRET), None);
-        let rubbish = Rc::new(Rubbish(Cell::new(false)));
-        let links = Links::start(&local, Purpose::data(CoreId(0)), rubbish, Vec::new());
+        let local = LinkEndpoint::new(identity(1, address), secret(SECRET), None);
+        let rubbish = Rc::new(GarbageSender(Cell::new(false)));
+        let links = Links::start(&local, LinkPurpose::data(CoreId(0)), rubbish, Vec::new());
 
         let links = links.expect("a descriptor");
-        links.keep(&other.address.to_string());
+        links.maintain(&other.address.to_string());
 
-        until(|| other.local.register().counts().unreadable == 1).await;
-        until(|| local.register().counts().reconnects == 1 && links.is_up(NodeId(2))).await;
+        until(|| other.local.link_table().counts().unreadable == 1).await;
+        until(|| local.link_table().counts().reconnects == 1 && links.is_up(NodeId(2))).await;
     });
 }
 
 #[test]
-fn what_a_former_link_still_brings_is_dropped() {
-    let post = Post {
-        ringer: Ringer::new().expect("a descriptor"),
+fn late_messages_of_an_old_link_are_dropped() {
+    let queues = PeerQueues {
+        wake_handle: WakeHandle::new().expect("a descriptor"),
         outboxes: RefCell::default(),
         inbox: RefCell::default(),
     };
     let peer = Peer {
         hello: Hello {
             identity: identity(2, SocketAddr::from((Ipv4Addr::LOCALHOST, 9614))),
-            meant: Meant::Address("".into()),
-            purpose: Purpose::data(CoreId(0)),
+            target: DialTarget::Address("".into()),
+            purpose: LinkPurpose::data(CoreId(0)),
             highest_stamp: 0,
             wall_ms: 0,
         },
         protocol: 1,
         clock_ahead_ms: None,
     };
-    let (mut former, mut newest) = (<(Told, Heard)>::default(), <(Told, Heard)>::default());
-    let say = |link, (told, heard): &mut (Told, Heard), number| {
-        let mut said = Vec::new();
-        told.put(&parcel(number), &mut said);
-        told.end(&mut said);
-        post.listen(&peer, link, heard, &said)
+    let (mut previous, mut newest) = (
+        <(PeerEncoder, PeerDecoder)>::default(),
+        <(PeerEncoder, PeerDecoder)>::default(),
+    );
+    let say = |link, (encoder, decoder): &mut (PeerEncoder, PeerDecoder), number| {
+        let mut output = Vec::new();
+        encoder.encode(&numbered_message(number), &mut output);
+        encoder.end(&mut output);
+        queues.read_stream(&peer, link, decoder, &output)
     };
 
-    let said = [
-        say(1, &mut former, 10),
+    let output = [
+        say(1, &mut previous, 10),
         say(2, &mut newest, 20),
-        say(1, &mut former, 11),
+        say(1, &mut previous, 11),
         say(2, &mut newest, 21),
     ];
 
-    assert_eq!(said, [Ok(()); 4]);
-    assert_eq!(post.inbox.borrow().arrivals.len(), 3);
+    assert_eq!(output, [Ok(()); 4]);
+    assert_eq!(queues.inbox.borrow().arrivals.len(), 3);
 }

@@ -8,7 +8,7 @@ use rcgen::{
 use tempfile::TempDir;
 
 use super::*;
-use crate::tls::{Credentials, Files, LinkTls};
+use crate::tls::{LinkTls, TlsCredentials, TlsFiles};
 
 /// A certificate authority for nodes, with a directory for the files it signs.
 struct Authority {
@@ -42,47 +42,47 @@ impl Authority {
         ];
         let key = KeyPair::generate().expect("a key");
         let signed = params.signed_by(&key, &self.issuer).expect("a certificate");
-        let files = Files {
+        let files = TlsFiles {
             certificate: self.write("node.pem", &signed.pem()),
             key: self.write("node.key", &key.serialize_pem()),
             clients: None,
             nodes: Some(self.write("nodes.pem", &self.issuer.pem())),
         };
         LinkTls {
-            credentials: Credentials::read(files).expect("good files"),
+            credentials: TlsCredentials::read(files).expect("good files"),
             is_required,
         }
     }
 }
 
-fn node(id: u64, tls: LinkTls) -> Node {
-    Node::speaking(id, SECRET, Some(tls))
+fn node(id: u64, tls: LinkTls) -> TestLinkNode {
+    TestLinkNode::with_tls(id, SECRET, Some(tls))
 }
 
-fn are_sealed(node: &Node) -> Vec<bool> {
-    let links = node.local.register().links();
-    links.iter().map(|link| link.is_sealed).collect()
+fn tls_flags(node: &TestLinkNode) -> Vec<bool> {
+    let links = node.local.link_table().links();
+    links.iter().map(|link| link.is_tls).collect()
 }
 
 #[test]
-fn two_nodes_of_one_authority_speak_tls_and_a_third_hears_nothing_of_it() {
+fn two_nodes_of_one_authority_use_tls() {
     run(|| async {
         let authority = Authority::new();
         let one = node(1, authority.tls("n1.prod", true));
         let other = node(2, authority.tls("*.prod", true));
-        one.keep(&other);
+        one.connect_to(&other);
         one.reaches(2).await;
         other.reaches(1).await;
-        until(|| are_sealed(&one).len() + are_sealed(&other).len() == 2).await;
+        until(|| tls_flags(&one).len() + tls_flags(&other).len() == 2).await;
         // More than TLS accepts in one write, in both directions.
         let large = vec![7; 3 << 20];
 
-        let there = one.links.ask(NodeId(2), ECHO, &large, SOON).await;
-        let back = other.links.ask(NodeId(1), ECHO, &large, SOON).await;
+        let there = one.links.request(NodeId(2), ECHO, &large, SOON).await;
+        let back = other.links.request(NodeId(1), ECHO, &large, SOON).await;
 
         assert_eq!((there, back), (Ok(large.clone()), Ok(large)));
         assert_eq!(
-            (are_sealed(&one), are_sealed(&other)),
+            (tls_flags(&one), tls_flags(&other)),
             (vec![true], vec![true])
         );
     });
@@ -94,42 +94,42 @@ fn while_a_cluster_changes_to_tls_nodes_that_have_none_yet_stay_in_it() {
         let authority = Authority::new();
         let changed = node(1, authority.tls("*.prod", false));
         let another = node(2, authority.tls("*.prod", false));
-        let former = Node::start(3);
+        let former = TestLinkNode::start(3);
         let strict = node(4, authority.tls("*.prod", true));
-        changed.keep(&another);
-        changed.keep(&former);
-        former.keep(&another);
-        former.keep(&strict);
-        strict.keep(&former);
+        changed.connect_to(&another);
+        changed.connect_to(&former);
+        former.connect_to(&another);
+        former.connect_to(&strict);
+        strict.connect_to(&former);
 
         changed.reaches(2).await;
         changed.reaches(3).await;
         former.reaches(2).await;
-        until(|| strict.refused(Reason::Tls) >= 1).await;
-        until(|| former.local.register().counts().refused_by_peer["tls"] >= 1).await;
-        until(|| former.refused(Reason::Tls) >= 2).await;
+        until(|| strict.refused(LinkRefusalReason::Tls) >= 1).await;
+        until(|| former.local.link_table().counts().refused_by_peer["tls"] >= 1).await;
+        until(|| former.refused(LinkRefusalReason::Tls) >= 2).await;
 
         // The dialer sees a link slightly before the other side does.
-        until(|| are_sealed(&former) == [false, false]).await;
+        until(|| tls_flags(&former) == [false, false]).await;
 
         assert!(!former.links.is_up(NodeId(4)) && !strict.links.is_up(NodeId(3)));
     });
 }
 
 #[test]
-fn whoever_is_signed_by_another_or_for_another_is_no_node() {
+fn a_certificate_of_another_authority_or_name_is_refused() {
     run(|| async {
-        let (authority, stranger) = (Authority::new(), Authority::new());
+        let (authority, other_authority) = (Authority::new(), Authority::new());
         let one = node(1, authority.tls("n1.prod", true));
-        let unknown = node(2, stranger.tls("n2.prod", true));
+        let unknown = node(2, other_authority.tls("n2.prod", true));
         let another = node(3, authority.tls("n1.prod", true));
 
         for other in [&unknown, &another] {
-            let before = one.refused(Reason::Tls);
-            one.keep(other);
-            other.keep(&one);
-            until(|| one.refused(Reason::Tls) >= before + 4).await;
-            one.links.let_go(&other.address.to_string());
+            let before = one.refused(LinkRefusalReason::Tls);
+            one.connect_to(other);
+            other.connect_to(&one);
+            until(|| one.refused(LinkRefusalReason::Tls) >= before + 4).await;
+            one.links.release(&other.address.to_string());
         }
 
         assert!(one.links.nodes().is_empty());
@@ -138,27 +138,27 @@ fn whoever_is_signed_by_another_or_for_another_is_no_node() {
 }
 
 #[test]
-fn a_node_in_between_carries_what_it_cannot_read() {
+fn a_relay_forwards_encrypted_traffic() {
     run(|| async {
         let authority = Authority::new();
         let tls = || authority.tls("*.prod", true);
         let (one, relay, other) = (node(1, tls()), node(3, tls()), node(2, tls()));
-        one.keep(&relay);
-        relay.keep(&other);
+        one.connect_to(&relay);
+        relay.connect_to(&other);
         one.reaches(3).await;
         relay.reaches(2).await;
 
         let silent = silent_address();
-        let meant = Meant::Node {
+        let meant = DialTarget::Node {
             node: NodeId(2),
             incarnation: None,
         };
-        one.links.keep_to(&silent.1.to_string(), meant);
+        one.links.maintain_to(&silent.1.to_string(), meant);
         one.reaches(2).await;
         let large = vec![7; 3 << 20];
-        let reply = one.links.ask(NodeId(2), ECHO, &large, SOON).await;
+        let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;
 
         assert_eq!(reply, Ok(large));
-        assert_eq!(are_sealed(&one), [true, true]);
+        assert_eq!(tls_flags(&one), [true, true]);
     });
 }

@@ -11,15 +11,15 @@ use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
 use crate::net::transport::Chunk;
-use crate::sys::Pages;
+use crate::sys::MappedPages;
 
 /// The only buffer group of a core's ring.
 pub(super) const GROUP: u16 = 0;
 
 /// Buffers of one size. Each belongs either to the kernel or to one [`Chunk`].
 pub(super) struct SharedBuffers {
-    entries: Pages,
-    memory: Pages,
+    entries: MappedPages,
+    memory: MappedPages,
     count: u16,
     buffer_bytes: u32,
     tail: u16,
@@ -37,8 +37,8 @@ impl SharedBuffers {
             count.is_power_of_two(),
             "{count} buffers, must be a power of two"
         );
-        let entries = Pages::new(usize::from(count) * size_of::<BufRingEntry>())?;
-        let memory = Pages::new(usize::from(count) * buffer_bytes as usize)?;
+        let entries = MappedPages::new(usize::from(count) * size_of::<BufRingEntry>())?;
+        let memory = MappedPages::new(usize::from(count) * buffer_bytes as usize)?;
         let mut buffers = Self {
             entries,
             memory,
@@ -78,12 +78,12 @@ impl SharedBuffers {
     /// Gives a buffer (back) to the kernel.
     pub(super) fn provide(&mut self, buffer: u16) {
         assert!(buffer < self.count, "buffer {buffer} of {}", self.count);
-        let place = usize::from(self.tail & (self.count - 1));
+        let index = usize::from(self.tail & (self.count - 1));
         let address = self.memory.start() as u64 + u64::from(buffer) * u64::from(self.buffer_bytes);
         let first = self.entries.start().cast::<BufRingEntry>();
         // SAFETY: `index` is inside the mapping, and the kernel reads an entry only after the tail,
         // stored below, has passed it.
-        let entry = unsafe { &mut *first.add(place) };
+        let entry = unsafe { &mut *first.add(index) };
         entry.set_addr(address);
         entry.set_len(self.buffer_bytes);
         entry.set_bid(buffer);

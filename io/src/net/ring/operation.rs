@@ -1,7 +1,7 @@
 //! Packs an operation's kind and connection into the 64 bits of user data that its completion
 //! returns.
 
-use crate::net::transport::Key;
+use crate::net::transport::SocketKey;
 
 /// The result of an operation, or one result of a multishot operation.
 pub(super) struct Completion {
@@ -13,7 +13,7 @@ pub(super) struct Completion {
 /// The kind of an operation, in the top byte of its user data. The slot and generation follow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Operation {
+pub(super) enum RingOperation {
     Accept = 1,
     Receive = 2,
     Send = 3,
@@ -21,7 +21,7 @@ pub(super) enum Operation {
     Timer = 5,
 }
 
-impl Operation {
+impl RingOperation {
     /// Extracts the kind from user data.
     pub(super) fn of(user_data: u64) -> Option<Self> {
         [
@@ -37,13 +37,13 @@ impl Operation {
 }
 
 /// Builds the user data of an operation.
-pub(super) fn user_data(operation: Operation, key: Key) -> u64 {
+pub(super) fn user_data(operation: RingOperation, key: SocketKey) -> u64 {
     (operation as u64) << 56 | u64::from(key.slot) << 32 | u64::from(key.generation)
 }
 
 /// Extracts the connection's key from user data.
-pub(super) fn key_of(user_data: u64) -> Key {
-    Key {
+pub(super) fn key_of(user_data: u64) -> SocketKey {
+    SocketKey {
         slot: (user_data >> 32) as u32 & 0x00ff_ffff,
         generation: user_data as u32,
     }

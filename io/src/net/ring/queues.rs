@@ -8,50 +8,50 @@ use std::sync::atomic::{Ordering, fence};
 use io_uring::{IoUring, Submitter, cqueue, opcode, squeue, types};
 use rollcall_core::limits;
 
-use super::operation::{Completion, Operation, user_data};
-use crate::net::transport::{Key, Trouble};
-use crate::runtime::Runtime;
+use super::operation::{Completion, RingOperation, user_data};
+use crate::net::transport::{SocketKey, TransportErrors};
+use crate::runtime::RuntimeBackend;
 use crate::sys::build_ring;
 
 /// The most times that shutdown waits for the kernel.
 const FINISH_CALLS_MAX: usize = 1_000;
 
 /// A core's ring as two queues.
-pub(super) struct Queues {
+pub(super) struct RingQueues {
     ring: IoUring,
     /// Entries that found the submission queue full; at most a few per connection.
     backlog: VecDeque<squeue::Entry>,
     completions: VecDeque<Completion>,
     /// Operations the kernel has not finished.
-    under_way: usize,
+    in_flight: usize,
     /// Operations that were abandoned without a completion.
     lost: usize,
     /// The kernel's count of dropped completions. The flag below is set when it has grown.
     dropped: u32,
     has_dropped: bool,
-    pub(super) trouble: Trouble,
+    pub(super) errors: TransportErrors,
 }
 
-impl Queues {
+impl RingQueues {
     /// Creates queues that signal the given eventfd after [`Self::prepare_sleep`].
-    pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
-        let Runtime::IoUring(sizes) = Runtime::current() else {
+    pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
+        let RuntimeBackend::IoUring(sizes) = RuntimeBackend::current() else {
             return Err(io::Error::other(
                 "the ring transport needs the io_uring runtime",
             ));
         };
         let mut ring = build_ring(sizes.submissions, sizes.completions)?;
-        ring.submitter().register_eventfd(bell.as_raw_fd())?;
+        ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
         ring.completion().disable_eventfd();
         Ok(Self {
             ring,
             backlog: VecDeque::new(),
             completions: VecDeque::new(),
-            under_way: 0,
+            in_flight: 0,
             lost: 0,
             dropped: 0,
             has_dropped: false,
-            trouble: Trouble::default(),
+            errors: TransportErrors::default(),
         })
     }
 
@@ -62,7 +62,7 @@ impl Queues {
 
     /// Queues an operation. Whatever it points to must stay in place until its completion.
     pub(super) fn push(&mut self, entry: squeue::Entry) {
-        self.under_way += 1;
+        self.in_flight += 1;
         if !self.backlog.is_empty() || !self.try_push(&entry) {
             // Bounded by the connections: each has a few operations in flight.
             self.backlog.push_back(entry);
@@ -77,9 +77,9 @@ impl Queues {
     }
 
     /// Cancels an operation. Its own completion shows the outcome.
-    pub(super) fn cancel(&mut self, operation: Operation, key: Key) {
+    pub(super) fn cancel(&mut self, operation: RingOperation, key: SocketKey) {
         let entry = opcode::AsyncCancel::new(user_data(operation, key)).build();
-        self.push(entry.user_data(user_data(Operation::Cancel, key)));
+        self.push(entry.user_data(user_data(RingOperation::Cancel, key)));
     }
 
     /// Submits queued entries and lets the kernel post completions. Makes no system call if there
@@ -103,11 +103,11 @@ impl Queues {
 
     fn call(&mut self) -> bool {
         if self.ring.submission().cq_overflow() {
-            self.trouble.completion_overflows += 1;
+            self.errors.completion_overflows += 1;
         }
         // On EBUSY, EINTR or ENOMEM the entries stay queued for the next call.
         let called = self.ring.submit().is_ok();
-        self.trouble.failed_submits += u64::from(!called);
+        self.errors.failed_submits += u64::from(!called);
         called
     }
 
@@ -121,13 +121,13 @@ impl Queues {
     }
 
     /// Whether completions were dropped since the last call.
-    pub(super) fn has_lost(&mut self) -> bool {
+    pub(super) fn take_lost(&mut self) -> bool {
         std::mem::take(&mut self.has_dropped)
     }
 
     /// Stops waiting for this many operations.
-    pub(super) fn lose(&mut self, operations: usize) {
-        self.under_way = self.under_way.saturating_sub(operations);
+    pub(super) fn abandon(&mut self, operations: usize) {
+        self.in_flight = self.in_flight.saturating_sub(operations);
         self.lost += operations;
     }
 
@@ -136,12 +136,12 @@ impl Queues {
         // of memory.
         let dropped = self.ring.completion().overflow();
         let more = dropped.wrapping_sub(std::mem::replace(&mut self.dropped, dropped));
-        self.trouble.lost_completions += u64::from(more);
+        self.errors.lost_completions += u64::from(more);
         self.has_dropped |= more > 0;
         let room = limits::COMPLETIONS_PER_TURN_MAX.saturating_sub(self.completions.len());
         for entry in self.ring.completion().take(room) {
             let ended = usize::from(!cqueue::more(entry.flags()));
-            self.under_way = self.under_way.saturating_sub(ended);
+            self.in_flight = self.in_flight.saturating_sub(ended);
             self.completions.push_back(Completion {
                 user_data: entry.user_data(),
                 result: entry.result(),
@@ -176,11 +176,11 @@ impl Queues {
 
     /// Cancels all operations. Returns false if the kernel may still access their memory.
     pub(super) fn finish(&mut self) -> bool {
-        self.under_way = self.under_way.saturating_sub(self.backlog.len());
+        self.in_flight = self.in_flight.saturating_sub(self.backlog.len());
         self.backlog.clear();
         let cancel = user_data(
-            Operation::Cancel,
-            Key {
+            RingOperation::Cancel,
+            SocketKey {
                 slot: 0,
                 generation: 0,
             },
@@ -194,19 +194,19 @@ impl Queues {
         for _ in 0..FINISH_CALLS_MAX {
             self.discard();
             self.enter();
-            let is_over = self.under_way == 0 || self.lost > 0 || self.trouble.lost_completions > 0;
+            let is_over = self.in_flight == 0 || self.lost > 0 || self.errors.lost_completions > 0;
             if is_over || self.ring.submit_and_wait(1).is_err() {
                 break;
             }
             self.drain();
         }
-        self.under_way == 0 && self.lost == 0 && self.trouble.lost_completions == 0
+        self.in_flight == 0 && self.lost == 0 && self.errors.lost_completions == 0
     }
 
     /// Closes accepted sockets that will never be reported.
     fn discard(&mut self) {
         for completion in self.completions.drain(..) {
-            if Operation::of(completion.user_data) == Some(Operation::Accept)
+            if RingOperation::of(completion.user_data) == Some(RingOperation::Accept)
                 && completion.result >= 0
             {
                 drop(crate::sys::own_completed(completion.result));

@@ -5,16 +5,16 @@ use std::ptr;
 use io_uring::{opcode, squeue, types};
 use rollcall_core::limits;
 
-use crate::net::outgoing::Flight;
+use crate::net::outgoing::InFlightSend;
 
 /// Message header, parts and the bytes they point to. Kept in a box from submission to completion.
-pub(super) struct Sending {
+pub(super) struct SendMessage {
     header: libc::msghdr,
     parts: [libc::iovec; limits::SEND_PARTS_MAX],
-    flight: Option<Box<Flight>>,
+    in_flight: Option<Box<InFlightSend>>,
 }
 
-impl Sending {
+impl SendMessage {
     /// Creates one without data.
     pub(super) fn empty() -> Box<Self> {
         let nothing = libc::iovec {
@@ -33,15 +33,19 @@ impl Sending {
         Box::new(Self {
             header,
             parts: [nothing; limits::SEND_PARTS_MAX],
-            flight: None,
+            in_flight: None,
         })
     }
 
     /// Takes ownership of a send and builds the operation for its next parts. The operation points
     /// into this box until [`Self::unload`].
-    pub(super) fn load(&mut self, flight: Box<Flight>, socket: types::Fd) -> squeue::Entry {
+    pub(super) fn load(
+        &mut self,
+        in_flight: Box<InFlightSend>,
+        socket: types::Fd,
+    ) -> squeue::Entry {
         let mut count = 0;
-        flight.for_each_part(|part| {
+        in_flight.for_each_part(|part| {
             self.parts[count] = libc::iovec {
                 iov_base: part.as_ptr().cast_mut().cast(),
                 iov_len: part.len(),
@@ -49,7 +53,7 @@ impl Sending {
             count += 1;
         });
         // Moving a box does not move its contents, so the pointers stay valid.
-        self.flight = Some(flight);
+        self.in_flight = Some(in_flight);
         let [first, ..] = self.parts;
         if let (1, Ok(len)) = (count, u32::try_from(first.iov_len)) {
             return opcode::Send::new(socket, first.iov_base.cast(), len)
@@ -64,8 +68,8 @@ impl Sending {
     }
 
     /// Returns the send once the kernel is done with it.
-    pub(super) fn unload(&mut self) -> Box<Flight> {
-        self.flight
+    pub(super) fn unload(&mut self) -> Box<InFlightSend> {
+        self.in_flight
             .take()
             .expect("a sending under way holds a flight")
     }

@@ -51,7 +51,7 @@ impl ServerCertVerifier for AnyServer {
     }
 }
 
-fn pair() -> Verified<(Sealed, ServerConnection)> {
+fn pair() -> Verified<(ClientTlsSession, ServerConnection)> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let key = PrivateKeyDer::Pkcs8([KEY_PREFIX, &[7; 32]].concat().into());
     let key = provider.key_provider.load_private_key(key)?;
@@ -67,13 +67,16 @@ fn pair() -> Verified<(Sealed, ServerConnection)> {
         .with_no_client_auth();
     let host = ServerName::try_from("localhost").expect("a valid name");
     let client = ClientConnection::new(Arc::new(client), host)?;
-    Ok((Sealed(client), ServerConnection::new(Arc::new(server))?))
+    Ok((
+        ClientTlsSession(client),
+        ServerConnection::new(Arc::new(server))?,
+    ))
 }
 
 /// Passes all pending records from the client to the server, then back.
-fn exchange(client: &mut Sealed, server: &mut ServerConnection) -> io::Result<()> {
+fn exchange(client: &mut ClientTlsSession, server: &mut ServerConnection) -> io::Result<()> {
     let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
-    client.say(&[], &mut to_server)?;
+    client.encrypt(&[], &mut to_server)?;
     let mut rest = &to_server[..];
     while !rest.is_empty() {
         server.read_tls(&mut rest)?;
@@ -82,7 +85,7 @@ fn exchange(client: &mut Sealed, server: &mut ServerConnection) -> io::Result<()
     while server.wants_write() {
         server.write_tls(&mut to_client)?;
     }
-    client.hear(&to_client, &mut Vec::new())
+    client.decrypt(&to_client, &mut Vec::new())
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn bytes_after_the_end_of_a_session_are_an_error() {
     server.send_close_notify();
     exchange(&mut client, &mut server).expect("an orderly end");
 
-    let heard = client.hear(b"more", &mut Vec::new());
+    let heard = client.decrypt(b"more", &mut Vec::new());
 
     assert_eq!(
         heard.expect_err("no session").to_string(),

@@ -14,7 +14,7 @@ use rollcall_core::limits;
 
 /// How often the first client yields, plus once per waiting client. On an idle runtime this takes
 /// microseconds.
-const TURNS_GIVEN: usize = 10;
+const YIELDS_MIN: usize = 10;
 
 thread_local! {
     /// The current round. It ends when the first client stops yielding.
@@ -22,21 +22,21 @@ thread_local! {
 }
 
 /// Returns when it is time to acknowledge.
-pub(super) async fn let_others_go_first() {
+pub(super) async fn delay_ack() {
     match ROUND.with_borrow(|round| Some(round.upgrade()?.subscribe())) {
         // The timeout is needed because the first client may be on another runtime that is not
         // being driven.
-        Some(mut round) => drop(timeout(limits::CLIENT_COURTESY_MAX, round.changed()).await),
-        None => give_turns().await,
+        Some(mut round) => drop(timeout(limits::CLIENT_ACK_DELAY_MAX, round.changed()).await),
+        None => lead_round().await,
     }
 }
 
-async fn give_turns() {
+async fn lead_round() {
     let round = Arc::new(watch::Sender::new(()));
     ROUND.set(Arc::downgrade(&round));
-    let end = Instant::now() + limits::CLIENT_COURTESY_MAX;
+    let end = Instant::now() + limits::CLIENT_ACK_DELAY_MAX;
     let (mut waiting, mut quiet_turns) = (0, 0);
-    while quiet_turns < TURNS_GIVEN + waiting && Instant::now() < end {
+    while quiet_turns < YIELDS_MIN + waiting && Instant::now() < end {
         yield_now().await;
         let before = std::mem::replace(&mut waiting, round.receiver_count());
         quiet_turns = if waiting > before { 0 } else { quiet_turns + 1 };
@@ -58,11 +58,11 @@ mod tests {
     }
 
     #[test]
-    fn whoever_joins_answers_with_the_first() {
+    fn a_joining_client_acknowledges_with_the_first() {
         let runtime = runtime();
         let _inside = runtime.enter();
         let context = &mut Context::from_waker(Waker::noop());
-        let (mut first, mut second) = (pin!(let_others_go_first()), pin!(let_others_go_first()));
+        let (mut first, mut second) = (pin!(delay_ack()), pin!(delay_ack()));
 
         assert!(first.as_mut().poll(context).is_pending());
         assert!((0..100).all(|_| second.as_mut().poll(context).is_pending()));
@@ -72,12 +72,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_ever_for_a_first_that_gets_no_turn() {
+    fn waiting_for_a_stalled_first_client_times_out() {
         let context = &mut Context::from_waker(Waker::noop());
-        let mut first = pin!(let_others_go_first());
+        let mut first = pin!(delay_ack());
         assert!(first.as_mut().poll(context).is_pending());
 
-        let second = async { timeout(limits::PUSH_TIMEOUT, let_others_go_first()).await };
+        let second = async { timeout(limits::PUSH_TIMEOUT, delay_ack()).await };
 
         assert!(runtime().block_on(second).is_ok());
     }

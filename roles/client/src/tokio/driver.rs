@@ -16,14 +16,14 @@ use ::tokio::runtime::Handle;
 use ::tokio::sync::oneshot;
 use ::tokio::time::{Instant, Sleep, sleep, timeout};
 
-use super::courtesy::let_others_go_first;
+use super::courtesy::delay_ack;
 use crate::clock::random;
-use crate::conversation::{Conversation, READ_BYTES};
-use crate::dial::{Dialled, dial};
-use crate::registry::{Registry, State};
+use crate::conversation::{READ_BYTES, ServerLink};
+use crate::dial::{ServerSocket, dial};
+use crate::registry::{Registry, RegistryState};
 use crate::{Error, Settings};
 
-struct Driver {
+struct TaskDriver {
     registry: Arc<Registry>,
 }
 
@@ -36,20 +36,20 @@ pub(super) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
     })?;
     // The task sets its own waker when it first runs.
     let registry = Registry::new(settings, Waker::noop().clone());
-    let driver = Driver {
+    let driver = TaskDriver {
         registry: Arc::clone(&registry),
     };
     runtime.spawn(driver.run());
     Ok(registry)
 }
 
-impl Driver {
+impl TaskDriver {
     async fn run(self) {
-        while self.is_wanted().await {
-            let visited = async { self.visit(self.dial().await?).await };
-            let Err(why) = visited.await;
+        while self.wait_until_needed().await {
+            let served = async { self.serve(self.dial().await?).await };
+            let Err(why) = served.await;
             self.registry.disconnected(why);
-            let pause = self.registry.state().servers.pause(random());
+            let pause = self.registry.state().servers.retry_delay(random());
             let ended = self.until(|state| state.has_ended().then_some(()));
             // Either way, the loop tries another server if one is still needed.
             let _ = timeout(pause, ended).await;
@@ -57,7 +57,7 @@ impl Driver {
     }
 
     /// Waits until a server is needed. Returns false if the client has shut down.
-    async fn is_wanted(&self) -> bool {
+    async fn wait_until_needed(&self) -> bool {
         self.until(|state| {
             if state.has_ended() {
                 Some(false)
@@ -70,75 +70,75 @@ impl Driver {
 
     /// Waits until the closure returns a value. From the first call on, every state change wakes
     /// this task.
-    async fn until<T>(&self, look: impl Fn(&State) -> Option<T>) -> T {
+    async fn until<T>(&self, check: impl Fn(&RegistryState) -> Option<T>) -> T {
         poll_fn(|context| {
             let mut state = self.registry.state();
             state.driver.clone_from(context.waker());
-            look(&state).map_or(Poll::Pending, Poll::Ready)
+            check(&state).map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }
 
     /// Connects on a dedicated thread, because the runtime's shutdown would wait for one of its
     /// own.
-    async fn dial(&self) -> Result<Dialled, String> {
+    async fn dial(&self) -> Result<ServerSocket, String> {
         let registry = Arc::clone(&self.registry);
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let thread = thread::Builder::new().name("rollcall dial".to_owned());
-        let dialled = thread.spawn(move || drop(tell.send(dial(&registry))));
-        dialled.map_err(|error| error.to_string())?;
-        told.await.map_err(|error| error.to_string())?
+        let spawned = thread.spawn(move || drop(sender.send(dial(&registry))));
+        spawned.map_err(|error| error.to_string())?;
+        receiver.await.map_err(|error| error.to_string())?
     }
 
     /// Serves one connection until it ends, and returns the reason.
-    async fn visit(&self, dialled: Dialled) -> Result<Infallible, String> {
-        let stream = TcpStream::from_std(dialled.stream);
+    async fn serve(&self, socket: ServerSocket) -> Result<Infallible, String> {
+        let stream = TcpStream::from_std(socket.stream);
         let mut stream = stream.map_err(|error| error.to_string())?;
-        self.registry.connected(&dialled.server);
-        let mut conversation = Conversation::new(Arc::clone(&self.registry), dialled.speech);
+        self.registry.connected(&socket.server);
+        let mut link = ServerLink::new(Arc::clone(&self.registry), socket.tls_mode);
         let mut alarm = pin!(sleep(Duration::ZERO));
         loop {
             let mut has_yielded = false;
-            while poll_fn(|context| hear(&mut stream, &mut conversation, context)).await? {
-                if conversation.has_answers() && !std::mem::replace(&mut has_yielded, true) {
-                    let_others_go_first().await;
+            while poll_fn(|context| receive(&mut stream, &mut link, context)).await? {
+                if link.has_responses() && !std::mem::replace(&mut has_yielded, true) {
+                    delay_ack().await;
                 }
             }
-            let rests = poll_fn(|context| {
+            let idle_for = poll_fn(|context| {
                 let stream = &mut stream;
-                Poll::Ready(conversation.speak(&mut Ready { stream, context }))
+                Poll::Ready(link.flush(&mut PollWriter { stream, context }))
             })
             .await?;
             // A timer that fires early is cheaper than resetting it after every read.
-            let until = Instant::now() + rests;
+            let until = Instant::now() + idle_for;
             if alarm.is_elapsed() || until < alarm.deadline() {
                 alarm.as_mut().reset(until);
             }
-            woken(alarm.as_mut()).await;
+            wait_for_wake(alarm.as_mut()).await;
         }
     }
 }
 
 /// Reads once without waiting. Returns whether there may be more. If not, new input wakes this
 /// task.
-fn hear(
+fn receive(
     stream: &mut TcpStream,
-    conversation: &mut Conversation,
+    link: &mut ServerLink,
     context: &mut Context<'_>,
 ) -> Poll<Result<bool, String>> {
     // The stack is in the CPU cache. With many clients, a per-client buffer would not be.
     let mut buffer = [const { MaybeUninit::uninit() }; READ_BYTES];
     let mut buffer = ReadBuf::uninit(&mut buffer);
-    let heard = match Pin::new(stream).poll_read(context, &mut buffer) {
-        Poll::Ready(Ok(())) => conversation.hear(buffer.filled()).map(|()| true),
+    let outcome = match Pin::new(stream).poll_read(context, &mut buffer) {
+        Poll::Ready(Ok(())) => link.receive(buffer.filled()).map(|()| true),
         Poll::Ready(Err(error)) => Err(error.to_string()),
         Poll::Pending => Ok(false),
     };
-    Poll::Ready(heard)
+    Poll::Ready(outcome)
 }
 
 /// Waits until the timer, a handle or the drained socket wakes this task.
-async fn woken(mut alarm: Pin<&mut Sleep>) {
+async fn wait_for_wake(mut alarm: Pin<&mut Sleep>) {
     let mut is_woken = false;
     poll_fn(|context| {
         let was_woken = std::mem::replace(&mut is_woken, true);
@@ -152,12 +152,12 @@ async fn woken(mut alarm: Pin<&mut Sleep>) {
 }
 
 /// A non-blocking writer that wakes this task when the socket has room again.
-struct Ready<'a, 'b> {
+struct PollWriter<'a, 'b> {
     stream: &'a mut TcpStream,
     context: &'a mut Context<'b>,
 }
 
-impl Write for Ready<'_, '_> {
+impl Write for PollWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match Pin::new(&mut *self.stream).poll_write(self.context, bytes) {
             Poll::Ready(written) => written,
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     /// The request ids of the client's next `count` frames.
-    fn hear(socket: &mut net::TcpStream, count: usize) -> Vec<u32> {
+    fn receive(socket: &mut net::TcpStream, count: usize) -> Vec<u32> {
         let (mut frame, mut numbers) = (Vec::new(), Vec::new());
         while numbers.len() < count {
             let mut byte = [0];
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_told_before_the_server_is_answered() {
+    fn a_subscriber_gets_a_push_before_it_is_acknowledged() {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         let server = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -231,7 +231,7 @@ mod tests {
         let mut subscriber = client.subscribe("echo").expect("a name");
         let serves = thread::spawn(move || {
             let (mut socket, _) = server.accept().expect("a client");
-            hear(&mut socket, 1);
+            receive(&mut socket, 1);
             push(&mut socket, 1);
             socket
         });
@@ -249,7 +249,7 @@ mod tests {
         push(&mut socket, 2);
         socket.set_nonblocking(false).expect("a socket");
         let second = runtime.block_on(subscriber.next());
-        let answers = thread::spawn(move || hear(&mut socket, 2));
+        let answers = thread::spawn(move || receive(&mut socket, 2));
         runtime.block_on(async {
             while !answers.is_finished() {
                 yield_now().await;

@@ -7,20 +7,20 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;
 use rollcall_io::executor::rt;
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use super::{Asked, meta};
-use crate::admin::node::{Node, NotProposed};
-use crate::admin::reply::Problem;
+use super::{ApiCall, meta};
+use crate::admin::node::{AdminNode, ProposalError};
+use crate::admin::reply::ApiError;
 use crate::admin::{params, reply};
 use crate::config::center_server;
 
 /// The delay before a failed proposal of a configured data center is retried.
-const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// `/api/centers`.
-pub(in crate::admin) fn list(node: &dyn Node) -> Response {
+pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
     let centers = Center::all(&node.meta());
     let centers = centers.iter();
     let entries = centers.map(|it| json!({ "name": &*it.name, "servers": it.servers }));
@@ -32,28 +32,31 @@ pub(in crate::admin) fn list(node: &dyn Node) -> Response {
 
 /// `/api/centers/add?name=&servers=`: adds a data center, or replaces the servers of an existing
 /// one.
-pub(in crate::admin) async fn add(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let name = name(asked)?;
+pub(in crate::admin) async fn add(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let name = name(call)?;
     if name == node.facts().data_center {
         return Ok(reply::refused(&format!(
             "{name:?} is the local data center; use the name of the remote one"
         )));
     }
-    let known = Center::all(&node.meta());
-    let is_known = known.iter().any(|center| *center.name == *name);
+    let existing = Center::all(&node.meta());
+    let exists = existing.iter().any(|center| *center.name == *name);
     let max = limits::CENTERS_MAX;
-    if !is_known && known.len() >= max {
+    if !exists && existing.len() >= max {
         let why = format!("the limit of {max} remote data centers is reached");
         return Ok(reply::refused(&why));
     }
     let center = Center {
         name: name.into(),
-        servers: servers(asked.params.required("servers")?)?,
+        servers: servers(call.params.required("servers")?)?,
     };
     meta::apply(node, put(node, &center)).await
 }
 
-fn put(node: &dyn Node, center: &Center) -> MetaCommand {
+fn put(node: &dyn AdminNode, center: &Center) -> MetaCommand {
     let data_info_id = Center::id(&center.name);
     MetaCommand::Put {
         version: meta::next_version(node, &data_info_id),
@@ -64,27 +67,30 @@ fn put(node: &dyn Node, center: &Center) -> MetaCommand {
 
 /// Adds a data center from the configuration file, unless the cluster already has a record of it,
 /// even a removed one. Retries until the cluster accepts or refuses it.
-pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
+pub(crate) async fn configure(node: Rc<dyn AdminNode>, center: Center) {
     while node.meta().provided(&Center::id(&center.name)).is_none() {
         let command = put(&*node, &center);
         match node.propose(command).await {
             Ok(_) => {
                 tracing::info!(target: "rollcall::admin::centers", center = &*center.name, "remote data center added")
             }
-            Err(NotProposed::Refused(why)) => {
+            Err(ProposalError::Refused(why)) => {
                 tracing::error!(target: "rollcall::admin::centers", center = &*center.name, %why, "cannot add the remote data center");
                 return;
             }
-            Err(_) => rt::sleep(TOLD_AGAIN_AFTER).await,
+            Err(_) => rt::sleep(RETRY_DELAY).await,
         }
     }
 }
 
 /// `/api/centers/remove?name=`: removes a data center and hides its services.
-pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let name = name(asked)?;
-    let known = Center::all(&node.meta());
-    if !known.iter().any(|center| *center.name == *name) {
+pub(in crate::admin) async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let name = name(call)?;
+    let existing = Center::all(&node.meta());
+    if !existing.iter().any(|center| *center.name == *name) {
         return Ok(reply::refused(&format!(
             "unknown remote data center {name:?}"
         )));
@@ -97,13 +103,13 @@ pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<R
     meta::apply(node, remove).await
 }
 
-pub(in crate::admin) fn name(asked: &Asked) -> Result<&str, Problem> {
-    let name = asked.params.required("name")?;
+pub(in crate::admin) fn name(call: &ApiCall) -> Result<&str, ApiError> {
+    let name = call.params.required("name")?;
     let is_plain = !name.contains(|c: char| c.is_whitespace() || c.is_control());
     if is_plain && name.len() <= limits::NAME_BYTES_MAX {
         Ok(name)
     } else {
-        Err(Problem::Parameter {
+        Err(ApiError::Parameter {
             name: "name",
             why: format!(
                 "must be at most {} bytes long and contain no whitespace",
@@ -113,9 +119,9 @@ pub(in crate::admin) fn name(asked: &Asked) -> Result<&str, Problem> {
     }
 }
 
-fn servers(text: &str) -> Result<Vec<Box<str>>, Problem> {
+fn servers(text: &str) -> Result<Vec<Box<str>>, ApiError> {
     let server = |text: &str| {
-        center_server(text.trim()).ok_or_else(|| Problem::Parameter {
+        center_server(text.trim()).ok_or_else(|| ApiError::Parameter {
             name: "servers",
             why: format!(
                 "must list session servers (10.1.0.1) or discovery URLs (http://10.1.0.1), not {text:?}"

@@ -8,66 +8,70 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
-use rollcall_core::model::clients::Clients;
+use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::Name;
-use rollcall_core::query::Order;
-use rollcall_io::http::Response;
+use rollcall_core::query::AdminCommand;
+use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{Asked, discovery};
-use crate::admin::endpoint::Turn;
-use crate::admin::node::{Node, Proposed};
+use super::{ApiCall, discovery};
+use crate::admin::endpoint::ClientAction;
+use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params::{self, Params};
-use crate::admin::reply::{self, Came, Outcome, OutcomeWith, Problem};
+use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
 /// An unknown connection is not an error: operators send the request to all nodes, and only one has
 /// the connection.
 pub(in crate::admin) async fn connections(
-    node: &dyn Node,
-    asked: &Asked,
-    turn: Turn,
-) -> Result<Response, Problem> {
-    if asked.request.body.is_empty() {
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: ClientAction,
+) -> Result<HttpResponse, ApiError> {
+    if call.request.body.is_empty() {
         return Ok(reply::refused("Request can not be null."));
     }
-    let body = params::json_body(asked.headers(), &asked.request.body)?;
+    let body = params::json_body(call.headers(), &call.request.body)?;
     let connections = connect_ids(&body)?;
     if connections.is_empty() {
         return Ok(reply::refused("ConnectIds can not be null."));
     }
-    let order = match turn {
-        Turn::Off => Order::Off(Clients::with(connections)),
-        Turn::On => Order::Open(Clients::with(connections)),
+    let command = match action {
+        ClientAction::Disable => {
+            AdminCommand::DropRegistrations(ClientSelector::by_connections(connections))
+        }
+        ClientAction::Enable => {
+            AdminCommand::Reconnect(ClientSelector::by_connections(connections))
+        }
     };
-    let met = node.order(order).await?;
-    Ok(done(met))
+    let affected = node.execute(command).await?;
+    Ok(applied(affected))
 }
 
-fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, Problem> {
-    let wrong = || Problem::Body {
+fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, ApiError> {
+    let invalid = || ApiError::Body {
         why: "must be {\"connectIds\":[…]} with no other fields".into(),
     };
-    let fields = body.as_object().ok_or_else(wrong)?;
+    let fields = body.as_object().ok_or_else(invalid)?;
     if fields.keys().any(|name| name != "connectIds") {
-        return Err(wrong());
+        return Err(invalid());
     }
     let ids = match fields.get("connectIds") {
         None | Some(Value::Null) => return Ok(Vec::new()),
         Some(Value::Array(ids)) => ids,
-        Some(_) => return Err(wrong()),
+        Some(_) => return Err(invalid()),
     };
     let addresses: Result<Vec<_>, _> = ids.iter().map(connect_id).collect();
     params::bounded("connectIds", addresses?)
 }
 
-fn connect_id(id: &Value) -> Result<SocketAddr, Problem> {
-    let wrong = || {
+fn connect_id(id: &Value) -> Result<SocketAddr, ApiError> {
+    let invalid = || {
         let why =
             format!("must list ip:port or objects with clientHostAddress and clientPort, not {id}");
-        Problem::Parameter {
+        ApiError::Parameter {
             name: "connectIds",
             why,
         }
@@ -78,44 +82,46 @@ fn connect_id(id: &Value) -> Result<SocketAddr, Problem> {
             let host = fields
                 .get("clientHostAddress")
                 .and_then(Value::as_str)
-                .ok_or_else(wrong)?;
+                .ok_or_else(invalid)?;
             let port = fields
                 .get("clientPort")
                 .and_then(Value::as_u64)
-                .ok_or_else(wrong)?;
-            let port = u16::try_from(port).map_err(|_| wrong())?;
+                .ok_or_else(invalid)?;
+            let port = u16::try_from(port).map_err(|_| invalid())?;
             Ok(SocketAddr::new(params::ip("connectIds", host)?, port))
         }
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
 /// The clients that a form selects: all at these addresses, or those of one application.
-struct Named {
+struct SelectedClients {
     ips: Vec<IpAddr>,
     app: Option<Name>,
 }
 
-impl Named {
+impl SelectedClients {
     /// Returns `None` if the form names no address.
-    fn in_form(asked: &Asked) -> Result<Option<Self>, Problem> {
-        let form = Params::of_form(asked.headers(), &asked.request.body)?;
-        let app = form.given("app");
+    fn from_form(call: &ApiCall) -> Result<Option<Self>, ApiError> {
+        let form = Params::from_form(call.headers(), &call.request.body)?;
+        let app = form.raw("app");
         let app = app.map(|text| params::app("app", text)).transpose()?;
         let ips = form.value("ips").unwrap_or_default();
         let ips = params::ips("ips", ips)?;
         Ok((!ips.is_empty()).then_some(Self { ips, app }))
     }
 
-    fn clients(self) -> Clients {
+    fn clients(self) -> ClientSelector {
         match self.app {
-            None => Clients::at(self.ips),
-            Some(app) => Clients::of_apps(self.ips.into_iter().map(|ip| (ip, Name::clone(&app)))),
+            None => ClientSelector::by_addresses(self.ips),
+            Some(app) => {
+                ClientSelector::by_apps(self.ips.into_iter().map(|ip| (ip, Name::clone(&app))))
+            }
         }
     }
 
     /// The command that makes the change persistent.
-    fn turned(self, turn: Turn) -> MetaCommand {
+    fn into_command(self, action: ClientAction) -> MetaCommand {
         let Self { ips, app } = self;
         let off = |ip| OffApp {
             app: app.clone(),
@@ -125,17 +131,17 @@ impl Named {
                 subscribers: true,
             },
         };
-        match (turn, &app) {
-            (Turn::Off, _) => taking_off(ips.into_iter().map(off).collect()),
-            (Turn::On, None) => MetaCommand::ClientsOpen(ips),
-            (Turn::On, Some(app)) => {
+        match (action, &app) {
+            (ClientAction::Disable, _) => disable_command(ips.into_iter().map(off).collect()),
+            (ClientAction::Enable, None) => MetaCommand::ClientsOpen(ips),
+            (ClientAction::Enable, Some(app)) => {
                 MetaCommand::AppsOpen(ips.into_iter().map(|ip| (ip, Name::clone(app))).collect())
             }
         }
     }
 }
 
-fn taking_off(clients: Vec<OffApp>) -> MetaCommand {
+fn disable_command(clients: Vec<OffApp>) -> MetaCommand {
     if clients.iter().any(|it| it.app.is_some()) {
         MetaCommand::AppsOff(clients)
     } else {
@@ -145,31 +151,31 @@ fn taking_off(clients: Vec<OffApp>) -> MetaCommand {
 
 /// `/api/clientManager/clientOff` and `clientOpen` on the session port: a one-time change of the
 /// clients' connections to this node.
-pub(in crate::admin) async fn here(
-    node: &dyn Node,
-    asked: &Asked,
-    turn: Turn,
-) -> Result<Response, Problem> {
-    let Some(named) = Named::in_form(asked)? else {
+pub(in crate::admin) async fn on_this_node(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: ClientAction,
+) -> Result<HttpResponse, ApiError> {
+    let Some(selector) = SelectedClients::from_form(call)? else {
         return Ok(reply::refused("ips is empty"));
     };
-    let order = match turn {
-        Turn::Off => Order::Off(named.clients()),
-        Turn::On => Order::Open(named.clients()),
+    let command = match action {
+        ClientAction::Disable => AdminCommand::DropRegistrations(selector.clients()),
+        ClientAction::Enable => AdminCommand::Reconnect(selector.clients()),
     };
-    let met = node.order(order).await?;
-    Ok(done(met))
+    let affected = node.execute(command).await?;
+    Ok(applied(affected))
 }
 
 /// `/api/clientManager/clientOff` and `clientOpen` on the meta port: a persistent change on all
 /// session nodes.
-pub(in crate::admin) async fn lasting(
-    node: &dyn Node,
-    asked: &Asked,
-    turn: Turn,
-) -> Result<Response, Problem> {
-    match change(node, asked, turn).await? {
-        Ok(proposed) => Ok(done(proposed.met)),
+pub(in crate::admin) async fn persistent(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: ClientAction,
+) -> Result<HttpResponse, ApiError> {
+    match change(node, call, action).await? {
+        Ok(proposed) => Ok(applied(proposed.affected)),
         Err(why) => Ok(reply::refused(&why)),
     }
 }
@@ -177,72 +183,75 @@ pub(in crate::admin) async fn lasting(
 /// `/api/clientManager/persistence/…` on the session port: a persistent change that returns the
 /// version of the list of disabled clients.
 pub(in crate::admin) async fn versioned(
-    node: &dyn Node,
-    asked: &Asked,
-    turn: Turn,
-) -> Result<Response, Problem> {
-    let (version, came) = match change(node, asked, turn).await? {
-        Ok(proposed) => (Some(proposed.applied.version), Came::Met(proposed.met)),
-        Err(why) => (None, Came::Refused(why)),
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: ClientAction,
+) -> Result<HttpResponse, ApiError> {
+    let (version, result) = match change(node, call, action).await? {
+        Ok(proposed) => (
+            Some(proposed.applied.version),
+            ChangeResult::Applied(proposed.affected),
+        ),
+        Err(why) => (None, ChangeResult::Refused(why)),
     };
-    let message = match &came {
-        Came::Refused(why) => Some(why.as_str()),
-        Came::Met(_) => None,
+    let message = match &result {
+        ChangeResult::Refused(why) => Some(why.as_str()),
+        ChangeResult::Applied(_) => None,
     };
-    let response = reply::json(&OutcomeWith {
+    let response = reply::json(&GenericResponse {
         success: version.is_some(),
         message,
         data: version,
     });
-    Ok(reply::with_note(response, came))
+    Ok(reply::with_result(response, result))
 }
 
 /// `/api/clientManager/clientOffWithSub`: `ips` is a list of `{"address","pub","sub"}`, each with
 /// an optional `"app"`.
-pub(in crate::admin) async fn lasting_by_side(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let form = Params::of_form(asked.headers(), &asked.request.body)?;
+pub(in crate::admin) async fn disable_by_side(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let form = Params::from_form(call.headers(), &call.request.body)?;
     let Some(text) = form.value("ips") else {
         return Ok(reply::refused("ips is empty"));
     };
-    if form.given("app").is_some() {
-        return Err(Problem::Parameter {
+    if form.raw("app").is_some() {
+        return Err(ApiError::Parameter {
             name: "app",
             why: "is not accepted on this path; set \"app\" in each entry of ips".into(),
         });
     }
-    let clients: Vec<Value> = serde_json::from_str(text).map_err(|_| no_entry())?;
+    let clients: Vec<Value> = serde_json::from_str(text).map_err(|_| invalid_entry())?;
     let clients = clients.iter().map(entry).collect::<Result<Vec<_>, _>>()?;
     let clients = params::bounded("ips", clients)?;
-    match reply::of_command(node.propose(taking_off(clients)).await)? {
-        Ok(proposed) => Ok(done(proposed.met)),
+    match reply::split_refusal(node.propose(disable_command(clients)).await)? {
+        Ok(proposed) => Ok(applied(proposed.affected)),
         Err(refusal) => Ok(reply::refused(&refusal.to_string())),
     }
 }
 
-fn no_entry() -> Problem {
+fn invalid_entry() -> ApiError {
     let why = "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true";
-    Problem::Parameter {
+    ApiError::Parameter {
         name: "ips",
         why: why.into(),
     }
 }
 
-fn entry(client: &Value) -> Result<OffApp, Problem> {
+fn entry(client: &Value) -> Result<OffApp, ApiError> {
     let is_set = |name: &str| client.get(name).and_then(Value::as_bool).unwrap_or(false);
     let address = client.get("address").and_then(Value::as_str);
     let (publishers, subscribers) = (is_set("pub"), is_set("sub"));
     if !publishers && !subscribers {
-        return Err(no_entry());
+        return Err(invalid_entry());
     }
     let app = match client.get("app") {
         None | Some(Value::Null) => None,
         Some(app) => Some(params::app("app", app.as_str().unwrap_or_default())?),
     };
     let client = OffClient {
-        ip: params::ip("ips", address.ok_or_else(no_entry)?)?,
+        ip: params::ip("ips", address.ok_or_else(invalid_entry)?)?,
         publishers,
         subscribers,
     };
@@ -251,23 +260,23 @@ fn entry(client: &Value) -> Result<OffApp, Problem> {
 
 /// Proposes the persistent change. The inner error is a refusal, which is returned with status 200.
 async fn change(
-    node: &dyn Node,
-    asked: &Asked,
-    turn: Turn,
-) -> Result<Result<Proposed, String>, Problem> {
-    let Some(named) = Named::in_form(asked)? else {
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: ClientAction,
+) -> Result<Result<ProposalOutcome, String>, ApiError> {
+    let Some(selector) = SelectedClients::from_form(call)? else {
         return Ok(Err("ips is empty".into()));
     };
-    let proposed = reply::of_command(node.propose(named.turned(turn)).await)?;
+    let proposed = reply::split_refusal(node.propose(selector.into_command(action)).await)?;
     Ok(proposed.map_err(|refusal| refusal.to_string()))
 }
 
 /// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
 /// applications if there are any.
-pub(in crate::admin) fn query(node: &dyn Node) -> Response {
+pub(in crate::admin) fn query(node: &dyn AdminNode) -> HttpResponse {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
-    struct List {
+    struct DisabledClientList {
         version: i64,
         client_off_address: Map<String, Value>,
         reduces: [(); 0],
@@ -276,7 +285,7 @@ pub(in crate::admin) fn query(node: &dyn Node) -> Response {
     }
     let meta = node.meta();
     if meta.clients_off_version() == 0 {
-        return reply::json(&OutcomeWith {
+        return reply::json(&GenericResponse {
             success: false,
             message: Some("data not found"),
             data: (),
@@ -295,13 +304,13 @@ pub(in crate::admin) fn query(node: &dyn Node) -> Response {
             "version": off.version,
         })
     });
-    let data = List {
+    let data = DisabledClientList {
         version: meta.clients_off_version(),
         client_off_address: entries.collect(),
         reduces: [],
         client_off_applications: apps.collect(),
     };
-    reply::json(&OutcomeWith {
+    reply::json(&GenericResponse {
         success: true,
         message: None,
         data,
@@ -309,15 +318,15 @@ pub(in crate::admin) fn query(node: &dyn Node) -> Response {
 }
 
 /// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
-pub(in crate::admin) fn query_zone(node: &dyn Node, asked: &Asked) -> Response {
-    let host = discovery::own_host(node, &node.facts(), &asked.request);
+pub(in crate::admin) fn query_zone(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+    let host = discovery::local_host(node, &node.facts(), &call.request);
     let ips: Vec<String> = node
         .meta()
         .clients_off()
         .map(|off| off.client.ip.to_string())
         .collect();
     let data = json!({ host: { "success": true, "ips": ips } });
-    reply::json(&OutcomeWith {
+    reply::json(&GenericResponse {
         success: true,
         message: None,
         data,
@@ -325,10 +334,10 @@ pub(in crate::admin) fn query_zone(node: &dyn Node, asked: &Asked) -> Response {
 }
 
 /// `{"success":true,"message":""}`: these endpoints return an empty message instead of null.
-fn done(met: u64) -> Response {
-    let outcome = Outcome {
+fn applied(affected: u64) -> HttpResponse {
+    let outcome = CommonResponse {
         success: true,
         message: Some(""),
     };
-    reply::with_note(reply::json(&outcome), Came::Met(met))
+    reply::with_result(reply::json(&outcome), ChangeResult::Applied(affected))
 }

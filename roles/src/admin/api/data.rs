@@ -5,82 +5,85 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::Row;
+use rollcall_core::cluster::slots::SlotRow;
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::publisher::Publisher;
-use rollcall_core::query::{Cursor, DatumRow, HeldPublisher, PublisherRow, Query, Selection};
-use rollcall_io::http::Response;
+use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection, SharedPublisher};
+use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use super::session::{declared, role_of};
-use super::{Asked, discovery, json as shape};
-use crate::admin::gather::{self, Out};
-use crate::admin::node::{Node, Unanswered, label};
+use super::session::{role_of, text_line};
+use super::{ApiCall, discovery, json as shape};
+use crate::admin::gather::{self, JsonStream};
+use crate::admin::node::{AdminNode, QueryError, label};
 use crate::admin::params;
-use crate::admin::peer_query::Digest;
-use crate::admin::reply::{self, Problem};
+use crate::admin::peer_query::AdminPeerQuery;
+use crate::admin::reply::{self, ApiError};
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
 pub(in crate::admin) async fn datum(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let name = |name| asked.params.required(name);
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let name = |name| call.params.required(name);
     let id = DataInfoId::new(name("dataId")?, name("instanceId")?, name("group")?);
     let own = node.facts().data_center;
-    let wanted = asked.params.value("dataCenter");
-    if let Some(other) = wanted.filter(|wanted| *wanted != own) {
+    let requested = call.params.value("dataCenter");
+    if let Some(other) = requested.filter(|requested| *requested != own) {
         return Ok(reply::json(&json!({ other: null })));
     }
     if let (Some((_, row)), Some(cluster)) = (node.slot_of(&id), node.cluster())
         && row.holders().all(|holder| holder != cluster.node)
     {
-        return datum_elsewhere(&**node, &id, &row, asked.sees_ids()).await;
+        return remote_datum(&**node, &id, &row, call.may_see_ids()).await;
     }
-    match (gather::find_datum(&**node, &id).await?, wanted) {
-        (Some(datum), _) => write_datum(node, own, datum, asked.sees_ids()).await,
-        (None, Some(wanted)) => Ok(reply::json(&json!({ wanted: null }))),
+    match (gather::find_datum(&**node, &id).await?, requested) {
+        (Some(datum), _) => write_datum(node, own, datum, call.may_see_ids()).await,
+        (None, Some(requested)) => Ok(reply::json(&json!({ requested: null }))),
         (None, None) => Ok(reply::json(&json!({}))),
     }
 }
 
 /// Fetches a datum that other nodes store from the first of them that responds.
-async fn datum_elsewhere(
-    node: &dyn Node,
+async fn remote_datum(
+    node: &dyn AdminNode,
     id: &DataInfoId,
-    row: &Row,
+    row: &SlotRow,
     shows_ids: bool,
-) -> Result<Response, Problem> {
+) -> Result<HttpResponse, ApiError> {
     for holder in row.holders() {
-        let Some(told) = node.digest_of(holder, Digest::Datum(id.clone())).await else {
+        let Some(body) = node
+            .query_peer(holder, AdminPeerQuery::Datum(id.clone()))
+            .await
+        else {
             continue;
         };
         if shows_ids {
-            return Ok(reply::typed(reply::JSON, told));
+            return Ok(reply::typed(reply::JSON, body));
         }
-        if let Ok(mut datum) = serde_json::from_slice(&told) {
-            shape::veil(&mut datum);
+        if let Ok(mut datum) = serde_json::from_slice(&body) {
+            shape::redact_ids(&mut datum);
             return Ok(reply::json(&datum));
         }
     }
     let nodes = node.cluster().map(|cluster| cluster.nodes);
     let nodes = nodes.into_iter().flatten();
-    let has_it = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
-    let has_it: Vec<_> = has_it.map(|it| label(&it)).collect();
+    let holders = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
+    let holders: Vec<_> = holders.map(|it| label(&it)).collect();
     let why = format!(
         "no node that stores {id} is responding: {}",
-        has_it.join(", ")
+        holders.join(", ")
     );
-    Err(Problem::Unavailable { why })
+    Err(ApiError::Unavailable { why })
 }
 
 /// This node's replica of a datum.
-pub(in crate::admin) async fn own_datum(
-    node: &Rc<dyn Node>,
+pub(in crate::admin) async fn local_datum(
+    node: &Rc<dyn AdminNode>,
     id: &DataInfoId,
     shows_ids: bool,
-) -> Result<Response, Problem> {
+) -> Result<HttpResponse, ApiError> {
     match gather::find_datum(&**node, id).await? {
         Some(datum) => write_datum(node, node.facts().data_center, datum, shows_ids).await,
         None => Ok(reply::json(&json!({}))),
@@ -90,13 +93,13 @@ pub(in crate::admin) async fn own_datum(
 /// Writes the fields in the order of SOFARegistry 5.4.2. The publishers are read after the version,
 /// so they may be newer than it.
 async fn write_datum(
-    node: &Rc<dyn Node>,
+    node: &Rc<dyn AdminNode>,
     data_center: String,
     datum: DatumRow,
     shows_ids: bool,
-) -> Result<Response, Problem> {
+) -> Result<HttpResponse, ApiError> {
     let id = datum.data_info_id;
-    Out::answer(node, async move |out| {
+    JsonStream::respond(node, async move |out| {
         out.shows_ids = shows_ids;
         out.raw("{").await;
         out.value(&data_center).await;
@@ -123,16 +126,16 @@ async fn write_datum(
     .await
 }
 
-fn stored(of: Selection) -> impl Fn(Cursor) -> Query {
+fn stored(of: Selection) -> impl Fn(PageCursor) -> Query {
     move |after| Query::StoredPublishers {
-        of: of.clone(),
+        selection: of.clone(),
         after,
     }
 }
 
 /// Writes a publisher, keyed by its registration id.
-async fn write_entry(out: &mut Out, mut row: PublisherRow) {
-    out.veil(&mut row.registration);
+async fn write_entry(out: &mut JsonStream, mut row: PublisherRow) {
+    out.redact_id(&mut row.registration);
     out.value(&row.registration.regist_id.to_string()).await;
     out.raw(":").await;
     out.value(&shape::publisher(&row)).await;
@@ -141,34 +144,34 @@ async fn write_entry(out: &mut Out, mut row: PublisherRow) {
 /// `/digest/connect/query` with `{"ip":"port"}` or, as in 6.x, `{"ip:port":"sessionIp:port"}`: the
 /// publishers of these connections, grouped by connection.
 pub(in crate::admin) async fn by_connection(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let body = params::json_body(asked.headers(), &asked.request.body)?;
-    let wrong = || Problem::Body {
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let body = params::json_body(call.headers(), &call.request.body)?;
+    let invalid = || ApiError::Body {
         why: "must be an object of strings, such as {\"ip\":\"port\"}".into(),
     };
-    let pairs = body.as_object().ok_or_else(wrong)?.iter();
+    let pairs = body.as_object().ok_or_else(invalid)?.iter();
     let connections = pairs.map(|(left, right)| {
-        let right = right.as_str().ok_or_else(wrong)?;
-        let (shown, text) = match left.parse::<std::net::SocketAddr>() {
+        let right = right.as_str().ok_or_else(invalid)?;
+        let (key, text) = match left.parse::<std::net::SocketAddr>() {
             Ok(_) => (format!("{left}_{right}"), left.clone()),
             Err(_) => (with_port(left, right), with_port(left, right)),
         };
-        Ok((shown, params::connection("connectId", &text)?))
+        Ok((key, params::connection("connectId", &text)?))
     });
     let connections = params::bounded(
         "connectId",
-        connections.collect::<Result<Vec<_>, Problem>>()?,
+        connections.collect::<Result<Vec<_>, ApiError>>()?,
     )?;
-    let shows_ids = asked.sees_ids();
-    Out::answer(node, async move |out| {
+    let shows_ids = call.may_see_ids();
+    JsonStream::respond(node, async move |out| {
         out.shows_ids = shows_ids;
         let mut rest = &connections[..];
         let mut before = "{";
         while !rest.is_empty() {
-            let (told, left) = write_first(out, rest, &mut before).await?;
-            debug_assert!(told > 0, "each walk gets further");
+            let (written, left) = write_first(out, rest, &mut before).await?;
+            debug_assert!(written > 0, "each walk gets further");
             rest = left;
         }
         out.raw(if before == "{" { "{}" } else { "}" }).await;
@@ -180,14 +183,14 @@ pub(in crate::admin) async fn by_connection(
 /// Writes the publishers of as many leading connections as fit in memory, and returns their number
 /// and the remaining connections. One scan of the datums usually covers all of them.
 async fn write_first<'a>(
-    out: &mut Out,
+    out: &mut JsonStream,
     connections: &'a [(String, SocketAddr)],
     before: &mut &'static str,
-) -> Result<(usize, &'a [(String, SocketAddr)]), Unanswered> {
-    let grouped = Grouped::gather(out, connections).await?;
-    if grouped.whole == 0 {
-        let (shown, address) = &connections[0];
-        let head = format!("{before}{}:{{", Value::from(shown.as_str()));
+) -> Result<(usize, &'a [(String, SocketAddr)]), QueryError> {
+    let grouped = GroupedPublishers::gather(out, connections).await?;
+    if grouped.complete == 0 {
+        let (key, address) = &connections[0];
+        let head = format!("{before}{}:{{", Value::from(key.as_str()));
         let alone = Selection::Connections(Arc::new([*address].into()));
         if out.rows(&head, stored(alone), write_entry).await? > 0 {
             out.raw("}").await;
@@ -195,12 +198,12 @@ async fn write_first<'a>(
         }
         return Ok((1, &connections[1..]));
     }
-    let (first, left) = connections.split_at(grouped.whole);
-    for (shown, address) in first {
+    let (first, left) = connections.split_at(grouped.complete);
+    for (key, address) in first {
         let mut comma = "";
         for held in grouped.of(address) {
             if comma.is_empty() {
-                let head = format!("{before}{}:{{", Value::from(shown.as_str()));
+                let head = format!("{before}{}:{{", Value::from(key.as_str()));
                 out.raw(&head).await;
             }
             out.raw(comma).await;
@@ -224,30 +227,33 @@ pub(in crate::admin) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
 };
 
 /// Publishers grouped by their connection.
-struct Grouped {
+struct GroupedPublishers {
     /// The index at which each address first appears in the request.
-    listed: BTreeMap<SocketAddr, usize>,
-    by_place: BTreeMap<usize, Vec<HeldPublisher>>,
+    indexes: BTreeMap<SocketAddr, usize>,
+    by_index: BTreeMap<usize, Vec<SharedPublisher>>,
     bytes: usize,
     /// The connections before this index are complete.
-    whole: usize,
+    complete: usize,
 }
 
-impl Grouped {
-    async fn gather(out: &Out, connections: &[(String, SocketAddr)]) -> Result<Self, Unanswered> {
+impl GroupedPublishers {
+    async fn gather(
+        out: &JsonStream,
+        connections: &[(String, SocketAddr)],
+    ) -> Result<Self, QueryError> {
         let addresses = connections.iter().map(|(_, address)| *address);
-        let mut listed = BTreeMap::new();
-        for (place, address) in addresses.clone().enumerate() {
-            listed.entry(address).or_insert(place);
+        let mut indexes = BTreeMap::new();
+        for (index, address) in addresses.clone().enumerate() {
+            indexes.entry(address).or_insert(index);
         }
         let mut grouped = Self {
-            listed,
-            by_place: BTreeMap::new(),
+            indexes,
+            by_index: BTreeMap::new(),
             bytes: 0,
-            whole: connections.len(),
+            complete: connections.len(),
         };
         let of = Selection::Connections(Arc::new(addresses.collect()));
-        let each = async |held: HeldPublisher| {
+        let each = async |held: SharedPublisher| {
             grouped.add(held);
             Ok(())
         };
@@ -257,31 +263,31 @@ impl Grouped {
 
     /// Adds a publisher. Above the limit, the last connections are dropped and left for another
     /// scan.
-    fn add(&mut self, held: HeldPublisher) {
-        let listed = self.listed.get(&held.publisher.address.into()).copied();
-        let Some(place) = listed.filter(|&place| place < self.whole) else {
+    fn add(&mut self, held: SharedPublisher) {
+        let indexes = self.indexes.get(&held.publisher.address.into()).copied();
+        let Some(index) = indexes.filter(|&index| index < self.complete) else {
             return;
         };
-        self.bytes += weight(&held);
-        self.by_place.entry(place).or_default().push(held);
+        self.bytes += held_bytes(&held);
+        self.by_index.entry(index).or_default().push(held);
         while self.bytes > GROUPED_BYTES_MAX
-            && let Some((last, publishers)) = self.by_place.pop_last()
+            && let Some((last, publishers)) = self.by_index.pop_last()
         {
-            self.bytes -= publishers.iter().map(weight).sum::<usize>();
-            self.whole = last;
+            self.bytes -= publishers.iter().map(held_bytes).sum::<usize>();
+            self.complete = last;
         }
     }
 
-    fn of(&self, address: &SocketAddr) -> &[HeldPublisher] {
-        let held = self.listed.get(address);
-        let held = held.and_then(|place| self.by_place.get(place));
+    fn of(&self, address: &SocketAddr) -> &[SharedPublisher] {
+        let held = self.indexes.get(address);
+        let held = held.and_then(|index| self.by_index.get(index));
         held.map_or(&[], Vec::as_slice)
     }
 }
 
 /// The memory that a publisher occupies here if its core drops it in the meantime.
-fn weight(held: &HeldPublisher) -> usize {
-    size_of::<HeldPublisher>() + size_of::<Publisher>() + held.publisher.boxes.bytes().len()
+fn held_bytes(held: &SharedPublisher) -> usize {
+    size_of::<SharedPublisher>() + size_of::<Publisher>() + held.publisher.boxes.bytes().len()
 }
 
 fn with_port(ip: &str, port: &str) -> String {
@@ -294,7 +300,10 @@ fn with_port(ip: &str, port: &str) -> String {
 
 /// `/digest/datum/count`. After a restart it also counts recovered publishers whose clients have
 /// not reconnected.
-pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) async fn count(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let data_center = node.facts().data_center;
     let mut line = match counts.datums {
@@ -309,11 +318,11 @@ pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Re
         let awaiting = counts.awaiting_publishers;
         line += &format!(",[Awaiting] size of publisher awaiting its client is {awaiting}");
     }
-    Ok(declared(asked, line))
+    Ok(text_line(call, line))
 }
 
 /// `/datum/api/getDatumSizes`: the number of datums in each data center.
-pub(in crate::admin) async fn sizes(node: &dyn Node) -> Result<Response, Problem> {
+pub(in crate::admin) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     Ok(reply::json(
         &json!({ node.facts().data_center: counts.datums }),
@@ -321,11 +330,11 @@ pub(in crate::admin) async fn sizes(node: &dyn Node) -> Result<Response, Problem
 }
 
 /// `/datum/api/summary/query`: the number of publishers of each datum.
-pub(in crate::admin) async fn summary(node: &Rc<dyn Node>) -> Result<Response, Problem> {
-    Out::answer(node, async |out| {
+pub(in crate::admin) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+    JsonStream::respond(node, async |out| {
         out.raw("{").await;
         let query = |after| Query::Datums { after };
-        let write = async |out: &mut Out, row: DatumRow| {
+        let write = async |out: &mut JsonStream, row: DatumRow| {
             out.value(&row.data_info_id.to_string()).await;
             out.raw(&format!(":{}", row.publishers)).await;
         };
@@ -338,11 +347,13 @@ pub(in crate::admin) async fn summary(node: &Rc<dyn Node>) -> Result<Response, P
 
 /// `/digest/datum/getDataInfoIdList`: each datum's data center, id and publisher count, separated
 /// by commas.
-pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Response, Problem> {
+pub(in crate::admin) async fn data_info_ids(
+    node: &Rc<dyn AdminNode>,
+) -> Result<HttpResponse, ApiError> {
     let data_center = node.facts().data_center;
-    Out::answer(node, async move |out| {
+    JsonStream::respond(node, async move |out| {
         let query = |after| Query::Datums { after };
-        let write = async |out: &mut Out, row: DatumRow| {
+        let write = async |out: &mut JsonStream, row: DatumRow| {
             out.value(&format!(
                 "{data_center},{},{}",
                 row.data_info_id, row.publishers
@@ -356,12 +367,15 @@ pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Respo
 
 /// `/digest/{type}/serverList/query`: the hosts of a role by data center. As in SOFARegistry 5.4.2,
 /// the list of data nodes excludes this node.
-pub(in crate::admin) fn server_list(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) fn server_list(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let facts = node.facts();
-    let has_role = role_of(&asked.capture)?;
-    let shows_itself = asked.capture != "data" && has_role(&facts.roles);
-    let own = shows_itself.then(|| discovery::own_host(node, &facts, &asked.request));
-    let others = facts.others.iter().filter(|other| has_role(&other.roles));
+    let has_role = role_of(&call.capture)?;
+    let shows_itself = call.capture != "data" && has_role(&facts.roles);
+    let own = shows_itself.then(|| discovery::local_host(node, &facts, &call.request));
+    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
     let hosts: Vec<String> = own
         .into_iter()
         .chain(others.map(|other| other.host.clone()))

@@ -7,46 +7,52 @@
 
 mod own;
 
-pub(in crate::admin) use own::Warnings;
+pub(in crate::admin) use own::DiscoveryWarnings;
 
 use rollcall_io::host;
-use rollcall_io::http::{Request, Response};
+use rollcall_io::http::{HttpRequest, HttpResponse};
 
-use super::Asked;
+use super::ApiCall;
 use crate::admin::gather;
-use crate::admin::node::{Facts, Node, Phase, Welcome};
-use crate::admin::reply::{JSON, Makes, Problem, check_accept, json, text, typed};
+use crate::admin::node::{AdminNode, DiscoveryPreference, NodeFacts, NodePhase};
+use crate::admin::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
 
 /// A session server in a discovery response.
 #[derive(Debug, PartialEq, Eq)]
-struct Server {
+struct SessionServer {
     address: String,
     zone: String,
     /// `None` for this node, because only its cores know the count.
     connections: Option<u64>,
-    welcome: Welcome,
+    preference: DiscoveryPreference,
 }
 
 /// `/api/servers/query`: `host:port;host:port`.
-pub(in crate::admin) fn servers(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    Ok(text(joined(&of_zone(node, asked))))
+pub(in crate::admin) fn servers(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    Ok(text(joined(&servers_in_zone(node, call))))
 }
 
 /// `/api/servers/query.json`: the servers as a JSON list.
-pub(in crate::admin) fn servers_json(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let servers = of_zone(node, asked);
+pub(in crate::admin) fn servers_json(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let servers = servers_in_zone(node, call);
     Ok(json(&addresses(&servers)))
 }
 
 /// `/api/servers/queryWithWeight`: `host:port?weight=connections`; 6.x clients prefer the lower weight.
 pub(in crate::admin) async fn servers_with_weight(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let servers = of_zone(node, asked);
-    let here = gather::counts(node).await?.connections;
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let servers = servers_in_zone(node, call);
+    let local_count = gather::counts(node).await?.connections;
     let weighted = servers.iter().map(|server| {
-        let weight = server.connections.unwrap_or(here);
+        let weight = server.connections.unwrap_or(local_count);
         format!("{}?weight={weight}", server.address)
     });
     Ok(text(weighted.collect::<Vec<_>>().join(";")))
@@ -54,17 +60,17 @@ pub(in crate::admin) async fn servers_with_weight(
 
 /// `/api/servers/dataCenter`: the servers of all zones.
 pub(in crate::admin) fn servers_of_data_center(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let servers = all(node, &node.facts(), asked);
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let servers = all_servers(node, &node.facts(), call);
     Ok(json(&addresses(&servers)))
 }
 
 /// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
-pub(in crate::admin) fn alive(asked: &Asked) -> Response {
-    let wants = |makes| check_accept(asked.headers(), makes).is_ok();
-    if !wants(Makes::Text) && wants(Makes::Json) {
+pub(in crate::admin) fn alive(call: &ApiCall) -> HttpResponse {
+    let wants = |content| check_accept(call.headers(), content).is_ok();
+    if !wants(Produces::Text) && wants(Produces::Json) {
         typed(JSON, "OK")
     } else {
         text("OK")
@@ -72,24 +78,30 @@ pub(in crate::admin) fn alive(asked: &Asked) -> Response {
 }
 
 /// `/api/servers/connectionNum`: the number of client connections to this node.
-pub(in crate::admin) async fn connection_number(node: &dyn Node) -> Result<Response, Problem> {
+pub(in crate::admin) async fn connection_number(
+    node: &dyn AdminNode,
+) -> Result<HttpResponse, ApiError> {
     let connections = gather::counts(node).await?.connections;
     Ok(text(connections.to_string()))
 }
 
 /// This node's host, without a port, as the caller can reach it. Used in lists of nodes.
-pub(in crate::admin) fn own_host(node: &dyn Node, facts: &Facts, request: &Request) -> String {
-    match own::named(node, facts, request) {
-        Ok(named) => named.host,
+pub(in crate::admin) fn local_host(
+    node: &dyn AdminNode,
+    facts: &NodeFacts,
+    request: &HttpRequest,
+) -> String {
+    match own::choose(node, facts, request) {
+        Ok(local) => local.host,
         Err(_) => request.local.ip().to_string(),
     }
 }
 
-fn joined(servers: &[Server]) -> String {
+fn joined(servers: &[SessionServer]) -> String {
     addresses(servers).join(";")
 }
 
-fn addresses(servers: &[Server]) -> Vec<&str> {
+fn addresses(servers: &[SessionServer]) -> Vec<&str> {
     servers
         .iter()
         .map(|server| server.address.as_str())
@@ -98,30 +110,32 @@ fn addresses(servers: &[Server]) -> Vec<&str> {
 
 /// The servers of the requested zone, which defaults to this node's. If that zone has none, returns
 /// those of all zones: a client cannot work without a server, and cannot tell the difference.
-fn of_zone(node: &dyn Node, asked: &Asked) -> Vec<Server> {
+fn servers_in_zone(node: &dyn AdminNode, call: &ApiCall) -> Vec<SessionServer> {
     let facts = node.facts();
-    let zone = asked
+    let zone = call
         .params
         .value("zone")
         .unwrap_or(&facts.zone)
         .to_uppercase();
-    let mut servers = all(node, &facts, asked);
+    let mut servers = all_servers(node, &facts, call);
     keep_if_any(&mut servers, |it| it.zone.to_uppercase() == zone);
-    keep_if_any(&mut servers, |it| it.welcome != Welcome::Last);
-    welcoming(servers)
+    keep_if_any(&mut servers, |it| {
+        it.preference != DiscoveryPreference::Last
+    });
+    preferred(servers)
 }
 
 /// Keeps the servers that match, or all of them if none matches.
-fn keep_if_any(servers: &mut Vec<Server>, is_so: impl Fn(&Server) -> bool) {
-    if servers.iter().any(&is_so) {
-        servers.retain(is_so);
+fn keep_if_any(servers: &mut Vec<SessionServer>, predicate: impl Fn(&SessionServer) -> bool) {
+    if servers.iter().any(&predicate) {
+        servers.retain(predicate);
     }
 }
 
 /// If some servers have too few clients, returns only those, plus one random other server as a
 /// fallback.
-fn welcoming(servers: Vec<Server>) -> Vec<Server> {
-    let wants = |it: &Server| it.welcome == Welcome::First;
+fn preferred(servers: Vec<SessionServer>) -> Vec<SessionServer> {
+    let wants = |it: &SessionServer| it.preference == DiscoveryPreference::First;
     let (mut first, mut others): (Vec<_>, Vec<_>) = servers.into_iter().partition(wants);
     if first.is_empty() || others.is_empty() {
         first.append(&mut others);
@@ -133,34 +147,37 @@ fn welcoming(servers: Vec<Server>) -> Vec<Server> {
 }
 
 /// All session servers that accept clients and serve the same data, this node first.
-fn all(node: &dyn Node, facts: &Facts, asked: &Asked) -> Vec<Server> {
+fn all_servers(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Vec<SessionServer> {
     // A client behind a tunnel can reach only the node at the tunnel's end.
-    let is_tunnelled = own::tunnel(&asked.request).is_some();
-    let others = facts.others.iter().filter(|other| other.roles.session);
+    let is_tunnelled = own::tunnel(&call.request).is_some();
+    let others = facts.peers.iter().filter(|other| other.roles.session);
     let others = others.filter(|_| !is_tunnelled);
-    let others = others.map(|other| Server {
+    let others = others.map(|other| SessionServer {
         address: with_port(&other.host, other.bolt_port),
         zone: other.zone.clone(),
         // An unknown count is reported as this node's count, so that neither is preferred.
         connections: other.connections,
-        welcome: other.welcome,
+        preference: other.preference,
     });
-    this(node, facts, asked).into_iter().chain(others).collect()
+    local_server(node, facts, call)
+        .into_iter()
+        .chain(others)
+        .collect()
 }
 
 /// This node, if it accepts clients and has an address that this client can reach.
-fn this(node: &dyn Node, facts: &Facts, asked: &Asked) -> Option<Server> {
-    if !facts.roles.session || facts.phase != Phase::Serving {
+fn local_server(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Option<SessionServer> {
+    if !facts.roles.session || facts.phase != NodePhase::Serving {
         return None;
     }
-    let named = own::named(node, facts, &asked.request);
-    asked.warnings.tell(facts, &asked.request, &named);
-    let named = named.ok()?;
-    Some(Server {
-        address: with_port(&named.host, named.port),
+    let local = own::choose(node, facts, &call.request);
+    call.warnings.log(facts, &call.request, &local);
+    let local = local.ok()?;
+    Some(SessionServer {
+        address: with_port(&local.host, local.port),
         zone: facts.zone.clone(),
         connections: None,
-        welcome: facts.welcome,
+        preference: facts.preference,
     })
 }
 

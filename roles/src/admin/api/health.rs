@@ -4,16 +4,16 @@
 //! after all parts of its roles are up.
 
 use hyper::StatusCode;
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 
 use crate::admin::Role;
-use crate::admin::node::{Facts, Phase};
-use crate::admin::reply::{Outcome, json_with, text};
+use crate::admin::node::{NodeFacts, NodePhase};
+use crate::admin::reply::{CommonResponse, json_with, text};
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
 /// the reasons if the node is degraded.
-pub(in crate::admin) fn check(role: Role, facts: &Facts) -> Response {
-    let started = facts.phase != Phase::Starting;
+pub(in crate::admin) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
+    let started = facts.phase != NodePhase::Starting;
     let success = is_ready(role, facts);
     let mut message = match role {
         Role::Session => format!(
@@ -42,62 +42,62 @@ pub(in crate::admin) fn check(role: Role, facts: &Facts) -> Response {
     };
     json_with(
         status,
-        &Outcome {
+        &CommonResponse {
             success,
             message: Some(&message),
         },
     )
 }
 
-fn raft_status(facts: &Facts) -> &'static str {
+fn raft_status(facts: &NodeFacts) -> &'static str {
     match facts.raft {
-        _ if facts.phase == Phase::Starting => "false",
+        _ if facts.phase == NodePhase::Starting => "false",
         None => "Leader",
         Some(raft) if !raft.is_ready => "false",
-        Some(raft) if raft.leads => "Leader",
+        Some(raft) if raft.is_leader => "Leader",
         Some(_) => "Follower",
     }
 }
 
 /// `/livez`: succeeds whenever the node can respond.
-pub(in crate::admin) fn alive() -> Response {
+pub(in crate::admin) fn alive() -> HttpResponse {
     text("ok")
 }
 
 /// `/readyz`: whether the node should receive traffic.
-pub(in crate::admin) fn ready(role: Role, facts: &Facts) -> Response {
+pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
     if is_ready(role, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
     }
     let mut response = text(match facts.phase {
-        Phase::Starting => "starting",
-        Phase::Serving => "no leader",
-        Phase::Draining => "draining",
+        NodePhase::Starting => "starting",
+        NodePhase::Serving => "no leader",
+        NodePhase::Draining => "draining",
     });
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response
 }
 
 /// The reasons why a serving node is degraded, if any.
-fn degraded(facts: &Facts) -> Option<String> {
-    let troubles = facts.troubles.join("; ");
-    (!troubles.is_empty()).then(|| format!("degraded: {troubles}"))
+fn degraded(facts: &NodeFacts) -> Option<String> {
+    let reasons = facts.degraded_reasons.join("; ");
+    (!reasons.is_empty()).then(|| format!("degraded: {reasons}"))
 }
 
 /// `/version`.
-pub(in crate::admin) fn version() -> Response {
+pub(in crate::admin) fn version() -> HttpResponse {
     text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
 }
 
 /// A draining node still stores data and accepts admin commands; only its session role is not
 /// ready.
-fn is_ready(role: Role, facts: &Facts) -> bool {
+fn is_ready(role: Role, facts: &NodeFacts) -> bool {
     // Only the meta role needs a leader. Clients are served without one.
-    let is_led = facts.raft.is_none_or(|raft| raft.is_ready);
+    let has_leader = facts.raft.is_none_or(|raft| raft.is_ready);
     match facts.phase {
-        Phase::Starting => false,
-        _ if role == Role::Meta && !is_led => false,
-        Phase::Serving => true,
-        Phase::Draining => role != Role::Session,
+        NodePhase::Starting => false,
+        _ if role == Role::Meta && !has_leader => false,
+        NodePhase::Serving => true,
+        NodePhase::Draining => role != Role::Session,
     }
 }

@@ -15,7 +15,7 @@ use crate::admin::params::canonical;
 /// A publisher, subscriber or watcher.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::admin) struct Registration<'a> {
+pub(in crate::admin) struct RegistrationJson<'a> {
     data_info_id: String,
     data_id: &'a str,
     client_id: Option<&'a str>,
@@ -32,13 +32,13 @@ pub(in crate::admin) struct Registration<'a> {
     client_register_timestamp: i64,
     attributes: Empty,
     #[serde(flatten)]
-    kind: Kind<'a>,
+    kind: KindSpecificJson<'a>,
 }
 
 /// The fields specific to one kind of registration.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Kind<'a> {
+enum KindSpecificJson<'a> {
     #[serde(rename_all = "camelCase")]
     Publisher {
         data_list: Vec<DataBox<'a>>,
@@ -114,32 +114,32 @@ struct DataBox<'a> {
     object: &'a str,
 }
 
-pub(in crate::admin) fn publisher(row: &PublisherRow) -> Registration<'_> {
+pub(in crate::admin) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
     let data_list = row.boxes.iter().map(|text| DataBox {
         bytes: base64(&java_string(text)),
         serialization: 1,
         object: text,
     });
-    let kind = Kind::Publisher {
+    let kind = KindSpecificJson::Publisher {
         data_list: data_list.collect(),
         publish_type: "NORMAL",
     };
     registration(&row.registration, Some(1), kind)
 }
 
-pub(in crate::admin) fn subscriber(row: &SubscriberRow) -> Registration<'_> {
-    let kind = Kind::Subscriber {
+pub(in crate::admin) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
+    let kind = KindSpecificJson::Subscriber {
         scope: row.scope.as_str(),
         element_type: None,
     };
     registration(&row.registration, None, kind)
 }
 
-pub(in crate::admin) fn configurator(row: &ConfiguratorRow) -> Registration<'_> {
+pub(in crate::admin) fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
     registration(
         &row.registration,
         None,
-        Kind::Watcher {
+        KindSpecificJson::Watcher {
             data_type: "WATCHER",
         },
     )
@@ -148,11 +148,11 @@ pub(in crate::admin) fn configurator(row: &ConfiguratorRow) -> Registration<'_> 
 fn registration<'a>(
     row: &'a RegistrationRow,
     serializer_index: Option<u8>,
-    kind: Kind<'a>,
-) -> Registration<'a> {
+    kind: KindSpecificJson<'a>,
+) -> RegistrationJson<'a> {
     let id = &row.data_info_id;
     let process_id = row.process_id.as_deref().filter(|id| !id.is_empty());
-    Registration {
+    RegistrationJson {
         data_info_id: id.to_string(),
         data_id: id.data_id(),
         client_id: None,
@@ -173,9 +173,9 @@ fn registration<'a>(
 }
 
 /// Replaces the registration ids in another node's response with aliases.
-pub(in crate::admin) fn veil(told: &mut Value) {
+pub(in crate::admin) fn redact_ids(value: &mut Value) {
     let alias = |id: &str| RegisterId::new(id).alias().to_string();
-    match told {
+    match value {
         Value::Object(fields) => {
             if let Some(Value::String(id)) = fields.get_mut("registerId") {
                 *id = alias(id);
@@ -184,9 +184,9 @@ pub(in crate::admin) fn veil(told: &mut Value) {
                 let by_id = std::mem::take(publishers).into_iter();
                 *publishers = by_id.map(|(id, it)| (alias(&id), it)).collect();
             }
-            fields.values_mut().for_each(veil);
+            fields.values_mut().for_each(redact_ids);
         }
-        Value::Array(values) => values.iter_mut().for_each(veil),
+        Value::Array(values) => values.iter_mut().for_each(redact_ids),
         _ => (),
     }
 }
@@ -194,7 +194,7 @@ pub(in crate::admin) fn veil(told: &mut Value) {
 /// The details of a connection. SOFARegistry has no equivalent.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::admin) struct Connection<'a> {
+pub(in crate::admin) struct ConnectionJson<'a> {
     address: String,
     core: u16,
     protocol: &'a str,
@@ -209,17 +209,17 @@ pub(in crate::admin) struct Connection<'a> {
     watchers: u64,
 }
 
-pub(in crate::admin) fn connection(row: &ConnectionRow) -> Connection<'_> {
+pub(in crate::admin) fn connection(row: &ConnectionRow) -> ConnectionJson<'_> {
     let labels = row
-        .told
+        .client_info
         .labels
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string().into()));
-    Connection {
+    ConnectionJson {
         address: canonical(row.address).to_string(),
         core: row.core.0,
         protocol: &row.protocol,
-        client_version: row.told.client_version.as_deref(),
+        client_version: row.client_info.client_version.as_deref(),
         app_name: row.app.as_deref(),
         labels: labels.collect(),
         received_bytes: row.received_bytes,
@@ -271,9 +271,9 @@ fn base64(bytes: &[u8]) -> String {
         let mut padded = [0; 4];
         padded[1..=group.len()].copy_from_slice(group);
         let bits = u32::from_be_bytes(padded);
-        for place in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * place)) as usize & 63];
-            text.push(if place <= group.len() {
+        for index in 0..4 {
+            let digit = DIGITS[(bits >> (18 - 6 * index)) as usize & 63];
+            text.push(if index <= group.len() {
                 char::from(digit)
             } else {
                 '='
@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_the_java_string_that_the_original_shows() {
+    fn a_value_is_serialized_as_in_sofaregistry() {
         assert_eq!(
             base64(&java_string("10.0.0.1:12200?weight=100")),
             "rO0ABXQAGTEwLjAuMC4xOjEyMjAwP3dlaWdodD0xMDA="

@@ -1,21 +1,21 @@
 //! Manages access keys, which grant publish, subscribe and admin permissions. A key's secret is
 //! returned only by the request that adds the key.
 
-use rollcall_core::auth::{ANONYMOUS, Key, Pattern, Power};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use super::{Asked, centers, meta};
-use crate::admin::auth::access::Access;
-use crate::admin::node::Node;
-use crate::admin::reply::{OutcomeWith, Problem};
+use super::{ApiCall, centers, meta};
+use crate::admin::auth::access::AccessPolicy;
+use crate::admin::node::AdminNode;
+use crate::admin::reply::{ApiError, GenericResponse};
 use crate::admin::{gather, reply};
 
 /// `/api/access`.
-pub(in crate::admin) fn list(node: &dyn Node) -> Response {
-    let keys = Key::all(&node.meta());
+pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
+    let keys = AccessKey::all(&node.meta());
     let entries = keys.iter().map(|(name, key)| {
         json!({
             "accessKey": name, "publish": key.publish, "subscribe": key.subscribe, "may": key.power(),
@@ -27,23 +27,23 @@ pub(in crate::admin) fn list(node: &dyn Node) -> Response {
 /// `/api/access/add?name=&publish=&subscribe=&may=&anyway=`: adds a key, or changes the permissions
 /// of an existing key, which keeps its secret.
 pub(in crate::admin) async fn add(
-    node: &dyn Node,
-    asked: &Asked,
-    access: &Access,
-) -> Result<Response, Problem> {
-    let name = centers::name(asked)?;
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let name = centers::name(call)?;
     if name.contains(':') {
         return Ok(reply::refused("a key name must not contain a colon"));
     }
-    let Some(root) = &access.root else {
+    let Some(root) = &access.root_secret else {
         return Ok(reply::refused(
             "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
         ));
     };
-    let known = Key::all(&node.meta());
-    let is_so = |name| asked.params.value(name) == Some("true");
-    let shuts_out = known.is_empty() && name != ANONYMOUS && !access.demands_keys;
-    if shuts_out && !is_so("anyway") {
+    let existing = AccessKey::all(&node.meta());
+    let is_true = |name| call.params.value(name) == Some("true");
+    let locks_out = existing.is_empty() && name != ANONYMOUS && !access.requires_keys;
+    if locks_out && !is_true("anyway") {
         let clients = gather::counts(node).await?.connections;
         if clients > 0 {
             return Ok(reply::refused(&format!(
@@ -52,7 +52,7 @@ pub(in crate::admin) async fn add(
             )));
         }
     }
-    if known.len() >= limits::ACCESS_KEYS_MAX && !known.contains_key(name) {
+    if existing.len() >= limits::ACCESS_KEYS_MAX && !existing.contains_key(name) {
         let why = format!(
             "the limit of {} access keys is reached",
             limits::ACCESS_KEYS_MAX
@@ -60,29 +60,29 @@ pub(in crate::admin) async fn add(
         return Ok(reply::refused(&why));
     }
     let patterns = |of| {
-        let texts = asked.params.value(of).unwrap_or_default().split(',');
+        let texts = call.params.value(of).unwrap_or_default().split(',');
         let texts = texts.map(str::trim).filter(|text| !text.is_empty());
         texts.map(Pattern::from).collect()
     };
-    let may = asked
+    let may = call
         .params
         .value("may")
-        .map_or(Ok(Power::Nothing), str::parse);
-    let may = may.map_err(|why: &str| Problem::Parameter {
+        .map_or(Ok(AdminRole::Nothing), str::parse);
+    let may = may.map_err(|why: &str| ApiError::Parameter {
         name: "may",
         why: why.to_owned(),
     })?;
-    let born_ms = known.get(name).map_or(node.wall_ms(), |key| key.born_ms);
-    let key = Key::new(patterns("publish"), patterns("subscribe"), may, born_ms);
-    let data_info_id = Key::id(name);
+    let created_ms = existing.get(name).map_or(node.wall_ms(), |key| key.born_ms);
+    let key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, created_ms);
+    let data_info_id = AccessKey::id(name);
     let put = MetaCommand::Put {
         version: meta::next_version(node, &data_info_id),
         data_info_id,
         value: key.value(),
     };
-    match reply::of_command(node.propose(put).await)? {
+    match reply::split_refusal(node.propose(put).await)? {
         Err(refusal) => Ok(reply::refused(&refusal.to_string())),
-        Ok(_) => Ok(reply::json(&OutcomeWith {
+        Ok(_) => Ok(reply::json(&GenericResponse {
             success: true,
             message: None,
             data: json!({ "accessKey": name, "secretKey": key.secret(root, name) }),
@@ -91,12 +91,15 @@ pub(in crate::admin) async fn add(
 }
 
 /// `/api/access/remove?name=`: revokes a key.
-pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let name = centers::name(asked)?;
-    if Key::find(&node.meta(), name).is_none() {
+pub(in crate::admin) async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let name = centers::name(call)?;
+    if AccessKey::find(&node.meta(), name).is_none() {
         return Ok(reply::refused(&format!("unknown access key {name:?}")));
     }
-    let data_info_id = Key::id(name);
+    let data_info_id = AccessKey::id(name);
     let remove = MetaCommand::Remove {
         version: meta::next_version(node, &data_info_id),
         data_info_id,

@@ -1,21 +1,21 @@
 //! The current peer links of this node.
 
-use rollcall_core::cluster::link::Identity;
-use rollcall_io::http::Response;
-use rollcall_io::links::LinkFacts;
+use rollcall_core::cluster::link::NodeIdentity;
+use rollcall_io::http::HttpResponse;
+use rollcall_io::links::LinkInfo;
 use serde_json::{Value, json};
 
-use crate::admin::node::Facts;
+use crate::admin::node::NodeFacts;
 use crate::admin::reply;
 
 /// `/api/links`: this node's identity and each established link. Ids are strings, because some JSON
 /// parsers lose precision on 64-bit numbers.
-pub(in crate::admin) fn list(facts: &Facts) -> Response {
+pub(in crate::admin) fn list(facts: &NodeFacts) -> HttpResponse {
     let Some(local) = &facts.cluster else {
         return reply::json(&json!({ "cluster": null, "node": null, "links": [] }));
     };
     let identity = local.identity();
-    let mut links = local.register().links();
+    let mut links = local.link_table().links();
     links.sort_by(|one, other| order(one).cmp(&order(other)));
     reply::json(&json!({
         "cluster": identity.cluster,
@@ -24,12 +24,12 @@ pub(in crate::admin) fn list(facts: &Facts) -> Response {
     }))
 }
 
-fn order(link: &LinkFacts) -> (&str, &str, u16) {
+fn order(link: &LinkInfo) -> (&str, &str, u16) {
     let name = &*link.hello.identity.name;
     (name, link.direction.as_str(), link.purpose.0)
 }
 
-fn node(identity: &Identity) -> Value {
+fn node(identity: &NodeIdentity) -> Value {
     json!({
         "id": format!("{:016x}", identity.node.0),
         "name": identity.name,
@@ -40,14 +40,14 @@ fn node(identity: &Identity) -> Value {
     })
 }
 
-fn link(link: &LinkFacts) -> Value {
+fn link(link: &LinkInfo) -> Value {
     json!({
         "peer": node(&link.hello.identity),
         "direction": link.direction.as_str(),
         "purpose": link.purpose.to_string(),
         "address": link.address.to_string(),
         "relay": link.relay,
-        "tls": link.is_sealed,
+        "tls": link.is_tls,
         "ageMs": u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX),
         "queueBytes": link.queue_bytes,
     })

@@ -1,27 +1,30 @@
 //! The load counters of any node in the cluster. Clients compute rates from two responses.
 
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 
-use super::{Asked, cluster};
-use crate::admin::node::{Node, label};
-use crate::admin::peer_query::{Digest, Survey};
-use crate::admin::reply::{JSON, Problem, json, typed};
-use crate::admin::survey::load::Load;
+use super::{ApiCall, cluster};
+use crate::admin::node::{AdminNode, label};
+use crate::admin::peer_query::{AdminPeerQuery, Survey};
+use crate::admin::reply::{ApiError, JSON, json, typed};
+use crate::admin::survey::load::NodeLoad;
 
 /// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
-pub(in crate::admin) async fn show(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let facts = node.cluster().zip(asked.params.value("node"));
+pub(in crate::admin) async fn show(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let facts = node.cluster().zip(call.params.value("node"));
     let Some((facts, name)) = facts else {
-        return Ok(json(&Load::here(node).await?));
+        return Ok(json(&NodeLoad::local(node).await?));
     };
-    let meant = cluster::find(&facts, name)?;
-    if meant.id == facts.node {
-        return Ok(json(&Load::here(node).await?));
+    let target = cluster::find(&facts, name)?;
+    if target.id == facts.node {
+        return Ok(json(&NodeLoad::local(node).await?));
     }
-    let digest = Digest::Console(Survey::Load);
-    let told = node.digest_of(meant.id, digest).await;
-    let told = told.ok_or_else(|| Problem::Unavailable {
-        why: format!("node {} did not respond", label(meant)),
+    let query = AdminPeerQuery::Console(Survey::Load);
+    let body = node.query_peer(target.id, query).await;
+    let body = body.ok_or_else(|| ApiError::Unavailable {
+        why: format!("node {} did not respond", label(target)),
     })?;
-    Ok(typed(JSON, told))
+    Ok(typed(JSON, body))
 }

@@ -4,30 +4,33 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rollcall_core::meta::{Blacklist, MetaCommand, Switch, copies_id};
+use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::json::Url;
-use super::{Asked, discovery};
-use crate::admin::node::{Node, Proposed};
+use super::{ApiCall, discovery};
+use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params::{self, Params};
-use crate::admin::reply::{self, Came, Outcome, OutcomeWith, Problem};
+use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 
 /// `/digest/{type}/node/query`: the nodes of a role by data center and address.
-pub(in crate::admin) fn nodes(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) fn nodes(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let facts = node.facts();
-    let has_role = super::session::role_of(&asked.capture)?;
-    let own_host = discovery::own_host(node, &facts, &asked.request);
+    let has_role = super::session::role_of(&call.capture)?;
+    let own_host = discovery::local_host(node, &facts, &call.request);
     let own = has_role(&facts.roles).then_some((own_host.as_str(), facts.zone.as_str()));
-    let others = facts.others.iter().filter(|other| has_role(&other.roles));
+    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
     let all = own
         .into_iter()
         .chain(others.map(|other| (other.host.as_str(), other.zone.as_str())));
     let entries = all.map(|(host, zone)| {
-        let entry = node_entry(&asked.capture, host, zone, &facts.data_center);
+        let entry = node_entry(&call.capture, host, zone, &facts.data_center);
         (host.to_owned(), entry)
     });
     let entries: Map<String, Value> = entries.collect();
@@ -53,7 +56,7 @@ fn node_entry(role: &str, host: &str, zone: &str, data_center: &str) -> Value {
 }
 
 /// `/digest/pushSwitch`.
-pub(in crate::admin) fn push_switch(node: &dyn Node) -> Response {
+pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
     match node.meta().switch(Switch::StopPush) {
         Some(true) => reply::json(&json!({ "pushSwitch": "closed" })),
         Some(false) => reply::json(&json!({ "pushSwitch": "open" })),
@@ -62,7 +65,7 @@ pub(in crate::admin) fn push_switch(node: &dyn Node) -> Response {
 }
 
 /// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
-pub(in crate::admin) fn renew_switches(node: &dyn Node) -> Response {
+pub(in crate::admin) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
     let meta = node.meta();
     let text = |switch| {
         meta.switch(switch)
@@ -76,28 +79,28 @@ pub(in crate::admin) fn renew_switches(node: &dyn Node) -> Response {
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
-pub(in crate::admin) fn decision_mode(asked: &Asked) -> Result<Response, Problem> {
-    match asked.request.body.trim_ascii() {
+pub(in crate::admin) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
-        _ => Err(Problem::Body {
+        _ => Err(ApiError::Body {
             why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into(),
         }),
     }
 }
 
 /// `/stopPushDataSwitch/…` and `/renewSwitch/…`.
-pub(in crate::admin) async fn turn(
-    node: &dyn Node,
+pub(in crate::admin) async fn set_switches(
+    node: &dyn AdminNode,
     switches: &[Switch],
     on: bool,
-) -> Result<Response, Problem> {
+) -> Result<HttpResponse, ApiError> {
     for &switch in switches {
-        let command = MetaCommand::Turn {
+        let command = MetaCommand::SetSwitch {
             switch,
             on,
             version: clock_version(node),
         };
-        if let Err(refusal) = reply::of_command(node.propose(command).await)? {
+        if let Err(refusal) = reply::split_refusal(node.propose(command).await)? {
             return Ok(reply::refused(&refusal.to_string()));
         }
     }
@@ -106,11 +109,11 @@ pub(in crate::admin) async fn turn(
 
 /// `/blacklist/update`: replaces the blacklist.
 pub(in crate::admin) async fn blacklist(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let text = std::str::from_utf8(&asked.request.body);
-    let text = text.map_err(|_| Problem::Body {
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let text = std::str::from_utf8(&call.request.body);
+    let text = text.map_err(|_| ApiError::Body {
         why: "is not valid UTF-8".into(),
     })?;
     let command = MetaCommand::Blacklist {
@@ -121,32 +124,32 @@ pub(in crate::admin) async fn blacklist(
     apply(node, command).await
 }
 
-fn parse_blacklist(text: &str) -> Result<Blacklist, Problem> {
+fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
     let body = serde_json::from_str::<Value>(text);
-    let body = body.map_err(|error| Problem::Body {
+    let body = body.map_err(|error| ApiError::Body {
         why: format!("is not JSON: {error}"),
     })?;
-    let wrong = |why: String| Problem::Body { why };
+    let invalid = |why: String| ApiError::Body { why };
     let types = body
         .as_object()
-        .ok_or_else(|| wrong("must be an object".into()))?;
+        .ok_or_else(|| invalid("must be an object".into()))?;
     let mut blacklist = Blacklist::default();
     for (name, matches) in types {
         let list = match name.as_str() {
             "FORBIDDEN_PUB" => &mut blacklist.publishers,
             "FORBIDDEN_SUB_BY_PREFIX" => &mut blacklist.subscribers,
             other => {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "has the unknown list {other:?}; expected FORBIDDEN_PUB or FORBIDDEN_SUB_BY_PREFIX"
                 )));
             }
         };
         let matches = matches
             .as_object()
-            .ok_or_else(|| wrong(format!("field {name} must be an object")))?;
+            .ok_or_else(|| invalid(format!("field {name} must be an object")))?;
         for (how, ips) in matches {
             if how != "IP_FULL" {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "field {name} supports only IP_FULL, not {how}"
                 )));
             }
@@ -156,34 +159,36 @@ fn parse_blacklist(text: &str) -> Result<Blacklist, Problem> {
     Ok(blacklist)
 }
 
-fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, Problem> {
-    let wrong = |what: &Value| Problem::Body {
+fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, ApiError> {
+    let invalid = |what: &Value| ApiError::Body {
         why: format!("field {name}.IP_FULL must list IP addresses, not {what}"),
     };
     let parse = |ip: &Value| {
         let parsed = ip
             .as_str()
             .and_then(|text| text.trim().parse::<IpAddr>().ok());
-        parsed.map(|ip| ip.to_canonical()).ok_or_else(|| wrong(ip))
+        parsed
+            .map(|ip| ip.to_canonical())
+            .ok_or_else(|| invalid(ip))
     };
     ips.as_array()
-        .ok_or_else(|| wrong(ips))?
+        .ok_or_else(|| invalid(ips))?
         .iter()
         .map(parse)
         .collect()
 }
 
 /// A stored value in a request body.
-struct Persistence {
+struct StoredValueRequest {
     id: DataInfoId,
     version: i64,
     data: Option<Arc<str>>,
 }
 
-impl Persistence {
-    fn of(asked: &Asked) -> Result<Self, Problem> {
-        let body = params::json_body(asked.headers(), &asked.request.body)?;
-        let fields = body.as_object().ok_or(Problem::Body {
+impl StoredValueRequest {
+    fn parse(call: &ApiCall) -> Result<Self, ApiError> {
+        let body = params::json_body(call.headers(), &call.request.body)?;
+        let fields = body.as_object().ok_or(ApiError::Body {
             why: "must be an object".into(),
         })?;
         if let Some(unknown) = fields
@@ -194,12 +199,12 @@ impl Persistence {
                 "has the unknown field {unknown:?}; expected {}",
                 PERSISTENCE_FIELDS.join(", ")
             );
-            return Err(Problem::Body { why });
+            return Err(ApiError::Body { why });
         }
         let name = |name| {
             text_field(fields, name)?
                 .filter(|text| !text.trim().is_empty())
-                .ok_or(Problem::missing(name))
+                .ok_or(ApiError::missing(name))
         };
         Ok(Self {
             id: DataInfoId::new(&name("dataId")?, &name("instanceId")?, &name("group")?),
@@ -212,36 +217,39 @@ impl Persistence {
 const PERSISTENCE_FIELDS: [&str; 5] = ["dataId", "group", "instanceId", "version", "data"];
 
 /// Reads a string field. Like Java's parser, it also accepts a number or a boolean.
-fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<String>, Problem> {
+fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<String>, ApiError> {
     match fields.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
-        Some(_) => Err(Problem::Parameter {
+        Some(_) => Err(ApiError::Parameter {
             name,
             why: "must be a string".into(),
         }),
     }
 }
 
-fn version_field(fields: &Map<String, Value>) -> Result<i64, Problem> {
-    let text = text_field(fields, "version")?.ok_or(Problem::missing("version"))?;
+fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
+    let text = text_field(fields, "version")?.ok_or(ApiError::missing("version"))?;
     let version = text
         .trim()
         .parse::<i64>()
         .ok()
         .filter(|version| *version >= 0);
-    version.ok_or_else(|| Problem::Parameter {
+    version.ok_or_else(|| ApiError::Parameter {
         name: "version",
         why: format!("must be an integer from 0 to 2^63 - 1, not {text}"),
     })
 }
 
 /// `/persistentData/put`.
-pub(in crate::admin) async fn put(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let Persistence { id, version, data } = Persistence::of(asked)?;
-    let value = data.ok_or(Problem::missing("data"))?;
-    asked.may_set(&id)?;
+pub(in crate::admin) async fn put(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
+    let value = data.ok_or(ApiError::missing("data"))?;
+    call.check_may_set(&id)?;
     apply(node, put_command(id, version, value)?).await
 }
 
@@ -250,16 +258,16 @@ pub(in crate::admin) fn put_command(
     id: DataInfoId,
     version: i64,
     value: Arc<str>,
-) -> Result<MetaCommand, Problem> {
+) -> Result<MetaCommand, ApiError> {
     if let Some(switch) = Switch::ALL
         .into_iter()
         .find(|switch| switch.data_info_id() == id)
     {
-        let on = value.parse().map_err(|_| Problem::Parameter {
+        let on = value.parse().map_err(|_| ApiError::Parameter {
             name: "data",
             why: format!("must be true or false for {id}, not {value:?}"),
         })?;
-        return Ok(MetaCommand::Turn {
+        return Ok(MetaCommand::SetSwitch {
             switch,
             on,
             version,
@@ -273,9 +281,9 @@ pub(in crate::admin) fn put_command(
             version,
         });
     }
-    if id == copies_id() {
-        let copies = super::cluster::parse_copies("data", &value)?;
-        return Ok(MetaCommand::Copies { copies, version });
+    if id == replicas_id() {
+        let copies = super::cluster::parse_replica_count("data", &value)?;
+        return Ok(MetaCommand::SetReplicas { copies, version });
     }
     Ok(MetaCommand::Put {
         data_info_id: id,
@@ -285,9 +293,12 @@ pub(in crate::admin) fn put_command(
 }
 
 /// `/persistentData/remove`.
-pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
-    let Persistence { id, version, .. } = Persistence::of(asked)?;
-    asked.may_set(&id)?;
+pub(in crate::admin) async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
+    call.check_may_set(&id)?;
     apply(
         node,
         MetaCommand::Remove {
@@ -299,31 +310,37 @@ pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<R
 }
 
 pub(in crate::admin) async fn apply(
-    node: &dyn Node,
+    node: &dyn AdminNode,
     command: MetaCommand,
-) -> Result<Response, Problem> {
-    match reply::of_command(node.propose(command).await)? {
-        Ok(Proposed { met: 0, .. }) => Ok(reply::success()),
-        Ok(Proposed { met, .. }) => Ok(reply::with_note(reply::success(), Came::Met(met))),
+) -> Result<HttpResponse, ApiError> {
+    match reply::split_refusal(node.propose(command).await)? {
+        Ok(ProposalOutcome { affected: 0, .. }) => Ok(reply::success()),
+        Ok(ProposalOutcome { affected, .. }) => Ok(reply::with_result(
+            reply::success(),
+            ChangeResult::Applied(affected),
+        )),
         Err(refusal) => Ok(reply::refused(&refusal.to_string())),
     }
 }
 
 /// `/persistentData/query?dataInfoId=`.
-pub(in crate::admin) fn provided(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) fn provided(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
-    struct Shown<'a> {
+    struct StoredValueJson<'a> {
         data_id: &'a str,
         group: &'a str,
         instance_id: &'a str,
         version: i64,
         data: &'a str,
     }
-    let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
+    let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let meta = node.meta();
     let data = meta.provided(&id).and_then(|provided| {
-        Some(Shown {
+        Some(StoredValueJson {
             data_id: id.data_id(),
             group: id.group(),
             instance_id: id.instance_id(),
@@ -331,7 +348,7 @@ pub(in crate::admin) fn provided(node: &dyn Node, asked: &Asked) -> Result<Respo
             data: provided.value.as_deref()?,
         })
     });
-    Ok(reply::json(&OutcomeWith {
+    Ok(reply::json(&GenericResponse {
         success: true,
         message: None,
         data,
@@ -339,8 +356,8 @@ pub(in crate::admin) fn provided(node: &dyn Node, asked: &Asked) -> Result<Respo
 }
 
 /// `/datacenter/query`.
-pub(in crate::admin) fn data_center(node: &dyn Node) -> Response {
-    reply::json(&Outcome {
+pub(in crate::admin) fn data_center(node: &dyn AdminNode) -> HttpResponse {
+    reply::json(&CommonResponse {
         success: true,
         message: Some(&node.facts().data_center),
     })
@@ -348,12 +365,12 @@ pub(in crate::admin) fn data_center(node: &dyn Node) -> Response {
 
 /// `/shutdown/update` with the form field `shutdown`.
 pub(in crate::admin) async fn shutdown(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let form = Params::of_form(asked.headers(), &asked.request.body)?;
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let form = Params::from_form(call.headers(), &call.request.body)?;
     let text = form.required("shutdown")?;
-    let requested = text.parse().map_err(|_| Problem::Parameter {
+    let requested = text.parse().map_err(|_| ApiError::Parameter {
         name: "shutdown",
         why: format!("must be true or false, not {text:?}"),
     })?;
@@ -361,19 +378,19 @@ pub(in crate::admin) async fn shutdown(
 }
 
 /// `/shutdown/query`.
-pub(in crate::admin) fn shutdown_query(node: &dyn Node) -> Response {
+pub(in crate::admin) fn shutdown_query(node: &dyn AdminNode) -> HttpResponse {
     reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
 }
 
 /// The version for a setting: the wall clock, as in SOFARegistry 5.4.2. The meta state raises it if
 /// it would not increase.
-pub(in crate::admin) fn clock_version(node: &dyn Node) -> i64 {
+pub(in crate::admin) fn clock_version(node: &dyn AdminNode) -> i64 {
     i64::try_from(node.wall_ms()).unwrap_or(i64::MAX)
 }
 
 /// The clock version, raised if necessary above the version stored under `id`.
-pub(in crate::admin) fn next_version(node: &dyn Node, id: &DataInfoId) -> i64 {
-    let held = node.meta().provided(id).map(|it| it.version);
+pub(in crate::admin) fn next_version(node: &dyn AdminNode, id: &DataInfoId) -> i64 {
+    let stored = node.meta().provided(id).map(|it| it.version);
     let now = clock_version(node);
-    held.map_or(now, |held| now.max(held.saturating_add(1)))
+    stored.map_or(now, |stored| now.max(stored.saturating_add(1)))
 }

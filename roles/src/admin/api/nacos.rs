@@ -10,110 +10,110 @@ use std::sync::Arc;
 use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId};
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{
-    ConnectionRow, Cursor, PublisherRow, Query, RegistrationRow, Selection, SubscriberRow,
+    ConnectionRow, PageCursor, PublisherRow, Query, RegistrationRow, Selection, SubscriberRow,
 };
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
 
-use super::{Asked, discovery};
-use crate::admin::endpoint::{Move, View};
-use crate::admin::gather::{self, Out};
-use crate::admin::node::{Node, Unanswered};
+use super::{ApiCall, discovery};
+use crate::admin::endpoint::{NacosMove, NacosView};
+use crate::admin::gather::{self, JsonStream};
+use crate::admin::node::{AdminNode, QueryError};
 use crate::admin::params;
 use crate::admin::params::{Params, canonical};
-use crate::admin::reply::{Problem, text};
-use crate::runtime::messages::{Departure, Leaving};
+use crate::admin::reply::{ApiError, text};
+use crate::runtime::messages::{ClientMove, ClientsToMove};
 
 /// The default fraction by which a node may exceed its share of clients.
 const LOADER_FACTOR: f64 = 0.1;
 /// The JSON before and after the result, in all but the oldest of these APIs.
-const WRAPPED: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
+const ENVELOPE: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
 
 /// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and their version 3 equivalents.
 pub(in crate::admin) async fn show(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-    view: View,
-) -> Result<Response, Problem> {
-    let is_bare = asked.request.head.uri.path().starts_with("/nacos/v2/core/");
-    let [before, behind] = if is_bare { ["", ""] } else { WRAPPED };
-    let meant = Meant::of(asked, view)?;
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+    view: NacosView,
+) -> Result<HttpResponse, ApiError> {
+    let is_bare = call.request.head.uri.path().starts_with("/nacos/v2/core/");
+    let [prefix, suffix] = if is_bare { ["", ""] } else { ENVELOPE };
+    let scope = ClientScope::parse(call, view)?;
     let members = match view {
-        View::Cluster => Some(members(&**node, asked).await?),
+        NacosView::Cluster => Some(members(&**node, call).await?),
         _ => None,
     };
-    Out::answer(node, async move |out| {
-        out.raw(before).await;
-        match (view, meant) {
-            (View::Cluster, _) => out.value(&members).await,
-            (View::Current, _) => current(out).await?,
-            (View::PublishedBy | View::PublishersOf, Meant::Some(of)) => {
+    JsonStream::respond(node, async move |out| {
+        out.raw(prefix).await;
+        match (view, scope) {
+            (NacosView::Cluster, _) => out.value(&members).await,
+            (NacosView::Current, _) => current(out).await?,
+            (NacosView::PublishedBy | NacosView::PublishersOf, ClientScope::Selected(of)) => {
                 let query = |after| Query::Publishers {
-                    of: of.clone(),
+                    selection: of.clone(),
                     after,
                 };
-                let write = async |out: &mut Out, row: PublisherRow| {
+                let write = async |out: &mut JsonStream, row: PublisherRow| {
                     out.value(&publisher(view, &row)).await;
                 };
                 out.list(query, write).await?;
             }
-            (View::SubscribedBy | View::SubscribersOf, Meant::Some(of)) => {
+            (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
                 let query = |after| Query::Subscribers {
-                    of: of.clone(),
+                    selection: of.clone(),
                     after,
                 };
-                let write = async |out: &mut Out, row: SubscriberRow| {
+                let write = async |out: &mut JsonStream, row: SubscriberRow| {
                     out.value(&subscriber(view, &row.registration)).await;
                 };
                 out.list(query, write).await?;
             }
-            (_, Meant::One(address)) => one(out, address).await?,
+            (_, ClientScope::One(address)) => one(out, address).await?,
             _ => clients(out).await?,
         }
-        out.raw(behind).await;
+        out.raw(suffix).await;
         Ok(())
     })
     .await
 }
 
 /// The clients that a request is about.
-enum Meant {
+enum ClientScope {
     All,
     One(SocketAddr),
-    Some(Selection),
+    Selected(Selection),
 }
 
-impl Meant {
-    fn of(asked: &Asked, view: View) -> Result<Self, Problem> {
-        let client = || client(asked.params.required("clientId")?);
+impl ClientScope {
+    fn parse(call: &ApiCall, view: NacosView) -> Result<Self, ApiError> {
+        let client = || client(call.params.required("clientId")?);
         Ok(match view {
-            View::Current | View::Cluster | View::Clients => Self::All,
-            View::Client => Self::One(client()?),
-            View::PublishedBy | View::SubscribedBy => {
+            NacosView::Current | NacosView::Cluster | NacosView::Clients => Self::All,
+            NacosView::Client => Self::One(client()?),
+            NacosView::PublishedBy | NacosView::SubscribedBy => {
                 let one = BTreeSet::from([client()?]);
-                Self::Some(Selection::Connections(Arc::new(one)))
+                Self::Selected(Selection::Connections(Arc::new(one)))
             }
-            View::PublishersOf | View::SubscribersOf => {
-                let said = |name| asked.params.value(name).unwrap_or_default();
-                let namespace = Some(said("namespaceId")).filter(|it| *it != "public");
-                let name = asked.params.required("serviceName")?;
-                let group = said("groupName");
+            NacosView::PublishersOf | NacosView::SubscribersOf => {
+                let param = |name| call.params.value(name).unwrap_or_default();
+                let namespace = Some(param("namespaceId")).filter(|it| *it != "public");
+                let name = call.params.required("serviceName")?;
+                let group = param("groupName");
                 let id = DataInfoId::new(name, namespace.unwrap_or_default(), group);
-                Self::Some(Selection::DataInfoId(id))
+                Self::Selected(Selection::DataInfoId(id))
             }
         })
     }
 }
 
 /// Parses the address in a connection id such as `1700000000000_10.0.0.7_51234`.
-fn client(name: &str) -> Result<SocketAddr, Problem> {
+fn client(name: &str) -> Result<SocketAddr, ApiError> {
     let mut parts = name.rsplitn(3, '_');
     let address = parts.next().zip(parts.next());
     let address =
         address.and_then(|(port, ip)| Some((ip.parse::<IpAddr>().ok()?, port.parse().ok()?)));
     address
         .map(SocketAddr::from)
-        .ok_or_else(|| Problem::Parameter {
+        .ok_or_else(|| ApiError::Parameter {
             name: "clientId",
             why: format!(
                 "must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"
@@ -121,61 +121,61 @@ fn client(name: &str) -> Result<SocketAddr, Problem> {
         })
 }
 
-fn is_of_nacos(row: &ConnectionRow) -> bool {
-    row.told.connection.is_some()
+fn is_nacos(row: &ConnectionRow) -> bool {
+    row.client_info.connection.is_some()
 }
 
-fn all_connections(after: Cursor) -> Query {
+fn all_connections(after: PageCursor) -> Query {
     let address = None;
     Query::Connections { address, after }
 }
 
-async fn current(out: &mut Out) -> Result<(), Unanswered> {
+async fn current(out: &mut JsonStream) -> Result<(), QueryError> {
     out.raw("{").await;
-    let write = async |out: &mut Out, row: ConnectionRow| {
-        out.value(&row.told.connection).await;
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        out.value(&row.client_info.connection).await;
         out.raw(":").await;
         out.value(&connection(&row)).await;
     };
-    out.some_rows("", all_connections, is_of_nacos, write)
+    out.filtered_rows("", all_connections, is_nacos, write)
         .await?;
     out.raw("}").await;
     Ok(())
 }
 
-async fn clients(out: &mut Out) -> Result<(), Unanswered> {
+async fn clients(out: &mut JsonStream) -> Result<(), QueryError> {
     out.raw("[").await;
-    let write = async |out: &mut Out, row: ConnectionRow| {
-        out.value(&row.told.connection).await;
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        out.value(&row.client_info.connection).await;
     };
-    out.some_rows("", all_connections, is_of_nacos, write)
+    out.filtered_rows("", all_connections, is_nacos, write)
         .await?;
     out.raw("]").await;
     Ok(())
 }
 
 /// Writes one connection, or null.
-async fn one(out: &mut Out, address: SocketAddr) -> Result<(), Unanswered> {
+async fn one(out: &mut JsonStream, address: SocketAddr) -> Result<(), QueryError> {
     let query = |after| Query::Connections {
         address: Some(address),
         after,
     };
-    let write = async |out: &mut Out, row: ConnectionRow| {
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
         let address = canonical(row.address);
         let client = json!({
-            "clientId": row.told.connection,
+            "clientId": row.client_info.connection,
             "ephemeral": true,
-            "lastUpdatedTime": row.heard_ms,
+            "lastUpdatedTime": row.last_received_ms,
             "clientType": "connection",
             "connectType": "GRPC",
             "appName": app(&row),
-            "version": row.told.client_version,
+            "version": row.client_info.client_version,
             "clientIp": address.ip(),
             "clientPort": address.port().to_string(),
         });
         out.value(&client).await;
     };
-    let found = out.some_rows("", query, is_of_nacos, write).await?;
+    let found = out.filtered_rows("", query, is_nacos, write).await?;
     if found == 0 {
         out.raw("null").await;
     }
@@ -187,7 +187,7 @@ fn app(row: &ConnectionRow) -> &str {
 }
 
 fn connection(row: &ConnectionRow) -> Value {
-    let labels = row.told.labels.iter();
+    let labels = row.client_info.labels.iter();
     let labels = labels.map(|(name, value)| (name.to_string(), value.to_string().into()));
     let labels: Map<String, Value> = labels.collect();
     let label = |name: &str| labels.get(name).cloned().unwrap_or_default();
@@ -201,10 +201,10 @@ fn connection(row: &ConnectionRow) -> Value {
             "clientIp": address.ip(),
             "remoteIp": address.ip(),
             "remotePort": address.port(),
-            "version": row.told.client_version,
-            "connectionId": row.told.connection,
+            "version": row.client_info.client_version,
+            "connectionId": row.client_info.connection,
             "createTime": row.opened_ms,
-            "lastActiveTime": row.heard_ms,
+            "lastActiveTime": row.last_received_ms,
             "appName": app(row),
             "tenant": label("tenant"),
             "labels": labels,
@@ -231,7 +231,7 @@ fn of_client(address: SocketAddr, ip: impl fmt::Display, port: u16) -> Value {
     json!({ "clientId": client, "ip": ip.to_string(), "port": port })
 }
 
-fn publisher(view: View, row: &PublisherRow) -> Value {
+fn publisher(view: NacosView, row: &PublisherRow) -> Value {
     let registration = &row.registration;
     let instance = row.boxes.first().and_then(|text| Instance::parse(text));
     let Some(Instance {
@@ -241,7 +241,7 @@ fn publisher(view: View, row: &PublisherRow) -> Value {
         // A publisher of another protocol, whose data is not a Nacos instance.
         return service(&registration.data_info_id);
     };
-    if view == View::PublishersOf {
+    if view == NacosView::PublishersOf {
         return of_client(registration.address, ip, port);
     }
     let mut published = service(&registration.data_info_id);
@@ -249,9 +249,9 @@ fn publisher(view: View, row: &PublisherRow) -> Value {
     published
 }
 
-fn subscriber(view: View, row: &RegistrationRow) -> Value {
+fn subscriber(view: NacosView, row: &RegistrationRow) -> Value {
     let address = canonical(row.address);
-    if view == View::SubscribersOf {
+    if view == NacosView::SubscribersOf {
         return of_client(address, address.ip(), address.port());
     }
     let mut subscribed = service(&row.data_info_id);
@@ -260,11 +260,11 @@ fn subscriber(view: View, row: &RegistrationRow) -> Value {
 }
 
 /// The number of clients of all protocols on each session node.
-async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
-    let clients = clients_of_all(node, asked).await?;
-    let known: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
-    let total = known.iter().copied().fold(0, u64::saturating_add);
-    let average = total as f64 / known.len().max(1) as f64;
+async fn members(node: &dyn AdminNode, call: &ApiCall) -> Result<Value, ApiError> {
+    let clients = client_counts(node, call).await?;
+    let counts: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
+    let total = counts.iter().copied().fold(0, u64::saturating_add);
+    let average = total as f64 / counts.len().max(1) as f64;
     let detail = clients.iter().filter_map(|(address, count)| {
         let count = (*count)?.to_string();
         let metric = json!({ "conCount": count, "sdkConCount": count });
@@ -273,10 +273,10 @@ async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
     Ok(json!({
         "detail": detail.collect::<Vec<_>>(),
         "memberCount": clients.len(),
-        "metricsCount": known.len(),
-        "completed": known.len() == clients.len(),
-        "max": known.iter().max(),
-        "min": known.iter().min(),
+        "metricsCount": counts.len(),
+        "completed": counts.len() == clients.len(),
+        "max": counts.iter().max(),
+        "min": counts.iter().min(),
         "avg": average.round(),
         "threshold": average * (1.0 + LOADER_FACTOR),
         "total": total,
@@ -284,63 +284,65 @@ async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
 }
 
 /// The host and client count of each session node, this node first.
-async fn clients_of_all(
-    node: &dyn Node,
-    asked: &Asked,
-) -> Result<Vec<(String, Option<u64>)>, Problem> {
+async fn client_counts(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<Vec<(String, Option<u64>)>, ApiError> {
     let facts = node.facts();
-    let here = gather::counts(node).await?.connections;
-    let own = discovery::own_host(node, &facts, &asked.request);
-    let others = facts.others.iter().filter(|other| other.roles.session);
+    let local_count = gather::counts(node).await?.connections;
+    let own = discovery::local_host(node, &facts, &call.request);
+    let others = facts.peers.iter().filter(|other| other.roles.session);
     let others = others.map(|other| (other.host.clone(), other.connections));
-    Ok(std::iter::once((own, Some(here))).chain(others).collect())
+    Ok(std::iter::once((own, Some(local_count)))
+        .chain(others)
+        .collect())
 }
 
 /// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
-pub(in crate::admin) async fn send_away(
-    node: &dyn Node,
-    asked: &Asked,
-    which: Move,
-) -> Result<Response, Problem> {
+pub(in crate::admin) async fn move_clients(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    which: NacosMove,
+) -> Result<HttpResponse, ApiError> {
     // Parameters are in the query string or, in version 3, in a form.
-    let body = std::str::from_utf8(&asked.request.body).ok();
-    let form = Params::of_query(body);
-    let said = |name| asked.params.value(name).or_else(|| form.value(name));
-    let needed = |name| said(name).ok_or_else(|| Problem::missing(name));
-    let to = said("redirectAddress");
+    let body = std::str::from_utf8(&call.request.body).ok();
+    let form = Params::from_query(body);
+    let param = |name| call.params.value(name).or_else(|| form.value(name));
+    let required = |name| param(name).ok_or_else(|| ApiError::missing(name));
+    let to = param("redirectAddress");
     let to = to.map(|to| params::connection("redirectAddress", to));
     let to = to.transpose()?.map(|to| to.to_string().into());
     let who = match which {
-        Move::One => Leaving::One(client(needed("connectionId")?)?),
-        Move::DownTo => {
-            let most = needed("count")?.parse::<u64>();
-            let most = most.map_err(|_| Problem::Parameter {
+        NacosMove::One => ClientsToMove::One(client(required("connectionId")?)?),
+        NacosMove::DownTo => {
+            let max = required("count")?.parse::<u64>();
+            let max = max.map_err(|_| ApiError::Parameter {
                 name: "count",
                 why: "must be the number of clients to keep on this node".into(),
             })?;
-            surplus(gather::counts(node).await?.connections, most as f64)
+            surplus(gather::counts(node).await?.connections, max as f64)
         }
-        Move::ToShare => {
-            let factor = said("loaderFactor");
+        NacosMove::ToShare => {
+            let factor = param("loaderFactor");
             let factor = factor.and_then(|it| it.trim_end_matches('f').parse().ok());
-            let clients = clients_of_all(node, asked).await?;
-            let known: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
-            let total = known.iter().copied().fold(0, u64::saturating_add);
-            let share = total as f64 / known.len().max(1) as f64;
-            let most = share * (1.0 + factor.unwrap_or(LOADER_FACTOR));
-            surplus(gather::counts(node).await?.connections, most)
+            let clients = client_counts(node, call).await?;
+            let counts: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
+            let total = counts.iter().copied().fold(0, u64::saturating_add);
+            let share = total as f64 / counts.len().max(1) as f64;
+            let max = share * (1.0 + factor.unwrap_or(LOADER_FACTOR));
+            surplus(gather::counts(node).await?.connections, max)
         }
     };
-    node.send_away(Departure { who, to });
+    node.move_clients(ClientMove { clients: who, to });
     Ok(match which {
-        Move::ToShare => text("Ok"),
-        Move::One | Move::DownTo => text("success"),
+        NacosMove::ToShare => text("Ok"),
+        NacosMove::One | NacosMove::DownTo => text("success"),
     })
 }
 
-fn surplus(clients: u64, most: f64) -> Leaving {
-    let above = (clients as f64 - most).max(0.0);
-    Leaving::Part {
+fn surplus(clients: u64, max: f64) -> ClientsToMove {
+    let above = (clients as f64 - max).max(0.0);
+    ClientsToMove::Part {
         part: above / clients.max(1) as f64,
         before: u64::MAX,
     }

@@ -5,24 +5,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SubscriberRow,
 };
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Asked, discovery, json as shape};
-use crate::admin::gather::{self, Out};
-use crate::admin::node::{Node, Roles, Unanswered, label};
+use super::{ApiCall, discovery, json as shape};
+use crate::admin::gather::{self, JsonStream};
+use crate::admin::node::{AdminNode, QueryError, Roles, label};
 use crate::admin::params;
-use crate::admin::peer_query::{Digest, Kinds};
-use crate::admin::reply::{JSON, Problem, json, text, typed, wants_text};
+use crate::admin::peer_query::{AdminPeerQuery, RegistrationKinds};
+use crate::admin::reply::{ApiError, JSON, json, text, typed, wants_text};
 
-impl Kinds {
-    fn of(text: &str) -> Result<Self, Problem> {
+impl RegistrationKinds {
+    fn parse(text: &str) -> Result<Self, ApiError> {
         let (subscribers, watchers, publishers) = match text {
             "sub" => (true, false, false),
             "wat" => (false, true, false),
@@ -30,7 +30,7 @@ impl Kinds {
             "all" => (true, true, true),
             other => {
                 let why = format!("must be pub, sub, wat or all, not {other:?}");
-                return Err(Problem::Parameter { name: "type", why });
+                return Err(ApiError::Parameter { name: "type", why });
             }
         };
         Ok(Self {
@@ -43,46 +43,46 @@ impl Kinds {
 
 /// `/digest/{type}/data/query?dataInfoId=`.
 pub(in crate::admin) async fn by_data_info_id(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let kinds = Kinds::of(&asked.capture)?;
-    let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
-    let mut elsewhere = registrations_elsewhere(&**node, kinds, &id).await?;
-    if !asked.sees_ids() {
-        elsewhere.iter_mut().for_each(shape::veil);
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let kinds = RegistrationKinds::parse(&call.capture)?;
+    let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    let mut remote = remote_registrations(&**node, kinds, &id).await?;
+    if !call.may_see_ids() {
+        remote.iter_mut().for_each(shape::redact_ids);
     }
-    of_service(node, kinds, id, elsewhere, asked.sees_ids()).await
+    of_service(node, kinds, id, remote, call.may_see_ids()).await
 }
 
 /// Fetches a service's registrations from every other session node. Fails if one does not respond.
-async fn registrations_elsewhere(
-    node: &dyn Node,
-    kinds: Kinds,
+async fn remote_registrations(
+    node: &dyn AdminNode,
+    kinds: RegistrationKinds,
     id: &DataInfoId,
-) -> Result<Vec<Value>, Unanswered> {
+) -> Result<Vec<Value>, QueryError> {
     let Some(cluster) = node.cluster() else {
         return Ok(Vec::new());
     };
     let others = cluster.nodes.iter();
     let others = others.filter(|it| it.id != cluster.node && it.roles.session);
     // Send all queries before awaiting any.
-    let asked = others.map(|other| {
-        let digest = Digest::Registrations(kinds, id.clone());
-        (other, node.digest_of(other.id, digest))
+    let pending = others.map(|other| {
+        let query = AdminPeerQuery::Registrations(kinds, id.clone());
+        (other, node.query_peer(other.id, query))
     });
-    let asked: Vec<_> = asked.collect();
-    let mut told = Vec::with_capacity(asked.len());
-    for (other, answer) in asked {
+    let pending: Vec<_> = pending.collect();
+    let mut responses = Vec::with_capacity(pending.len());
+    for (other, answer) in pending {
         let answer = answer.await;
         let answer = answer.and_then(|json| serde_json::from_slice(&json).ok());
-        told.push(answer.ok_or_else(|| silent(other))?);
+        responses.push(answer.ok_or_else(|| no_response(other))?);
     }
-    Ok(told)
+    Ok(responses)
 }
 
-fn silent(other: &Listed) -> Unanswered {
-    Unanswered {
+fn no_response(other: &Listed) -> QueryError {
+    QueryError {
         core: None,
         why: format!("node {} did not respond; retry", label(other)),
     }
@@ -90,25 +90,25 @@ fn silent(other: &Listed) -> Unanswered {
 
 /// A service's registrations on this node, followed by those that other nodes returned.
 pub(in crate::admin) async fn of_service(
-    node: &Rc<dyn Node>,
-    kinds: Kinds,
+    node: &Rc<dyn AdminNode>,
+    kinds: RegistrationKinds,
     id: DataInfoId,
-    elsewhere: Vec<Value>,
+    remote: Vec<Value>,
     shows_ids: bool,
-) -> Result<Response, Problem> {
+) -> Result<HttpResponse, ApiError> {
     let of = Selection::DataInfoId(id);
-    registrations(node, kinds, of, elsewhere, shows_ids).await
+    registrations(node, kinds, of, remote, shows_ids).await
 }
 
 /// `/digest/{type}/connect/query` with `["ip:port"]`.
 pub(in crate::admin) async fn by_connection(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let kinds = Kinds::of(&asked.capture)?;
-    let body = params::json_body(asked.headers(), &asked.request.body)?;
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let kinds = RegistrationKinds::parse(&call.capture)?;
+    let body = params::json_body(call.headers(), &call.request.body)?;
     let texts = serde_json::from_value::<Vec<String>>(body);
-    let texts = texts.map_err(|_| Problem::Body {
+    let texts = texts.map_err(|_| ApiError::Body {
         why: "must be a list of \"ip:port\" strings".into(),
     })?;
     let addresses = texts
@@ -118,60 +118,62 @@ pub(in crate::admin) async fn by_connection(
     let addresses = params::bounded("connectId", addresses)?;
     let addresses = Arc::new(addresses.into_iter().collect());
     let of = Selection::Connections(addresses);
-    registrations(node, kinds, of, Vec::new(), asked.sees_ids()).await
+    registrations(node, kinds, of, Vec::new(), call.may_see_ids()).await
 }
 
 /// Writes `{"SUB":[…],"WAT":[…],"PUB":[…]}`, omitting empty lists. In each list, this node's rows
 /// come before those of other nodes.
 async fn registrations(
-    node: &Rc<dyn Node>,
-    kinds: Kinds,
+    node: &Rc<dyn AdminNode>,
+    kinds: RegistrationKinds,
     of: Selection,
-    elsewhere: Vec<Value>,
+    remote: Vec<Value>,
     shows_ids: bool,
-) -> Result<Response, Problem> {
-    Out::answer(node, async move |out| {
+) -> Result<HttpResponse, ApiError> {
+    JsonStream::respond(node, async move |out| {
         out.shows_ids = shows_ids;
         out.raw("{").await;
         let mut separator = "";
         let others = |kind: &str| {
-            let lists = elsewhere.iter().filter_map(|told| told[kind].as_array());
+            let lists = remote
+                .iter()
+                .filter_map(|response| response[kind].as_array());
             lists.flatten().collect::<Vec<_>>()
         };
         if kinds.subscribers {
             let query = |after| Query::Subscribers {
-                of: of.clone(),
+                selection: of.clone(),
                 after,
             };
             let rows = out.rows("\"SUB\":[", query, async |out, mut row: SubscriberRow| {
-                out.veil(&mut row.registration);
+                out.redact_id(&mut row.registration);
                 out.value(&shape::subscriber(&row)).await;
             });
-            separator = close(rows.await?, others("SUB"), "\"SUB\":[", out, separator).await;
+            separator = close_list(rows.await?, others("SUB"), "\"SUB\":[", out, separator).await;
         }
         if kinds.watchers {
             let query = |after| Query::Configurators {
-                of: of.clone(),
+                selection: of.clone(),
                 after,
             };
             let before = format!("{separator}\"WAT\":[");
             let rows = out.rows(&before, query, async |out, mut row: ConfiguratorRow| {
-                out.veil(&mut row.registration);
+                out.redact_id(&mut row.registration);
                 out.value(&shape::configurator(&row)).await;
             });
-            separator = close(rows.await?, others("WAT"), &before, out, separator).await;
+            separator = close_list(rows.await?, others("WAT"), &before, out, separator).await;
         }
         if kinds.publishers {
             let query = |after| Query::Publishers {
-                of: of.clone(),
+                selection: of.clone(),
                 after,
             };
             let before = format!("{separator}\"PUB\":[");
             let rows = out.rows(&before, query, async |out, mut row: PublisherRow| {
-                out.veil(&mut row.registration);
+                out.redact_id(&mut row.registration);
                 out.value(&shape::publisher(&row)).await;
             });
-            close(rows.await?, others("PUB"), &before, out, separator).await;
+            close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
         Ok(())
@@ -181,11 +183,11 @@ async fn registrations(
 
 /// Appends the rows of other nodes to a list that has `rows` local rows, and closes it. Writes
 /// `begin` first if no local row has. Returns the separator for the next list.
-async fn close(
+async fn close_list(
     rows: u64,
     others: Vec<&Value>,
     begin: &str,
-    out: &mut Out,
+    out: &mut JsonStream,
     separator: &'static str,
 ) -> &'static str {
     if rows == 0 && others.is_empty() {
@@ -202,18 +204,21 @@ async fn close(
 }
 
 /// `/digest/data/count`.
-pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) async fn count(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let line = format!(
         "Subscriber count: {}, Publisher count: {}, Watcher count: {}",
         counts.subscribers, counts.publishers, counts.configurators
     );
-    Ok(declared(asked, line))
+    Ok(text_line(call, line))
 }
 
 /// A line of text, labelled as JSON as in SOFARegistry 5.4.2 unless the client accepts only text.
-pub(in crate::admin) fn declared(asked: &Asked, line: String) -> Response {
-    if wants_text(asked.headers()) {
+pub(in crate::admin) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
+    if wants_text(call.headers()) {
         text(line)
     } else {
         typed(JSON, line)
@@ -221,7 +226,7 @@ pub(in crate::admin) fn declared(asked: &Asked, line: String) -> Response {
 }
 
 /// `/digest/pushSwitch`.
-pub(in crate::admin) fn push_switch(node: &dyn Node) -> Response {
+pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
     let push_switch = if node.meta().is_push_stopped() {
         "closed"
     } else {
@@ -231,8 +236,10 @@ pub(in crate::admin) fn push_switch(node: &dyn Node) -> Response {
 }
 
 /// `/digest/getDataInfoIdList`.
-pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Response, Problem> {
-    Out::answer(node, async |out| {
+pub(in crate::admin) async fn data_info_ids(
+    node: &Rc<dyn AdminNode>,
+) -> Result<HttpResponse, ApiError> {
+    JsonStream::respond(node, async |out| {
         let query = |after| Query::DataInfoIds { after };
         out.list(query, async |out, row: DataInfoIdRow| {
             out.value(&row.data_info_id.to_string()).await
@@ -243,7 +250,9 @@ pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Respo
 }
 
 /// `/digest/checkSumDataInfoIdList`: Java's `hashCode` of the set of ids, for comparing servers.
-pub(in crate::admin) async fn data_info_ids_checksum(node: &dyn Node) -> Result<Response, Problem> {
+pub(in crate::admin) async fn data_info_ids_checksum(
+    node: &dyn AdminNode,
+) -> Result<HttpResponse, ApiError> {
     let mut sum = 0_i32;
     gather::for_each(
         node,
@@ -264,18 +273,20 @@ pub(in crate::admin) async fn data_info_ids_checksum(node: &dyn Node) -> Result<
 /// Sorting needs the whole response in memory, so only one such request runs at a time, and the
 /// number of ids is limited.
 pub(in crate::admin) async fn data_info_ids_by_count(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let kinds = Kinds::of(&asked.capture)?;
-    let place = node.whole_answer().ok_or_else(|| Problem::Unavailable {
-        why: "another large response is in progress; retry".into(),
-    })?;
-    let mut tally = Tally::default();
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let kinds = RegistrationKinds::parse(&call.capture)?;
+    let permit = node
+        .large_response_permit()
+        .ok_or_else(|| ApiError::Unavailable {
+            why: "another large response is in progress; retry".into(),
+        })?;
+    let mut tally = RegistrationCounts::default();
     tally.count(&**node, kinds).await?;
-    let counts = tally.most_first()?;
-    Out::answer(node, async move |out| {
-        let _place = place;
+    let counts = tally.into_sorted()?;
+    JsonStream::respond(node, async move |out| {
+        let _permit = permit;
         let mut before = "[";
         for (id, count) in counts {
             out.raw(before).await;
@@ -291,13 +302,17 @@ pub(in crate::admin) async fn data_info_ids_by_count(
 
 /// The number of registrations of each id.
 #[derive(Default)]
-struct Tally {
+struct RegistrationCounts {
     counts: BTreeMap<DataInfoId, u64>,
-    is_over: bool,
+    has_overflowed: bool,
 }
 
-impl Tally {
-    async fn count(&mut self, node: &dyn Node, kinds: Kinds) -> Result<(), Unanswered> {
+impl RegistrationCounts {
+    async fn count(
+        &mut self,
+        node: &dyn AdminNode,
+        kinds: RegistrationKinds,
+    ) -> Result<(), QueryError> {
         let until = gather::deadline(node);
         if kinds.publishers {
             let query = |after| Query::DataInfoIds { after };
@@ -309,7 +324,10 @@ impl Tally {
         }
         let of = || Selection::All;
         if kinds.subscribers {
-            let query = |after| Query::Subscribers { of: of(), after };
+            let query = |after| Query::Subscribers {
+                selection: of(),
+                after,
+            };
             let each = async |row: SubscriberRow| {
                 self.add(row.registration.data_info_id, 1);
                 Ok(())
@@ -317,7 +335,10 @@ impl Tally {
             gather::for_each(node, until, query, each).await?;
         }
         if kinds.watchers {
-            let query = |after| Query::Configurators { of: of(), after };
+            let query = |after| Query::Configurators {
+                selection: of(),
+                after,
+            };
             let each = async |row: ConfiguratorRow| {
                 self.add(row.registration.data_info_id, 1);
                 Ok(())
@@ -334,15 +355,15 @@ impl Tally {
         if self.counts.len() < limits::HTTP_SORTED_IDS_MAX || self.counts.contains_key(&id) {
             *self.counts.entry(id).or_default() += count;
         } else {
-            self.is_over = true;
+            self.has_overflowed = true;
         }
     }
 
-    fn most_first(self) -> Result<Vec<(DataInfoId, u64)>, Problem> {
-        if self.is_over {
+    fn into_sorted(self) -> Result<Vec<(DataInfoId, u64)>, ApiError> {
+        if self.has_overflowed {
             let limit = limits::HTTP_SORTED_IDS_MAX;
             let why = format!("more than {limit} ids are in use, which is too many to sort");
-            return Err(Problem::Unavailable { why });
+            return Err(ApiError::Unavailable { why });
         }
         let mut counts: Vec<_> = self.counts.into_iter().collect();
         counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
@@ -352,24 +373,24 @@ impl Tally {
 
 /// `/digest/data/queryPublisher?dataInfoId=`: a short entry for each publisher of a service.
 pub(in crate::admin) async fn publishers_of(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
-    struct Brief<'a> {
+    struct PublisherSummary<'a> {
         client_id: Option<&'static str>,
         source_address: String,
         app_name: &'a str,
     }
-    let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
-    Out::answer(node, async move |out| {
+    let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    JsonStream::respond(node, async move |out| {
         let query = |after| Query::Publishers {
-            of: Selection::DataInfoId(id.clone()),
+            selection: Selection::DataInfoId(id.clone()),
             after,
         };
-        let write = async |out: &mut Out, row: PublisherRow| {
-            out.value(&Brief {
+        let write = async |out: &mut JsonStream, row: PublisherRow| {
+            out.value(&PublisherSummary {
                 client_id: None,
                 source_address: params::canonical(row.registration.address).to_string(),
                 app_name: row.registration.app.as_deref().unwrap_or_default(),
@@ -387,11 +408,14 @@ pub(in crate::admin) async fn publishers_of(
 }
 
 /// `/digest/{type}/serverList/query`: the hosts of a role.
-pub(in crate::admin) fn server_list(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+pub(in crate::admin) fn server_list(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
     let facts = node.facts();
-    let has_role = role_of(&asked.capture)?;
-    let own = has_role(&facts.roles).then(|| discovery::own_host(node, &facts, &asked.request));
-    let others = facts.others.iter().filter(|other| has_role(&other.roles));
+    let has_role = role_of(&call.capture)?;
+    let own = has_role(&facts.roles).then(|| discovery::local_host(node, &facts, &call.request));
+    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
     let hosts: Vec<String> = own
         .into_iter()
         .chain(others.map(|other| other.host.clone()))
@@ -400,26 +424,28 @@ pub(in crate::admin) fn server_list(node: &dyn Node, asked: &Asked) -> Result<Re
 }
 
 /// Returns a predicate that tests for the role with this name.
-pub(in crate::admin) fn role_of(name: &str) -> Result<fn(&Roles) -> bool, Problem> {
+pub(in crate::admin) fn role_of(name: &str) -> Result<fn(&Roles) -> bool, ApiError> {
     match name {
         "session" => Ok(|roles| roles.session),
         "data" => Ok(|roles| roles.data),
         "meta" => Ok(|roles| roles.meta),
         other => {
             let why = format!("must be session, data or meta, not {other:?}");
-            Err(Problem::Parameter { name: "type", why })
+            Err(ApiError::Parameter { name: "type", why })
         }
     }
 }
 
 /// `/connections/query`: the addresses of all clients.
-pub(in crate::admin) async fn connections(node: &Rc<dyn Node>) -> Result<Response, Problem> {
-    Out::answer(node, async |out| {
+pub(in crate::admin) async fn connections(
+    node: &Rc<dyn AdminNode>,
+) -> Result<HttpResponse, ApiError> {
+    JsonStream::respond(node, async |out| {
         let query = |after| Query::Connections {
             address: None,
             after,
         };
-        let write = async |out: &mut Out, row: ConnectionRow| {
+        let write = async |out: &mut JsonStream, row: ConnectionRow| {
             out.value(&params::canonical(row.address)).await;
         };
         out.list(query, write).await
@@ -429,16 +455,16 @@ pub(in crate::admin) async fn connections(node: &Rc<dyn Node>) -> Result<Respons
 
 /// `/connections/details`: the details of all connections, or of the one with `address=ip:port`.
 pub(in crate::admin) async fn connection_details(
-    node: &Rc<dyn Node>,
-    asked: &Asked,
-) -> Result<Response, Problem> {
-    let address = asked.params.value("address");
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let address = call.params.value("address");
     let address = address
         .map(|text| params::connection("address", text))
         .transpose()?;
-    Out::answer(node, async move |out| -> Result<(), Unanswered> {
+    JsonStream::respond(node, async move |out| -> Result<(), QueryError> {
         let query = |after| Query::Connections { address, after };
-        let write = async |out: &mut Out, row: ConnectionRow| {
+        let write = async |out: &mut JsonStream, row: ConnectionRow| {
             out.value(&shape::connection(&row)).await;
         };
         out.list(query, write).await

@@ -15,19 +15,19 @@ use hyper::HeaderMap;
 use hyper::header::{
     AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
 };
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
 use rollcall_io::http::{RequestHead, Urgency};
-use rollcall_io::tls::Shown;
+use rollcall_io::tls::PeerCertificate;
 
-use crate::admin::reply::Problem;
+use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
 use crate::config::{Config, MaskedString};
 
 /// The access policy of the admin server.
 #[derive(Clone)]
-pub struct Access {
+pub struct AccessPolicy {
     /// The admin bearer token.
     pub token: Option<MaskedString>,
     /// Whether any program may make changes without a token.
@@ -36,48 +36,48 @@ pub struct Access {
     pub trust_loopback: bool,
     /// This host's addresses other than loopback. The kernel drops remote packets that claim one as
     /// their source.
-    pub own: Vec<IpAddr>,
+    pub local_ips: Vec<IpAddr>,
     /// The host names that requests may use, in lower case. IP addresses and `localhost` are always
     /// accepted.
     pub host_names: Vec<String>,
     /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
     pub accepts_any_host_name: bool,
     /// The secret from which the secrets of access keys are derived.
-    pub root: Option<Secret>,
+    pub root_secret: Option<Secret>,
     /// Whether reading anything beyond the vital routes needs credentials even while no access key
     /// exists.
-    pub demands_keys: bool,
+    pub requires_keys: bool,
     /// Whether unauthenticated remote clients may use the client API on the session port.
-    pub takes_clients: bool,
+    pub allows_remote_clients: bool,
 }
 
-impl Default for Access {
+impl Default for AccessPolicy {
     fn default() -> Self {
         Self {
             token: None,
             is_open: false,
             trust_loopback: true,
-            own: Vec::new(),
+            local_ips: Vec::new(),
             host_names: Vec::new(),
             accepts_any_host_name: false,
-            root: None,
-            demands_keys: false,
-            takes_clients: true,
+            root_secret: None,
+            requires_keys: false,
+            allows_remote_clients: true,
         }
     }
 }
 
 /// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::admin) struct Right {
-    by: By,
-    pub(in crate::admin) power: Power,
+pub(in crate::admin) struct AdminGrant {
+    method: AuthMethod,
+    pub(in crate::admin) admin_role: AdminRole,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum By {
+enum AuthMethod {
     /// No credentials: the route is open to all.
-    Nothing,
+    Anonymous,
     /// The admin token.
     Token,
     /// The secret of the named access key.
@@ -87,41 +87,44 @@ enum By {
     /// The request comes from this host, which is trusted.
     Loopback,
     /// The admin API is open to all.
-    Anybody,
+    Open,
 }
 
-impl By {
-    fn with(self, power: Power) -> Right {
-        Right { by: self, power }
+impl AuthMethod {
+    fn with(self, admin_role: AdminRole) -> AdminGrant {
+        AdminGrant {
+            method: self,
+            admin_role,
+        }
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for AdminGrant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.by {
-            By::Nothing => f.write_str("none"),
-            By::Token => f.write_str("token"),
-            By::Key(name) => write!(f, "key {name}"),
-            By::Certificate(name) => write!(f, "certificate {name}"),
-            By::Loopback => f.write_str("loopback"),
-            By::Anybody => f.write_str("anybody"),
+        match &self.method {
+            AuthMethod::Anonymous => f.write_str("none"),
+            AuthMethod::Token => f.write_str("token"),
+            AuthMethod::Key(name) => write!(f, "key {name}"),
+            AuthMethod::Certificate(name) => write!(f, "certificate {name}"),
+            AuthMethod::Loopback => f.write_str("loopback"),
+            AuthMethod::Open => f.write_str("anybody"),
         }
     }
 }
 
 /// The result of checking a request's credentials.
-enum Proof {
-    Right(Right),
-    Wrong,
-    Nothing,
+enum CredentialCheck {
+    Valid(AdminGrant),
+    Invalid,
+    Missing,
 }
 
 /// The certificate role that grants full admin access.
 const OPERATOR: &str = "operator";
 
-impl Access {
+impl AccessPolicy {
     /// The policy that `config` describes.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let admin = &config.admin;
         let listened = [config.session.http, config.meta.http, config.data.http];
         let advertised = config.node.advertise.iter();
@@ -130,12 +133,12 @@ impl Access {
             token: admin.token.clone(),
             is_open: config.open_admin_setting().is_some(),
             trust_loopback: admin.trust_loopback,
-            own: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
+            local_ips: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
             host_names: advertised.chain(admin.host_names.clone()).collect(),
             accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
-            root: None,
-            demands_keys: config.access.demands_keys(),
-            takes_clients: config.takes_clients_by_http(),
+            root_secret: None,
+            requires_keys: config.access.requires_keys(),
+            allows_remote_clients: config.allows_remote_http_clients(),
         }
     }
 
@@ -144,16 +147,16 @@ impl Access {
         &self,
         head: &RequestHead,
         peer: SocketAddr,
-        operators: &MetaState,
-    ) -> Result<(), Problem> {
-        if is_of_a_browser(&head.headers) {
+        meta_state: &MetaState,
+    ) -> Result<(), ApiError> {
+        if is_from_browser(&head.headers) {
             self.check_host(head)?;
         }
-        let is_known = self.takes_clients || Key::is_any(operators);
-        if is_known || self.is_of_this_host(&head.headers, peer) {
+        let is_allowed = self.allows_remote_clients || AccessKey::any_exists(meta_state);
+        if is_allowed || self.is_local(&head.headers, peer) {
             Ok(())
         } else {
-            Err(Problem::Forbidden {
+            Err(ApiError::Forbidden {
                 why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
             })
         }
@@ -165,109 +168,114 @@ impl Access {
         route: &Route,
         head: &RequestHead,
         peer: SocketAddr,
-        operators: &MetaState,
-    ) -> Result<Right, Problem> {
-        let proof = self.proof(head, operators);
+        meta_state: &MetaState,
+    ) -> Result<AdminGrant, ApiError> {
+        let credentials = self.authenticate(head, meta_state);
         // Vital routes accept any host name: clients, probes and scrapers use arbitrary names, and
         // the responses are not secret.
-        if !matches!(proof, Proof::Right(_)) && route.urgency != Urgency::Vital {
+        if !matches!(credentials, CredentialCheck::Valid(_)) && route.urgency != Urgency::Vital {
             self.check_host(head)?;
         }
         // If clients need a key to read a list, reading it here needs credentials too.
-        let needs_key = self.demands_keys || Key::is_any(operators);
+        let needs_key = self.requires_keys || AccessKey::any_exists(meta_state);
         let free = if needs_key {
-            Power::Nothing
+            AdminRole::Nothing
         } else {
-            Power::Read
+            AdminRole::Read
         };
-        let needs = route.needs();
-        match self.right(proof, &head.headers, peer) {
-            Ok(right) if right.power >= needs => Ok(right),
-            _ if needs <= free => Ok(By::Nothing.with(Power::Nothing)),
-            Ok(_) => Err(lacking(needs)),
-            Err(problem) => Err(problem),
+        let needs = route.required_role();
+        match self.grant(credentials, &head.headers, peer) {
+            Ok(grant) if grant.admin_role >= needs => Ok(grant),
+            _ if needs <= free => Ok(AuthMethod::Anonymous.with(AdminRole::Nothing)),
+            Ok(_) => Err(permission_denied(needs)),
+            Err(error) => Err(error),
         }
     }
 
-    fn proof(&self, head: &RequestHead, operators: &MetaState) -> Proof {
+    fn authenticate(&self, head: &RequestHead, meta_state: &MetaState) -> CredentialCheck {
         let by_certificate = || {
             // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
             // request.
-            let shown = head.extensions.get::<Arc<Shown>>();
-            let shown = shown.filter(|_| !is_of_a_browser(&head.headers))?;
-            let power = match &*shown.role {
-                OPERATOR => Power::Administer,
-                _ => Key::find(operators, &shown.name)?.power(),
+            let certificate = head.extensions.get::<Arc<PeerCertificate>>();
+            let certificate = certificate.filter(|_| !is_from_browser(&head.headers))?;
+            let admin_role = match &*certificate.role {
+                OPERATOR => AdminRole::Administer,
+                _ => AccessKey::find(meta_state, &certificate.name)?.power(),
             };
-            let by = By::Certificate(shown.name.clone());
-            (power > Power::Nothing).then(|| Proof::Right(by.with(power)))
+            let by = AuthMethod::Certificate(certificate.name.clone());
+            (admin_role > AdminRole::Nothing).then(|| CredentialCheck::Valid(by.with(admin_role)))
         };
         let Some(given) = bearer(&head.headers) else {
-            return by_certificate().unwrap_or(Proof::Nothing);
+            return by_certificate().unwrap_or(CredentialCheck::Missing);
         };
         let is_token = |token: &MaskedString| token.matches(given);
         if self.token.as_ref().is_some_and(is_token) {
-            return Proof::Right(By::Token.with(Power::Administer));
+            return CredentialCheck::Valid(AuthMethod::Token.with(AdminRole::Administer));
         }
-        self.key(given, operators)
-            .map_or(Proof::Wrong, Proof::Right)
+        self.key(given, meta_state)
+            .map_or(CredentialCheck::Invalid, CredentialCheck::Valid)
     }
 
     /// Checks an access key given as `name:secret`.
-    fn key(&self, given: &str, operators: &MetaState) -> Option<Right> {
+    fn key(&self, given: &str, meta_state: &MetaState) -> Option<AdminGrant> {
         let (name, secret) = given.split_once(':')?;
-        let key = Key::find(operators, name)?;
-        let known = MaskedString::new(key.secret(self.root.as_ref()?, name));
-        let right = || By::Key(name.into()).with(key.power());
-        known.matches(secret).then(right)
+        let key = AccessKey::find(meta_state, name)?;
+        let expected = MaskedString::new(key.secret(self.root_secret.as_ref()?, name));
+        let grant = || AuthMethod::Key(name.into()).with(key.power());
+        expected.matches(secret).then(grant)
     }
 
-    fn right(&self, proof: Proof, headers: &HeaderMap, peer: SocketAddr) -> Result<Right, Problem> {
-        match proof {
-            Proof::Right(right) => return Ok(right),
-            Proof::Wrong => {
-                return Err(Problem::Unauthorized {
+    fn grant(
+        &self,
+        credentials: CredentialCheck,
+        headers: &HeaderMap,
+        peer: SocketAddr,
+    ) -> Result<AdminGrant, ApiError> {
+        match credentials {
+            CredentialCheck::Valid(grant) => return Ok(grant),
+            CredentialCheck::Invalid => {
+                return Err(ApiError::Unauthorized {
                     why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
                 });
             }
-            Proof::Nothing => (),
+            CredentialCheck::Missing => (),
         }
-        if is_of_a_browser(headers) {
-            return Err(Problem::Forbidden {
+        if is_from_browser(headers) {
+            return Err(ApiError::Forbidden {
                 why: "browser requests need a bearer token for this operation",
             });
         }
         if self.is_open {
-            return Ok(By::Anybody.with(Power::Administer));
+            return Ok(AuthMethod::Open.with(AdminRole::Administer));
         }
-        let is_of_this_host = self.is_of_this_host(headers, peer);
-        if self.trust_loopback && is_of_this_host {
-            return Ok(By::Loopback.with(Power::Administer));
+        let is_local = self.is_local(headers, peer);
+        if self.trust_loopback && is_local {
+            return Ok(AuthMethod::Loopback.with(AdminRole::Administer));
         }
-        Err(self.lacking(is_of_this_host))
+        Err(self.missing_credentials(is_local))
     }
 
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
-    fn is_of_this_host(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+    fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
             .iter()
             .any(|name| headers.contains_key(name));
         let peer = peer.ip().to_canonical();
-        (peer.is_loopback() || self.own.contains(&peer)) && !is_forwarded
+        (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded
     }
 
-    fn lacking(&self, is_of_this_host: bool) -> Problem {
-        match (&self.token, is_of_this_host) {
-            (Some(_), true) => Problem::Unauthorized {
+    fn missing_credentials(&self, is_local: bool) -> ApiError {
+        match (&self.token, is_local) {
+            (Some(_), true) => ApiError::Unauthorized {
                 why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
             },
-            (Some(_), false) => Problem::Unauthorized {
+            (Some(_), false) => ApiError::Unauthorized {
                 why: "authentication required: send a bearer token",
             },
-            (None, true) => Problem::Forbidden {
+            (None, true) => ApiError::Forbidden {
                 why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
             },
-            (None, false) => Problem::Forbidden {
+            (None, false) => ApiError::Forbidden {
                 why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
             },
         }
@@ -275,24 +283,24 @@ impl Access {
 
     /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
     /// passes, because browsers always send one.
-    fn check_host(&self, head: &RequestHead) -> Result<(), Problem> {
-        if self.accepts_any_host_name && !is_of_a_browser(&head.headers) {
+    fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
+        if self.accepts_any_host_name && !is_from_browser(&head.headers) {
             return Ok(());
         }
-        let said = head.headers.get_all(HOST).iter();
-        let said = said.map(|host: &HeaderValue| host.to_str().ok());
-        let mut names = said.chain(head.uri.host().map(Some));
-        if names.all(|name| name.is_some_and(|name| self.is_ours(name))) {
+        let hosts = head.headers.get_all(HOST).iter();
+        let hosts = hosts.map(|host: &HeaderValue| host.to_str().ok());
+        let mut names = hosts.chain(head.uri.host().map(Some));
+        if names.all(|name| name.is_some_and(|name| self.is_own_host_name(name))) {
             Ok(())
         } else {
-            Err(Problem::Misdirected {
+            Err(ApiError::Misdirected {
                 why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
             })
         }
     }
 
     /// Whether `host`, with or without a port, is a name of this node.
-    fn is_ours(&self, host: &str) -> bool {
+    fn is_own_host_name(&self, host: &str) -> bool {
         let name = match host.strip_prefix('[') {
             Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
             None => host.rsplit_once(':').map_or(host, |(name, _)| name),
@@ -301,30 +309,30 @@ impl Access {
             return true;
         }
         let name = name.strip_suffix('.').unwrap_or(name);
-        let known = self.host_names.iter().map(String::as_str);
-        known
+        let own_name = self.host_names.iter().map(String::as_str);
+        own_name
             .chain(["localhost"])
-            .any(|known| known.eq_ignore_ascii_case(name))
+            .any(|own_name| own_name.eq_ignore_ascii_case(name))
     }
 }
 
 /// The error for a valid key or certificate whose role is insufficient.
-pub(in crate::admin) fn lacking(needs: Power) -> Problem {
+pub(in crate::admin) fn permission_denied(needs: AdminRole) -> ApiError {
     let why = match needs {
-        Power::Nothing | Power::Read => {
+        AdminRole::Nothing | AdminRole::Read => {
             "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
         }
-        Power::Operate => {
+        AdminRole::Operate => {
             "permission denied: this request needs the operate permission (`rollcall access add-key NAME --may operate`)"
         }
-        Power::Administer => {
+        AdminRole::Administer => {
             "permission denied: this request needs the administer permission (`rollcall access add-key NAME --may administer`)"
         }
     };
-    Problem::Forbidden { why }
+    ApiError::Forbidden { why }
 }
 
-impl fmt::Debug for Access {
+impl fmt::Debug for AccessPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access")
             .field("has_token", &self.token.is_some())
@@ -344,7 +352,7 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// Whether a browser sent the request. Every browser sets at least one of these headers.
-pub(crate) fn is_of_a_browser(headers: &HeaderMap) -> bool {
+pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
     let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
     headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)
@@ -367,8 +375,8 @@ mod tests {
     const TOKEN: (&str, &str) = ("authorization", "Bearer s3cret");
 
     /// The status with which a request is rejected, if it is.
-    fn asked(
-        access: &Access,
+    fn rejection(
+        access: &AccessPolicy,
         path: &str,
         peer: &str,
         headers: &[(&'static str, &'static str)],
@@ -385,24 +393,28 @@ mod tests {
             peer.parse().expect("an address"),
             &MetaState::default(),
         );
-        checked.err().map(|problem| problem.status().as_u16())
+        checked.err().map(|error| error.status().as_u16())
     }
 
-    fn check(access: &Access, peer: &str, headers: &[(&'static str, &'static str)]) -> Option<u16> {
-        asked(access, "/stopPushDataSwitch/open", peer, headers)
+    fn check(
+        access: &AccessPolicy,
+        peer: &str,
+        headers: &[(&'static str, &'static str)],
+    ) -> Option<u16> {
+        rejection(access, "/stopPushDataSwitch/open", peer, headers)
     }
 
-    fn with_token() -> Access {
-        Access {
+    fn with_token() -> AccessPolicy {
+        AccessPolicy {
             token: Some(MaskedString::new("s3cret".to_owned())),
             trust_loopback: false,
-            ..Access::default()
+            ..AccessPolicy::default()
         }
     }
 
     #[test]
     fn without_a_token_only_the_host_itself_may_change_things() {
-        let access = Access::default();
+        let access = AccessPolicy::default();
 
         assert_eq!(check(&access, NEAR, &[]), None);
         assert_eq!(check(&access, "[::1]:5000", &[]), None);
@@ -412,21 +424,21 @@ mod tests {
     }
 
     #[test]
-    fn a_node_at_one_address_knows_its_own_host_by_that() {
-        let said = [
+    fn the_bind_address_counts_as_local() {
+        let variables = [
             ("ROLLCALL__NODE__BIND", "10.0.0.1"),
             ("ROLLCALL__ACCESS__OPEN", "bolt,nacos"),
         ];
-        let said = said.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let config = Config::load(None, said, []).expect("an address");
-        let access = Access::of(&config);
+        let variables = variables.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let config = Config::load(None, variables, []).expect("an address");
+        let access = AccessPolicy::from_config(&config);
 
         assert_eq!(check(&access, "10.0.0.1:5000", &[]), None);
         assert_eq!(check(&access, FAR, &[]), Some(403));
     }
 
     #[test]
-    fn a_token_has_to_be_shown_by_everybody() {
+    fn a_configured_token_is_required_from_all_hosts() {
         let access = with_token();
 
         for peer in [FAR, NEAR] {
@@ -450,7 +462,7 @@ mod tests {
 
     #[test]
     fn an_operator_can_trust_loopback_beside_the_token() {
-        let access = Access {
+        let access = AccessPolicy {
             trust_loopback: true,
             ..with_token()
         };
@@ -461,25 +473,28 @@ mod tests {
         assert_eq!(check(&access, NEAR, &[guess]), Some(401));
         let forwarded = ("x-forwarded-for", "10.0.0.9");
         assert_eq!(check(&access, NEAR, &[forwarded]), Some(401));
-        let nobody = Access {
+        let nobody = AccessPolicy {
             trust_loopback: false,
-            ..Access::default()
+            ..AccessPolicy::default()
         };
         assert_eq!(check(&nobody, NEAR, &[]), Some(403));
     }
 
     #[test]
-    fn what_passed_through_a_proxy_of_this_host_is_not_its_own() {
+    fn a_forwarded_request_is_not_local() {
         let forwarded = ("forwarded", "for=10.0.0.9");
 
-        assert_eq!(check(&Access::default(), NEAR, &[forwarded]), Some(403));
+        assert_eq!(
+            check(&AccessPolicy::default(), NEAR, &[forwarded]),
+            Some(403)
+        );
     }
 
     #[test]
     fn a_browser_may_change_nothing_without_the_token() {
-        let open = Access {
+        let open = AccessPolicy {
             is_open: true,
-            ..Access::default()
+            ..AccessPolicy::default()
         };
         let signs = [
             ("origin", "https://example.org"),
@@ -491,20 +506,20 @@ mod tests {
         ];
 
         for sign in signs {
-            assert_eq!(check(&Access::default(), NEAR, &[sign]), Some(403));
+            assert_eq!(check(&AccessPolicy::default(), NEAR, &[sign]), Some(403));
             assert_eq!(check(&open, FAR, &[sign]), Some(403), "{sign:?}");
             assert_eq!(check(&with_token(), NEAR, &[sign, TOKEN]), None);
-            let question = asked(&Access::default(), "/digest/pushSwitch", FAR, &[sign]);
+            let question = rejection(&AccessPolicy::default(), "/digest/pushSwitch", FAR, &[sign]);
             assert_eq!(question, None);
         }
         assert_eq!(check(&open, FAR, &[("user-agent", "curl/8.5.0")]), None);
     }
 
     #[test]
-    fn a_name_that_is_not_ours_is_another_site_pointed_here() {
-        let access = Access {
+    fn an_unknown_host_name_is_rejected() {
+        let access = AccessPolicy {
             host_names: vec!["registry.example".into()],
-            ..Access::default()
+            ..AccessPolicy::default()
         };
         let host = |name| [("host", name)];
 
@@ -526,34 +541,37 @@ mod tests {
             "",
         ] {
             let changed = check(&access, NEAR, &host(theirs));
-            let questioned = asked(&access, "/digest/pushSwitch", NEAR, &host(theirs));
+            let questioned = rejection(&access, "/digest/pushSwitch", NEAR, &host(theirs));
             assert_eq!((changed, questioned), (Some(421), Some(421)), "{theirs}");
         }
         let proxied = "http://evil.example/digest/pushSwitch";
-        assert_eq!(asked(&access, proxied, NEAR, &host("localhost")), Some(421));
+        assert_eq!(
+            rejection(&access, proxied, NEAR, &host("localhost")),
+            Some(421)
+        );
     }
 
     #[test]
-    fn probes_and_whoever_has_the_token_come_by_any_name() {
+    fn probes_and_token_holders_may_use_any_host_name() {
         let other = ("host", "rollcall-0.registry.svc");
 
-        assert_eq!(asked(&with_token(), "/livez", FAR, &[other]), None);
+        assert_eq!(rejection(&with_token(), "/livez", FAR, &[other]), None);
         assert_eq!(check(&with_token(), FAR, &[other, TOKEN]), None);
     }
 
     #[test]
-    fn an_operator_can_open_the_door() {
-        let access = Access {
+    fn an_open_admin_api_allows_remote_changes() {
+        let access = AccessPolicy {
             is_open: true,
-            ..Access::default()
+            ..AccessPolicy::default()
         };
 
         assert_eq!(check(&access, FAR, &[]), None);
     }
 
-    fn configured(key: &str, value: &str) -> Access {
+    fn configured(key: &str, value: &str) -> AccessPolicy {
         let variable = (format!("ROLLCALL__{key}"), value.to_owned());
-        Access::of(&Config::load(None, [variable], []).expect("a valid setting"))
+        AccessPolicy::from_config(&Config::load(None, [variable], []).expect("a valid setting"))
     }
 
     #[test]
@@ -561,7 +579,7 @@ mod tests {
         let access = configured("SESSION__LISTEN", "0.0.0.0:9600");
 
         assert_eq!(check(&access, FAR, &[]), Some(403));
-        assert_eq!(asked(&access, "/digest/pushSwitch", FAR, &[]), None);
+        assert_eq!(rejection(&access, "/digest/pushSwitch", FAR, &[]), None);
     }
 
     #[test]
@@ -574,31 +592,34 @@ mod tests {
         assert_eq!(check(&allowed, FAR, &[name]), None);
         assert_eq!(check(&allowed, FAR, &[page]), Some(403));
         assert_eq!(check(&allowed, FAR, &[name, page]), Some(421));
-        assert!(!allowed.demands_keys);
+        assert!(!allowed.requires_keys);
         assert_eq!(check(&denied, FAR, &[]), Some(403));
         assert_eq!(check(&denied, NEAR, &[name]), Some(421));
     }
 
     /// Checks every route against every kind of caller, so a new route is covered automatically.
     #[test]
-    fn with_keys_every_route_is_open_to_whoever_has_its_power_and_to_nobody_else() {
+    fn with_keys_every_route_requires_its_admin_role() {
         let root = Secret::new(b"what only the nodes know").expect("long enough");
-        let mut operators = MetaState::default();
-        let keys = Power::ALL.map(|power| {
-            let (name, key) = (power.as_str(), Key::new(Vec::new(), Vec::new(), power, 1));
+        let mut meta_state = MetaState::default();
+        let keys = AdminRole::ALL.map(|admin_role| {
+            let (name, key) = (
+                admin_role.as_str(),
+                AccessKey::new(Vec::new(), Vec::new(), admin_role, 1),
+            );
             let secret = format!("Bearer {name}:{}", key.secret(&root, name));
             let put = MetaCommand::Put {
-                data_info_id: Key::id(name),
+                data_info_id: AccessKey::id(name),
                 version: 1,
                 value: key.value(),
             };
-            operators.apply(put).expect("there is room");
-            (power, name, secret)
+            meta_state.apply(put).expect("there is room");
+            (admin_role, name, secret)
         });
-        let access = Access {
-            root: Some(root),
+        let access = AccessPolicy {
+            root_secret: Some(root),
             trust_loopback: false,
-            ..Access::default()
+            ..AccessPolicy::default()
         };
         let ask = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
             let mut request = hyper::Request::builder()
@@ -608,21 +629,21 @@ mod tests {
                 request = request.header(*name, *value);
             }
             let [name, role] = certificate.map(Into::into);
-            let request = request.extension(Arc::new(Shown { name, role }));
+            let request = request.extension(Arc::new(PeerCertificate { name, role }));
             let head = request.body(()).expect("a request").into_parts().0;
             let peer = FAR.parse().expect("an address");
-            access.check(route, &head, peer, &operators).is_ok()
+            access.check(route, &head, peer, &meta_state).is_ok()
         };
-        let mut open_to = [0; Power::ALL.len()];
+        let mut open_to = [0; AdminRole::ALL.len()];
         let routes = [Role::Session, Role::Meta, Role::Data].map(routes::all);
         for route in routes.concat() {
-            let (path, needs) = (route.path, route.needs());
-            let is_open = needs == Power::Nothing;
+            let (path, needs) = (route.path, route.required_role());
+            let is_open = needs == AdminRole::Nothing;
             assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
-            assert!(!route.changes() || needs >= Power::Operate, "{path}");
+            assert!(!route.is_change() || needs >= AdminRole::Operate, "{path}");
             let nobody = ["somebody", "client"];
-            for (number, (power, name, secret)) in keys.iter().enumerate() {
-                let may = *power >= needs;
+            for (number, (admin_role, name, secret)) in keys.iter().enumerate() {
+                let may = *admin_role >= needs;
                 open_to[number] += usize::from(may);
                 let shown = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];

@@ -8,161 +8,161 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_io::http::{Request, RequestHead, Response};
-use rollcall_io::seldom::Seldom;
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+use rollcall_io::seldom::LogLimiter;
 use serde_json::Value;
 
-use super::access::Right;
+use super::access::AdminGrant;
 use crate::admin::Role;
 use crate::admin::params::Params;
-use crate::admin::reply::{Came, Problem};
+use crate::admin::reply::{ApiError, ChangeResult};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
-const REFUSALS_TOLD: u32 = 30;
+const REFUSAL_LOG_LINES: u32 = 30;
 /// The period of the rate limit on denial lines.
-const REFUSALS_TOLD_IN: Duration = Duration::from_secs(60);
+const REFUSAL_LOG_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum length of the parameters in one line.
-const ASKED_BYTES_MAX: usize = 1 << 10;
+const PARAMS_BYTES_MAX: usize = 1 << 10;
 
 /// Logs rejected requests.
 #[derive(Default)]
-pub(in crate::admin) struct Audit {
-    refusals: RefCell<BTreeMap<&'static str, Seldom>>,
+pub(in crate::admin) struct AuditLog {
+    refusals: RefCell<BTreeMap<&'static str, LogLimiter>>,
 }
 
-impl Audit {
+impl AuditLog {
     /// Logs a rejected request: as a warning if its credentials or host name were the cause,
     /// otherwise at debug level.
-    pub(in crate::admin) fn refused(
+    pub(in crate::admin) fn log_rejection(
         &self,
         role: Role,
         head: &RequestHead,
         peer: SocketAddr,
-        problem: &Problem,
+        error: &ApiError,
     ) {
-        let (method, path, status) = (&head.method, head.uri.path(), problem.status().as_u16());
-        let (Problem::Unauthorized { why }
-        | Problem::Forbidden { why }
-        | Problem::Misdirected { why }) = problem
+        let (method, path, status) = (&head.method, head.uri.path(), error.status().as_u16());
+        let (ApiError::Unauthorized { why }
+        | ApiError::Forbidden { why }
+        | ApiError::Misdirected { why }) = error
         else {
-            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, %problem, "HTTP request failed");
+            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, problem = %error, "HTTP request failed");
             return;
         };
         let mut refusals = self.refusals.borrow_mut();
-        let seldom = refusals
+        let limiter = refusals
             .entry(why)
-            .or_insert_with(|| Seldom::new(REFUSALS_TOLD, REFUSALS_TOLD_IN));
-        if let Some(unsaid) = seldom.pass() {
-            let asked = shortened(of_pairs(&Params::of_query(head.uri.query())));
-            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked, %peer, status, why, unsaid, "HTTP request refused");
+            .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
+        if let Some(suppressed) = limiter.allow() {
+            let params = truncated(format_params(&Params::from_query(head.uri.query())));
+            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
         }
     }
 }
 
 /// The record of an attempted admin change, which the console shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Changed {
+pub(crate) struct AuditRecord {
     pub(crate) at_ms: u64,
     pub(crate) path: String,
-    pub(crate) asked: String,
-    pub(crate) by: String,
+    pub(crate) params: String,
+    pub(crate) caller: String,
     /// The reason, if the change was refused.
     pub(crate) refused: Option<String>,
 }
 
 /// An admin change in progress, which is logged when it finishes or is dropped.
-pub(in crate::admin) struct Entry {
+pub(in crate::admin) struct AuditEntry {
     role: Role,
-    right: Right,
+    grant: AdminGrant,
     path: String,
-    asked: String,
+    params: String,
     peer: SocketAddr,
-    is_told: bool,
+    is_logged: bool,
 }
 
 /// Logs a change whose client disconnected before the outcome was known.
-impl Drop for Entry {
+impl Drop for AuditEntry {
     fn drop(&mut self) {
-        if !self.is_told {
-            let (role, right) = (self.role.as_str(), &self.right);
+        if !self.is_logged {
+            let (role, grant) = (self.role.as_str(), &self.grant);
             let Self {
-                path, asked, peer, ..
+                path, params, peer, ..
             } = self;
-            tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, "admin change with unknown outcome: the client disconnected");
+            tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, "admin change with unknown outcome: the client disconnected");
         }
     }
 }
 
-impl Entry {
-    pub(in crate::admin) fn of(
+impl AuditEntry {
+    pub(in crate::admin) fn new(
         role: Role,
-        right: Right,
-        request: &Request,
+        grant: AdminGrant,
+        request: &HttpRequest,
         params: &Params,
     ) -> Self {
         Self {
             role,
-            right,
+            grant,
             path: request.head.uri.path().to_owned(),
-            asked: shortened(what_is_asked(request, params)),
+            params: truncated(format_request(request, params)),
             peer: request.peer,
-            is_told: false,
+            is_logged: false,
         }
     }
 
     /// Logs the outcome and returns its record.
-    pub(in crate::admin) fn tell(
+    pub(in crate::admin) fn finish(
         mut self,
-        outcome: &Result<Response, Problem>,
+        outcome: &Result<HttpResponse, ApiError>,
         at_ms: u64,
-    ) -> Changed {
-        self.is_told = true;
-        let came = match outcome {
-            Ok(response) => response.extensions().get::<Came>().cloned(),
-            Err(problem) => Some(Came::Refused(problem.to_string())),
+    ) -> AuditRecord {
+        self.is_logged = true;
+        let result = match outcome {
+            Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
+            Err(error) => Some(ChangeResult::Refused(error.to_string())),
         };
         let Self {
             role,
-            right,
+            grant,
             path,
-            asked,
+            params,
             peer,
             ..
         } = &self;
-        let changed = Changed {
+        let record = AuditRecord {
             at_ms,
             path: path.clone(),
-            asked: asked.clone(),
-            by: format!("{right} from {}", peer.ip()),
-            refused: match &came {
-                Some(Came::Refused(why)) => Some(why.clone()),
+            params: params.clone(),
+            caller: format!("{grant} from {}", peer.ip()),
+            refused: match &result {
+                Some(ChangeResult::Refused(why)) => Some(why.clone()),
                 _ => None,
             },
         };
         let role = role.as_str();
-        match came {
-            Some(Came::Refused(why)) => {
-                tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = false, why, "admin change");
+        match result {
+            Some(ChangeResult::Refused(why)) => {
+                tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = false, why, "admin change");
             }
-            Some(Came::Met(met)) => {
-                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, met, "admin change");
+            Some(ChangeResult::Applied(affected)) => {
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, met = affected, "admin change");
             }
             None => {
-                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, "admin change");
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, "admin change");
             }
         }
-        changed
+        record
     }
 }
 
 /// The query and body parameters of a request, formatted for the log.
-fn what_is_asked(request: &Request, params: &Params) -> String {
-    let texts = [of_pairs(params), of_body(&request.body)];
+fn format_request(request: &HttpRequest, params: &Params) -> String {
+    let texts = [format_params(params), format_body(&request.body)];
     let texts = texts.into_iter().filter(|text| !text.is_empty());
     texts.collect::<Vec<_>>().join(" ")
 }
 
-fn of_body(body: &[u8]) -> String {
+fn format_body(body: &[u8]) -> String {
     if let Ok(mut value) = serde_json::from_slice::<Value>(body) {
         mask(&mut value);
         return value.to_string();
@@ -170,20 +170,20 @@ fn of_body(body: &[u8]) -> String {
     match std::str::from_utf8(body) {
         // Malformed JSON cannot be masked, so none of it is shown.
         Ok(form) if !form.trim_start().starts_with(['{', '[']) => {
-            of_pairs(&Params::of_query(Some(form)))
+            format_params(&Params::from_query(Some(form)))
         }
         _ => format!("unparsable body of {} bytes", body.len()),
     }
 }
 
 /// The request field that holds a stored value.
-const STORED: &str = "data";
+const VALUE_FIELD: &str = "data";
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
 fn mask(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            if let Some(stored) = fields.get_mut(STORED) {
+            if let Some(stored) = fields.get_mut(VALUE_FIELD) {
                 *stored = "***".into();
             }
             fields.values_mut().for_each(mask);
@@ -193,9 +193,9 @@ fn mask(value: &mut Value) {
     }
 }
 
-fn of_pairs(params: &Params) -> String {
+fn format_params(params: &Params) -> String {
     let pairs = params.pairs().map(|(name, value)| {
-        if name == STORED {
+        if name == VALUE_FIELD {
             format!("{name}=***")
         } else {
             // Escaping prevents forged log lines.
@@ -205,9 +205,9 @@ fn of_pairs(params: &Params) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-fn shortened(mut text: String) -> String {
-    if text.len() > ASKED_BYTES_MAX {
-        let end = text.floor_char_boundary(ASKED_BYTES_MAX);
+fn truncated(mut text: String) -> String {
+    if text.len() > PARAMS_BYTES_MAX {
+        let end = text.floor_char_boundary(PARAMS_BYTES_MAX);
         let more = text.len() - end;
         text.truncate(end);
         text.push_str(&format!("… and {more} more bytes"));
@@ -223,14 +223,20 @@ mod tests {
     fn parameters_are_shown_and_stored_values_are_not() {
         let put = br#"{"dataId":"a","version":1,"data":"s3cret"}"#;
 
-        assert_eq!(of_body(put), r#"{"dataId":"a","version":1,"data":"***"}"#);
-        assert_eq!(of_body(b"ips=10.0.0.7;10.0.0.8"), "ips=10.0.0.7;10.0.0.8");
-        assert_eq!(of_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
-        assert_eq!(of_body(b"data=s3cret&x=1"), "data=***&x=1");
-        assert_eq!(of_body(b""), "");
+        assert_eq!(
+            format_body(put),
+            r#"{"dataId":"a","version":1,"data":"***"}"#
+        );
+        assert_eq!(
+            format_body(b"ips=10.0.0.7;10.0.0.8"),
+            "ips=10.0.0.7;10.0.0.8"
+        );
+        assert_eq!(format_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
+        assert_eq!(format_body(b"data=s3cret&x=1"), "data=***&x=1");
+        assert_eq!(format_body(b""), "");
         let backup = br#"{"values":[{"dataId":"a","data":"s3cret"}]}"#;
         assert_eq!(
-            of_body(backup),
+            format_body(backup),
             r#"{"values":[{"dataId":"a","data":"***"}]}"#
         );
         for broken in [
@@ -238,16 +244,16 @@ mod tests {
             b"[\"data\", \"s3cret",
             b"\xff s3cret",
         ] {
-            assert!(!of_body(broken).contains("s3cret"));
+            assert!(!format_body(broken).contains("s3cret"));
         }
     }
 
     #[test]
-    fn nobody_writes_lines_of_the_log_or_fills_it() {
-        let forged = of_body(b"ips=1%0a2026-01-01 INFO forged");
-        let long = shortened("x".repeat(1 << 20));
+    fn parameters_cannot_forge_log_lines_or_flood_the_log() {
+        let forged = format_body(b"ips=1%0a2026-01-01 INFO forged");
+        let long = truncated("x".repeat(1 << 20));
 
         assert!(!forged.contains('\n'), "{forged}");
-        assert!(long.len() < ASKED_BYTES_MAX + 50, "{}", long.len());
+        assert!(long.len() < PARAMS_BYTES_MAX + 50, "{}", long.len());
     }
 }

@@ -14,25 +14,25 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
 use hyper::{HeaderMap, Method};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use rollcall_core::auth::Key;
+use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 
-use super::access::{Access, bearer};
+use super::access::{AccessPolicy, bearer};
 use crate::config::MaskedString;
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
-const NAME: &str = "rollcall";
+const COOKIE_NAME: &str = "rollcall";
 /// The path prefix under which a ticket is sent and accepted.
 const PATH: &str = "/console";
 /// A ticket's lifetime: one working day.
-const HOLDS: Duration = Duration::from_secs(12 * 60 * 60);
+const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 /// The key derivation label of ticket proofs.
 const PURPOSE: &str = "rollcall console";
 /// The key name in a ticket for `[admin] token`. No access key has this name.
-const OF_TOKEN: &str = "";
+const TOKEN_KEY_NAME: &str = "";
 
 /// Issues and verifies tickets.
 pub(in crate::admin) struct Tickets {
@@ -42,43 +42,50 @@ pub(in crate::admin) struct Tickets {
 impl Tickets {
     /// Without a cluster secret, a random one is used, and tickets are valid only on this node
     /// until it exits.
-    pub(in crate::admin) fn new(access: &Access) -> Self {
-        let drawn = || {
+    pub(in crate::admin) fn new(access: &AccessPolicy) -> Self {
+        let random_secret = || {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
             Secret::new(text.concat().as_bytes()).expect("as long as secrets may be")
         };
         Self {
-            root: access.root.clone().unwrap_or_else(drawn),
+            root: access.root_secret.clone().unwrap_or_else(random_secret),
         }
     }
 
     /// The cookie for a credential, or `None` if that is neither the token nor an access key.
     pub(in crate::admin) fn issue(
         &self,
-        shown: &str,
-        access: &Access,
-        operators: &MetaState,
+        credential: &str,
+        access: &AccessPolicy,
+        meta_state: &MetaState,
         now_ms: u64,
-        is_sealed: bool,
+        is_tls: bool,
     ) -> Option<HeaderValue> {
-        let whose = match shown.split_once(':') {
-            _ if is_same(access.token.as_ref(), shown) => OF_TOKEN,
-            Some((name, _)) if is_same(secret(name, access, operators).as_ref(), shown) => name,
+        let key_name = match credential.split_once(':') {
+            _ if is_same(access.token.as_ref(), credential) => TOKEN_KEY_NAME,
+            Some((name, _))
+                if is_same(
+                    key_credential(name, access, meta_state).as_ref(),
+                    credential,
+                ) =>
+            {
+                name
+            }
             _ => return None,
         };
-        let ends_ms = now_ms + u64::try_from(HOLDS.as_millis()).expect("half a day");
-        let proof = self.proof(shown, ends_ms);
-        let whose = utf8_percent_encode(whose, NON_ALPHANUMERIC);
-        let secure = if is_sealed { "; Secure" } else { "" };
-        let age = HOLDS.as_secs();
+        let expires_ms = now_ms + u64::try_from(LIFETIME.as_millis()).expect("half a day");
+        let proof = self.proof(credential, expires_ms);
+        let key_name = utf8_percent_encode(key_name, NON_ALPHANUMERIC);
+        let secure = if is_tls { "; Secure" } else { "" };
+        let age = LIFETIME.as_secs();
         let text = format!(
-            "{NAME}={ends_ms}.{proof}.{whose}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
+            "{COOKIE_NAME}={expires_ms}.{proof}.{key_name}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
         );
         HeaderValue::from_str(&text).ok()
     }
 
     /// The cookie that deletes a ticket.
-    pub(in crate::admin) fn end() -> HeaderValue {
+    pub(in crate::admin) fn clear_cookie() -> HeaderValue {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
@@ -87,68 +94,75 @@ impl Tickets {
     pub(in crate::admin) fn redeem(
         &self,
         head: &RequestHead,
-        access: &Access,
-        operators: &MetaState,
+        access: &AccessPolicy,
+        meta_state: &MetaState,
         now_ms: u64,
     ) -> Option<RequestHead> {
         let path = head.uri.path();
-        let is_asked_here = path.strip_prefix(PATH)?;
-        let may_count = is_asked_here.is_empty() || is_asked_here.starts_with('/');
-        if !may_count || bearer(&head.headers).is_some() || !is_of_our_page(head) {
+        let subpath = path.strip_prefix(PATH)?;
+        let is_console_path = subpath.is_empty() || subpath.starts_with('/');
+        if !is_console_path || bearer(&head.headers).is_some() || !is_read_or_same_origin(head) {
             return None;
         }
-        let shown = tickets(&head.headers).find_map(|ticket| {
-            let (ends_ms, rest) = ticket.split_once('.')?;
-            let (proof, whose) = rest.split_once('.')?;
-            let ends_ms = ends_ms.parse().ok().filter(|ends_ms| *ends_ms > now_ms)?;
-            let whose = percent_decode_str(whose).decode_utf8().ok()?;
-            let shown = match &*whose {
-                OF_TOKEN => access.token.clone(),
-                name => secret(name, access, operators),
+        let credential = tickets(&head.headers).find_map(|ticket| {
+            let (expires_ms, rest) = ticket.split_once('.')?;
+            let (proof, key_name) = rest.split_once('.')?;
+            let expires_ms = expires_ms
+                .parse()
+                .ok()
+                .filter(|expires_ms| *expires_ms > now_ms)?;
+            let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
+            let credential = match &*key_name {
+                TOKEN_KEY_NAME => access.token.clone(),
+                name => key_credential(name, access, meta_state),
             }?;
-            let expected = MaskedString::new(self.proof(shown.reveal(), ends_ms));
-            expected.matches(proof).then_some(shown)
+            let expected = MaskedString::new(self.proof(credential.reveal(), expires_ms));
+            expected.matches(proof).then_some(credential)
         })?;
-        with_bearer(head, shown.reveal())
+        with_bearer(head, credential.reveal())
     }
 
-    fn proof(&self, shown: &str, ends_ms: u64) -> String {
-        let parts = [shown.into(), ends_ms.to_le_bytes().to_vec()];
+    fn proof(&self, credential: &str, expires_ms: u64) -> String {
+        let parts = [credential.into(), expires_ms.to_le_bytes().to_vec()];
         let proof = self.root.derive(PURPOSE, &parts);
         proof.map(|byte| format!("{byte:02x}")).concat()
     }
 }
 
 /// The `name:secret` credential of an access key.
-fn secret(name: &str, access: &Access, operators: &MetaState) -> Option<MaskedString> {
-    let key = Key::find(operators, name)?;
-    let secret = key.secret(access.root.as_ref()?, name);
+fn key_credential(
+    name: &str,
+    access: &AccessPolicy,
+    meta_state: &MetaState,
+) -> Option<MaskedString> {
+    let key = AccessKey::find(meta_state, name)?;
+    let secret = key.secret(access.root_secret.as_ref()?, name);
     Some(MaskedString::new(format!("{name}:{secret}")))
 }
 
 /// A copy of the request with the given bearer token.
-pub(in crate::admin) fn with_bearer(head: &RequestHead, shown: &str) -> Option<RequestHead> {
+pub(in crate::admin) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
     let mut head = head.clone();
-    let shown = HeaderValue::from_str(&format!("Bearer {shown}")).ok()?;
-    head.headers.insert(AUTHORIZATION, shown);
+    let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
+    head.headers.insert(AUTHORIZATION, credential);
     Some(head)
 }
 
-fn is_same(secret: Option<&MaskedString>, shown: &str) -> bool {
-    secret.is_some_and(|secret| secret.matches(shown))
+fn is_same(secret: Option<&MaskedString>, credential: &str) -> bool {
+    secret.is_some_and(|secret| secret.matches(credential))
 }
 
 fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let cookies = headers.get_all(COOKIE).iter();
     let cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
     let pairs = cookies.flat_map(|cookies| cookies.split(';'));
-    pairs.filter_map(|pair| pair.trim().strip_prefix(NAME)?.strip_prefix('='))
+    pairs.filter_map(|pair| pair.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='))
 }
 
 /// Whether the request is a read or comes from a page of this origin. Other origins cannot see the
 /// response to a read. A form from another port of this host is same-site and carries the cookie,
 /// so its origin must be checked.
-pub(in crate::admin) fn is_of_our_page(head: &RequestHead) -> bool {
+pub(in crate::admin) fn is_read_or_same_origin(head: &RequestHead) -> bool {
     if [Method::GET, Method::HEAD].contains(&head.method) {
         return true;
     }
@@ -165,22 +179,22 @@ mod tests {
     const TOKEN: &str = "correct-horse-battery";
     const NOW: u64 = 1_795_365_000_000;
 
-    fn access() -> Access {
-        Access {
+    fn access() -> AccessPolicy {
+        AccessPolicy {
             token: Some(MaskedString::new(TOKEN.to_owned())),
-            root: Secret::new(b"what only the nodes know").ok(),
-            ..Access::default()
+            root_secret: Secret::new(b"what only the nodes know").ok(),
+            ..AccessPolicy::default()
         }
     }
 
-    fn ticket(tickets: &Tickets, access: &Access, shown: &str) -> Option<String> {
-        let cookie = tickets.issue(shown, access, &MetaState::default(), NOW, false)?;
+    fn ticket(tickets: &Tickets, access: &AccessPolicy, credential: &str) -> Option<String> {
+        let cookie = tickets.issue(credential, access, &MetaState::default(), NOW, false)?;
         let cookie = cookie.to_str().expect("text").to_owned();
         assert!(!cookie.contains(TOKEN) && cookie.contains("HttpOnly; SameSite=Strict"));
         Some(cookie.split(';').next().expect("a pair").to_owned())
     }
 
-    fn asked(method: Method, path: &str, headers: &[(&str, &str)]) -> RequestHead {
+    fn request_head(method: Method, path: &str, headers: &[(&str, &str)]) -> RequestHead {
         let mut request = hyper::Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -189,12 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_stands_for_the_secret_until_it_ends_or_the_secret_does() {
+    fn a_ticket_is_valid_until_it_expires_or_the_secret_changes() {
         let access = access();
         let tickets = Tickets::new(&access);
         let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
-        let redeem = |cookie: &str, path: &str, access: &Access, now| {
-            let head = asked(Method::GET, path, &[("cookie", cookie)]);
+        let redeem = |cookie: &str, path: &str, access: &AccessPolicy, now| {
+            let head = request_head(Method::GET, path, &[("cookie", cookie)]);
             let signed = tickets.redeem(&head, access, &MetaState::default(), now)?;
             bearer(&signed.headers).map(str::to_owned)
         };
@@ -203,18 +217,18 @@ mod tests {
         assert_eq!(ticket(&tickets, &access, ":"), None);
         let among_others = format!("a=b; {cookie}");
         for path in ["/console", "/console/services"] {
-            let shown = redeem(&among_others, path, &access, NOW);
-            assert_eq!(shown.as_deref(), Some(TOKEN));
+            let credential = redeem(&among_others, path, &access, NOW);
+            assert_eq!(credential.as_deref(), Some(TOKEN));
         }
         let of_another_node = Tickets::new(&access).redeem(
-            &asked(Method::GET, "/console", &[("cookie", &cookie)]),
+            &request_head(Method::GET, "/console", &[("cookie", &cookie)]),
             &access,
             &MetaState::default(),
             NOW,
         );
         assert!(of_another_node.is_some());
 
-        let changed = Access {
+        let changed = AccessPolicy {
             token: Some(MaskedString::new("another-horse-battery".to_owned())),
             ..access.clone()
         };
@@ -234,16 +248,16 @@ mod tests {
     }
 
     #[test]
-    fn a_form_counts_only_from_a_page_of_this_very_port() {
+    fn a_form_is_accepted_only_from_the_same_origin() {
         let access = access();
         let tickets = Tickets::new(&access);
         let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
         let counts = |origin: &[(&str, &str)]| {
             let ours = [("cookie", &*cookie), ("host", "10.0.0.1:9615")];
             let headers = [&ours[..], origin].concat();
-            let head = asked(Method::POST, "/console/clients/off", &headers);
-            let operators = MetaState::default();
-            tickets.redeem(&head, &access, &operators, NOW).is_some()
+            let head = request_head(Method::POST, "/console/clients/off", &headers);
+            let meta_state = MetaState::default();
+            tickets.redeem(&head, &access, &meta_state, NOW).is_some()
         };
 
         assert!(counts(&[("origin", "http://10.0.0.1:9615")]));

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use super::ROOT;
-use crate::config::{Advertise, Demand};
+use crate::config::{Advertise, TlsMode};
 
 /// The URL of the console behind an HTTP listener with the given TLS mode.
 ///
 /// A wildcard address cannot be opened, so the advertised host or loopback replaces it. Where TLS is
 /// optional, only a loopback URL is plain HTTP, because signing in sends a secret.
-pub(crate) fn url(listener: SocketAddr, advertise: Option<&Advertise>, tls: Demand) -> String {
+pub(crate) fn url(listener: SocketAddr, advertise: Option<&Advertise>, tls: TlsMode) -> String {
     let (ip, port) = (listener.ip().to_canonical(), listener.port());
     let (authority, is_loopback) = match advertise {
         _ if !ip.is_unspecified() => (SocketAddr::new(ip, port).to_string(), ip.is_loopback()),
@@ -18,9 +18,9 @@ pub(crate) fn url(listener: SocketAddr, advertise: Option<&Advertise>, tls: Dema
         None => (format!("localhost:{port}"), true),
     };
     let scheme = match tls {
-        Demand::Off => "http",
-        Demand::Accept if is_loopback => "http",
-        Demand::Accept | Demand::Require => "https",
+        TlsMode::Off => "http",
+        TlsMode::Accept if is_loopback => "http",
+        TlsMode::Accept | TlsMode::Require => "https",
     };
     format!("{scheme}://{authority}{ROOT}")
 }
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn the_url_has_a_reachable_host_and_a_scheme_that_the_listener_accepts() {
-        use Demand::{Accept, Off, Require};
+        use TlsMode::{Accept, Off, Require};
         for (listener, advertise, tls, origin) in [
             ("127.0.0.1:9603", "", Off, "http://127.0.0.1:9603"),
             ("[::1]:9603", "", Accept, "http://[::1]:9603"),

@@ -14,30 +14,30 @@ use rollcall_core::stats::Stats;
 use rollcall_io::executor::rt;
 
 use super::figures;
-use crate::admin::auth::audit::Changed;
+use crate::admin::auth::audit::AuditRecord;
 use crate::admin::gather::stats;
-use crate::admin::node::{ClusterFacts, Node, Phase, label};
+use crate::admin::node::{AdminNode, ClusterFacts, NodePhase, label};
 
 /// The recent history. Each queue is bounded and drops its oldest entry first.
 #[derive(Default)]
-pub(crate) struct Chronicle {
-    pub(in crate::admin) samples: VecDeque<Sample>,
-    pub(in crate::admin) events: VecDeque<Event>,
-    pub(in crate::admin) changes: VecDeque<Changed>,
-    seen: Option<Seen>,
+pub(crate) struct RecentHistory {
+    pub(in crate::admin) samples: VecDeque<LoadSample>,
+    pub(in crate::admin) events: VecDeque<ClusterEvent>,
+    pub(in crate::admin) changes: VecDeque<AuditRecord>,
+    last: Option<ObservedState>,
 }
 
 /// Counters at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::admin) struct Sample {
+pub(in crate::admin) struct LoadSample {
     pub(in crate::admin) at: Instant,
     pub(in crate::admin) published: u64,
     pub(in crate::admin) pushed: u64,
     pub(in crate::admin) connections: u64,
 }
 
-impl Sample {
-    pub(in crate::admin) fn of(at: Instant, stats: &Stats) -> Self {
+impl LoadSample {
+    pub(in crate::admin) fn new(at: Instant, stats: &Stats) -> Self {
         Self {
             at,
             published: stats.requests_publish + stats.requests_unpublish,
@@ -49,20 +49,20 @@ impl Sample {
 
 /// A change in the cluster, as this node observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::admin) struct Event {
+pub(in crate::admin) struct ClusterEvent {
     pub(in crate::admin) at_ms: u64,
-    pub(in crate::admin) what: String,
+    pub(in crate::admin) description: String,
 }
 
-impl Chronicle {
-    pub(crate) fn add_change(&mut self, change: Changed) {
+impl RecentHistory {
+    pub(crate) fn add_change(&mut self, change: AuditRecord) {
         if self.changes.len() >= limits::CONSOLE_EVENTS_MAX {
             self.changes.pop_front();
         }
         self.changes.push_back(change);
     }
 
-    fn add_sample(&mut self, sample: Sample) {
+    fn add_sample(&mut self, sample: LoadSample) {
         if self.samples.len() >= limits::CONSOLE_SAMPLES_MAX {
             self.samples.pop_front();
         }
@@ -70,31 +70,32 @@ impl Chronicle {
     }
 
     /// Records the differences from the previous observation as events.
-    fn look(&mut self, at_ms: u64, seen: Seen) {
-        let before = self.seen.replace(seen);
-        let (Some(before), Some(seen)) = (before, &self.seen) else {
+    fn observe(&mut self, at_ms: u64, observation: ObservedState) {
+        let before = self.last.replace(observation);
+        let (Some(before), Some(observation)) = (before, &self.last) else {
             return;
         };
-        for what in before.until(seen) {
+        for description in before.changes_until(observation) {
             if self.events.len() >= limits::CONSOLE_EVENTS_MAX {
                 self.events.pop_front();
             }
-            self.events.push_back(Event { at_ms, what });
+            self.events.push_back(ClusterEvent { at_ms, description });
         }
     }
 }
 
 /// Samples the node periodically. Never returns.
-pub(crate) async fn keep(chronicle: Rc<RefCell<Chronicle>>, node: Rc<dyn Node>) {
+pub(crate) async fn record_history(history: Rc<RefCell<RecentHistory>>, node: Rc<dyn AdminNode>) {
     loop {
         let facts = node.facts();
-        let seen = Seen::of(node.cluster().as_ref(), facts.phase, facts.troubles);
-        chronicle.borrow_mut().look(node.wall_ms(), seen);
+        let observation =
+            ObservedState::new(node.cluster().as_ref(), facts.phase, facts.degraded_reasons);
+        history.borrow_mut().observe(node.wall_ms(), observation);
         if let Ok(stats) = stats(&*node).await {
-            let sample = Sample::of(node.monotonic(), &sum(&stats));
-            chronicle.borrow_mut().add_sample(sample);
+            let sample = LoadSample::new(node.monotonic(), &sum(&stats));
+            history.borrow_mut().add_sample(sample);
         }
-        rt::beat(limits::CONSOLE_SAMPLE_EVERY).await;
+        rt::sleep_aligned(limits::CONSOLE_SAMPLE_INTERVAL).await;
     }
 }
 
@@ -107,24 +108,28 @@ pub(in crate::admin) fn sum(cores: &[Stats]) -> Stats {
 
 /// The state whose changes become events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct ObservedState {
     nodes: BTreeMap<NodeId, String>,
     leaving: BTreeSet<NodeId>,
     leader: Option<NodeId>,
     moving: usize,
     is_draining: bool,
-    troubles: BTreeSet<String>,
+    degraded_reasons: BTreeSet<String>,
 }
 
-impl Seen {
-    fn of(cluster: Option<&ClusterFacts>, phase: Phase, troubles: Vec<String>) -> Self {
-        let alone = Self {
-            is_draining: phase == Phase::Draining,
-            troubles: troubles.into_iter().collect(),
+impl ObservedState {
+    fn new(
+        cluster: Option<&ClusterFacts>,
+        phase: NodePhase,
+        degraded_reasons: Vec<String>,
+    ) -> Self {
+        let standalone = Self {
+            is_draining: phase == NodePhase::Draining,
+            degraded_reasons: degraded_reasons.into_iter().collect(),
             ..Self::default()
         };
         let Some(cluster) = cluster else {
-            return alone;
+            return standalone;
         };
         let nodes = cluster.nodes.iter();
         let slots = cluster.slots.as_ref();
@@ -133,43 +138,43 @@ impl Seen {
             leaving: slots.map_or_else(BTreeSet::new, |it| it.leaving.iter().copied().collect()),
             leader: cluster.leader,
             moving: slots.map_or(0, |slots| slots.moving),
-            ..alone
+            ..standalone
         }
     }
 
     /// Describes each difference between this state and `later` in one sentence.
-    fn until(&self, later: &Self) -> Vec<String> {
-        let mut happened = Vec::new();
+    fn changes_until(&self, later: &Self) -> Vec<String> {
+        let mut events = Vec::new();
         let name = |id: &NodeId| {
-            let known = later.nodes.get(id).or_else(|| self.nodes.get(id));
-            known.map_or_else(|| format!("with id {:016x}", id.0), String::clone)
+            let label = later.nodes.get(id).or_else(|| self.nodes.get(id));
+            label.map_or_else(|| format!("with id {:016x}", id.0), String::clone)
         };
-        let come = later.nodes.keys().filter(|id| !self.nodes.contains_key(id));
-        happened.extend(come.map(|id| format!("Node {} joined", name(id))));
-        let gone = self.nodes.keys().filter(|id| !later.nodes.contains_key(id));
-        happened.extend(gone.map(|id| format!("Node {} left", name(id))));
+        let joined = later.nodes.keys().filter(|id| !self.nodes.contains_key(id));
+        events.extend(joined.map(|id| format!("Node {} joined", name(id))));
+        let left = self.nodes.keys().filter(|id| !later.nodes.contains_key(id));
+        events.extend(left.map(|id| format!("Node {} left", name(id))));
         let drained = later.leaving.difference(&self.leaving);
-        happened.extend(drained.map(|id| format!("Node {} is draining", name(id))));
+        events.extend(drained.map(|id| format!("Node {} is draining", name(id))));
         // A missing leader is reported as a degraded reason instead.
         if let Some(leader) = later.leader.filter(|_| later.leader != self.leader) {
-            happened.push(format!("Node {} is the Raft leader", name(&leader)));
+            events.push(format!("Node {} is the Raft leader", name(&leader)));
         }
         match (self.moving, later.moving) {
-            (0, 1..) => happened.push(format!(
+            (0, 1..) => events.push(format!(
                 "Rebalancing started: {} slots to move",
                 figures::count(later.moving as u64)
             )),
-            (1.., 0) => happened.push("Rebalancing finished".to_owned()),
+            (1.., 0) => events.push("Rebalancing finished".to_owned()),
             _ => {}
         }
         if later.is_draining && !self.is_draining {
-            happened.push("This node is stopping and moving its clients to other nodes".to_owned());
+            events.push("This node is stopping and moving its clients to other nodes".to_owned());
         }
-        let begun = later.troubles.difference(&self.troubles);
-        happened.extend(begun.cloned());
-        let over = self.troubles.difference(&later.troubles);
-        happened.extend(over.map(|trouble| format!("Resolved: {trouble}")));
-        happened
+        let appeared = later.degraded_reasons.difference(&self.degraded_reasons);
+        events.extend(appeared.cloned());
+        let resolved = self.degraded_reasons.difference(&later.degraded_reasons);
+        events.extend(resolved.map(|reason| format!("Resolved: {reason}")));
+        events
     }
 }
 
@@ -177,30 +182,32 @@ impl Seen {
 mod tests {
     use super::*;
 
-    fn seen(nodes: &[(u64, &str)], leader: Option<u64>, moving: usize) -> Seen {
+    fn observation(nodes: &[(u64, &str)], leader: Option<u64>, moving: usize) -> ObservedState {
         let nodes = nodes.iter();
-        Seen {
+        ObservedState {
             nodes: nodes
                 .map(|(id, name)| (NodeId(*id), (*name).into()))
                 .collect(),
             leader: leader.map(NodeId),
             moving,
-            ..Seen::default()
+            ..ObservedState::default()
         }
     }
 
     #[test]
-    fn what_changed_between_two_looks_is_told_and_nothing_else() {
-        let mut chronicle = Chronicle::default();
+    fn only_changes_between_observations_become_events() {
+        let mut history = RecentHistory::default();
         let both = [(1, "n1"), (2, "n2")];
 
-        chronicle.look(1, seen(&both[..1], Some(1), 0));
-        chronicle.look(2, seen(&both, Some(1), 7));
-        chronicle.look(3, seen(&both, Some(1), 3));
-        chronicle.look(4, seen(&both[1..], Some(2), 0));
+        history.observe(1, observation(&both[..1], Some(1), 0));
+        history.observe(2, observation(&both, Some(1), 7));
+        history.observe(3, observation(&both, Some(1), 3));
+        history.observe(4, observation(&both[1..], Some(2), 0));
 
-        let told = chronicle.events.iter();
-        let told: Vec<_> = told.map(|event| (event.at_ms, &*event.what)).collect();
+        let events = history.events.iter();
+        let events: Vec<_> = events
+            .map(|event| (event.at_ms, &*event.description))
+            .collect();
         let expected = [
             (2, "Node n2 joined"),
             (2, "Rebalancing started: 7 slots to move"),
@@ -208,23 +215,23 @@ mod tests {
             (4, "Node n2 is the Raft leader"),
             (4, "Rebalancing finished"),
         ];
-        assert_eq!(told, expected);
+        assert_eq!(events, expected);
     }
 
     #[test]
-    fn the_oldest_is_forgotten() {
-        let mut chronicle = Chronicle::default();
-        let changed = |at_ms| Changed {
+    fn the_oldest_change_is_dropped() {
+        let mut history = RecentHistory::default();
+        let changed = |at_ms| AuditRecord {
             at_ms,
             path: "/shutdown/update".into(),
-            asked: String::new(),
-            by: "token".into(),
+            params: String::new(),
+            caller: "token".into(),
             refused: None,
         };
 
-        (0..1_000).for_each(|at_ms| chronicle.add_change(changed(at_ms)));
+        (0..1_000).for_each(|at_ms| history.add_change(changed(at_ms)));
 
-        assert_eq!(chronicle.changes.len(), limits::CONSOLE_EVENTS_MAX);
-        assert_eq!(chronicle.changes.back(), Some(&changed(999)));
+        assert_eq!(history.changes.len(), limits::CONSOLE_EVENTS_MAX);
+        assert_eq!(history.changes.back(), Some(&changed(999)));
     }
 }

@@ -3,37 +3,37 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::model::names::NodeId;
-use rollcall_core::query::Counts;
+use rollcall_core::query::CoreCounts;
 
-use super::{Visit, figures, plot};
-use crate::admin::node::{ClusterFacts, Node, SlotFacts, label};
+use super::{PageContext, figures, plot};
+use crate::admin::node::{AdminNode, ClusterFacts, SlotFacts, label};
 
 /// A node with its counts, if it responded.
-pub(in crate::admin) type Counted<'a> = (&'a Listed, Option<Counts>);
+pub(in crate::admin) type NodeCounts<'a> = (&'a Listed, Option<CoreCounts>);
 
 /// Queries the counts of all nodes concurrently.
-pub(in crate::admin) async fn counted<'a>(
-    node: &dyn Node,
+pub(in crate::admin) async fn node_counts<'a>(
+    node: &dyn AdminNode,
     cluster: &'a ClusterFacts,
-) -> Vec<Counted<'a>> {
-    let asked = cluster.nodes.iter().map(|it| (it, node.counts_of(it.id)));
-    let mut asked: Vec<_> = asked.collect();
-    asked.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
-    let mut counted = Vec::with_capacity(asked.len());
-    for (listed, counts) in asked {
-        counted.push((listed, counts.await));
+) -> Vec<NodeCounts<'a>> {
+    let pending = cluster.nodes.iter().map(|it| (it, node.counts_of(it.id)));
+    let mut pending: Vec<_> = pending.collect();
+    pending.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+    let mut counted = Vec::with_capacity(pending.len());
+    for (member, counts) in pending {
+        counted.push((member, counts.await));
     }
     counted
 }
 
 /// The cluster's faults, in addition to this node's own degraded reasons. They match those of
 /// `rollcall status`.
-pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<String> {
+pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[NodeCounts<'_>]) -> Vec<String> {
     let voters = cluster.health.iter().flat_map(|health| &health.voters);
-    let gone = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
-    let gone = gone.map(|id| {
+    let absent = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
+    let absent = absent.map(|id| {
         format!(
             "meta node {} is down: start it, or remove it with `rollcall meta remove {:016x}`",
             name(cluster, *id),
@@ -42,25 +42,26 @@ pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) ->
     });
     // Nodes without the meta role are not all linked to each other, so a missing response is no
     // fault there.
-    let silent = nodes
+    let unresponsive = nodes
         .iter()
         .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());
-    let silent = silent.map(|(node, _)| format!("node {} is not responding", label(node)));
-    gone.chain(silent).collect()
+    let unresponsive =
+        unresponsive.map(|(node, _)| format!("node {} is not responding", label(node)));
+    absent.chain(unresponsive).collect()
 }
 
 /// A node's name. A meta node that is down has left the node list, and only Raft knows its address.
 fn name(cluster: &ClusterFacts, id: NodeId) -> String {
-    let listed = cluster.nodes.iter().find(|it| it.id == id);
+    let member = cluster.nodes.iter().find(|it| it.id == id);
     let address = || cluster.health.as_ref()?.voter_addresses.get(&id).cloned();
-    let name = listed.map(|it| it.name.to_string()).or_else(address);
+    let name = member.map(|it| it.name.to_string()).or_else(address);
     name.unwrap_or_else(|| format!("{:016x}", id.0))
 }
 
 pub(in crate::admin) fn show(
-    visit: &Visit<'_>,
+    context: &PageContext<'_>,
     cluster: &ClusterFacts,
-    nodes: &[Counted<'_>],
+    nodes: &[NodeCounts<'_>],
 ) -> Markup {
     html! {
         h2 { "Nodes " span.soft { (nodes.len()) } }
@@ -70,50 +71,50 @@ pub(in crate::admin) fn show(
                 th.number scope="col" { "Clients" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
                 th.number scope="col" { "Slots" } th.number scope="col" { "Replicas" } th scope="col" { "Version" }
             } }
-            tbody { @for (listed, counts) in nodes { (row(cluster, listed, counts.as_ref())) } }
+            tbody { @for (member, counts) in nodes { (row(cluster, member, counts.as_ref())) } }
         } }
-        @if let Some(slots) = &cluster.slots { (show_slots(visit, slots)) }
+        @if let Some(slots) = &cluster.slots { (show_slots(context, slots)) }
         (meta(cluster))
     }
 }
 
-fn row(cluster: &ClusterFacts, listed: &Listed, counts: Option<&Counts>) -> Markup {
+fn row(cluster: &ClusterFacts, member: &Listed, counts: Option<&CoreCounts>) -> Markup {
     let slots = cluster.slots.as_ref();
-    let held = slots.and_then(|slots| slots.held.get(&listed.id)).copied();
-    let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&listed.id));
-    let (owned, copied) = held.unwrap_or_default();
-    let count = |number: fn(&Counts) -> u64| {
+    let held = slots.and_then(|slots| slots.held.get(&member.id)).copied();
+    let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&member.id));
+    let (owned, replicated) = held.unwrap_or_default();
+    let count = |number: fn(&CoreCounts) -> u64| {
         counts.map_or_else(|| "–".into(), |it| figures::count(number(it)))
     };
     html! { tr {
         th scope="row" {
-            (listed.name)
-            @if listed.id == cluster.node { " " span.badge { "this node" } }
-            @if cluster.leader == Some(listed.id) { " " span.badge { "leader" } }
-            @if is_leaving { " " span.badge { (if owned + copied == 0 { "drained" } else { "draining" }) } }
+            (member.name)
+            @if member.id == cluster.node { " " span.badge { "this node" } }
+            @if cluster.leader == Some(member.id) { " " span.badge { "leader" } }
+            @if is_leaving { " " span.badge { (if owned + replicated == 0 { "drained" } else { "draining" }) } }
             @if counts.is_none() { " " span.badge.lacking { "no response" } }
         }
-        td { (listed.advertised.links) }
-        td { (listed.roles.to_string().replace(',', ", ")) }
-        td { (listed.zone) }
+        td { (member.advertised.links) }
+        td { (member.roles.to_string().replace(',', ", ")) }
+        td { (member.zone) }
         td.number data-label="clients" { (count(|it| it.connections)) }
         td.number data-label="publishers" { (count(|it| it.publishers)) }
         td.number data-label="subscribers" { (count(|it| it.subscribers)) }
         td.number data-label="slots" { (figures::count(owned as u64)) }
-        td.number data-label="replicas" { (figures::count(copied as u64)) }
-        td.soft { (listed.version) }
+        td.number data-label="replicas" { (figures::count(replicated as u64)) }
+        td.soft { (member.version) }
     } }
 }
 
-fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
+fn show_slots(context: &PageContext<'_>, slots: &SlotFacts) -> Markup {
     let unsettled = [
         (slots.moving, "slots are moving to another node"),
         (
             slots.incomplete,
             "slots have a new owner that is still loading; their pushes are delayed",
         ),
-        (slots.not_level, "slots have a replica catching up"),
-        (slots.short, "slots are under-replicated"),
+        (slots.out_of_sync, "slots have a replica catching up"),
+        (slots.under_replicated, "slots are under-replicated"),
     ];
     let some = unsettled.iter().filter(|(count, _)| *count > 0);
     let worst = unsettled
@@ -124,9 +125,9 @@ fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
     html! {
         h2 { "Slots " span.soft { (figures::count(slots.count as u64)) } }
         (plot::share(slots.count - worst.min(slots.count), slots.count))
-        @if worst == 0 { p { "All slots are balanced and in sync. Replication factor: " (slots.copies) "." } }
+        @if worst == 0 { p { "All slots are balanced and in sync. Replication factor: " (slots.replica_count) "." } }
         @else { ul { @for (count, what) in some { li { b { (figures::count(*count as u64)) } " " (what) } } } }
-        @if visit.node.meta().are_slots_kept() { p.notice { "Rebalancing is paused by an operator." } }
+        @if context.node.meta().is_rebalancing_paused() { p.notice { "Rebalancing is paused by an operator." } }
     }
 }
 
@@ -146,7 +147,7 @@ fn meta(cluster: &ClusterFacts) -> Markup {
             @if let Some(health) = health {
                 div { dt { "Voters" } dd { (health.voters.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")) } }
                 div { dt { "Term" } dd { (figures::count(health.term)) } }
-                div { dt { "Log index (last, applied)" } dd { (figures::count(health.written)) ", " (figures::count(health.applied)) } }
+                div { dt { "Log index (last, applied)" } dd { (figures::count(health.last_index)) ", " (figures::count(health.applied)) } }
             }
             @if let Some(commit) = commit { div { dt { "Mean commit time" } dd { (figures::latency(commit)) } } }
             @if let Some(disk) = disk { div { dt { "Mean log write time" } dd { (figures::latency(disk)) } } }

@@ -4,34 +4,39 @@
 use std::net::SocketAddr;
 
 use maud::{Markup, html};
-use rollcall_core::meta::Side;
+use rollcall_core::meta::RegistrationSide;
 use rollcall_core::query::ConnectionRow;
 
-use super::{Visit, figures, link, parts};
-use crate::admin::endpoint::Deed;
-use crate::admin::peer_query::{Survey, Text, Wanted};
-use crate::admin::survey::connections::here;
-use crate::admin::survey::{First, everywhere};
+use super::{PageContext, figures, link, parts};
+use crate::admin::endpoint::ConsoleAction;
+use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::admin::survey::connections::local_connections;
+use crate::admin::survey::{FirstRows, survey_cluster};
 
 /// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
-pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
-    let asked = |name| visit.value(name).unwrap_or_default().to_owned();
-    let fields = ["address", "app", "zone", "protocol"].map(|name| (name, asked(name)));
-    let wanted = Wanted {
-        address: asked("address"),
-        app: Text::Part(asked("app")),
-        zone: asked("zone"),
-        protocol: asked("protocol"),
-        after: asked("after").parse().ok(),
+pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
+    let param = |name| context.value(name).unwrap_or_default().to_owned();
+    let fields = ["address", "app", "zone", "protocol"].map(|name| (name, param(name)));
+    let filter = ConnectionFilter {
+        address: param("address"),
+        app: TextMatch::Part(param("app")),
+        zone: param("zone"),
+        protocol: param("protocol"),
+        after: param("after").parse().ok(),
     };
-    let is_begun = wanted.after.is_some();
-    let survey = Survey::Connections(wanted.clone());
-    let told = everywhere(visit.node, survey, here(visit.node, &wanted)).await;
-    let (mut all, mut count) = (First::new(), 0_u64);
-    for (name, connected) in told.by {
+    let is_later_page = filter.after.is_some();
+    let survey = Survey::Connections(filter.clone());
+    let results = survey_cluster(
+        context.node,
+        survey,
+        local_connections(context.node, &filter),
+    )
+    .await;
+    let (mut all, mut count) = (FirstRows::new(), 0_u64);
+    for (name, connected) in results.by_node {
         count = count.saturating_add(connected.count);
         for (address, row) in connected.first.rows {
             if let Some(entry) = all.entry(address) {
@@ -40,8 +45,8 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
         }
     }
     let (rows, next) = all.page();
-    let is_of_cluster = visit.node.cluster().is_some();
-    let there = |more: &[(&str, &str)]| {
+    let is_clustered = context.node.cluster().is_some();
+    let page_link = |more: &[(&str, &str)]| {
         let fields = fields.iter().map(|(name, value)| (*name, value.as_str()));
         link(
             "/console/connections",
@@ -50,27 +55,27 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
     };
     html! {
         h1 { "Connections " span.soft { (figures::count(count)) } }
-        (search(&wanted, &fields))
-        (parts::silent(&told.silent))
+        (search(&filter, &fields))
+        (parts::unresponsive_notice(&results.unresponsive))
         @if rows.is_empty() { p.none { "No matching connections." } } @else {
             div.wide { table {
                 thead { tr {
                     th scope="col" { "Client" } th scope="col" { "Application" } th scope="col" { "Zone" }
                     th scope="col" { "Protocol" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
                     th.number scope="col" { "Sent" } th scope="col" { "Connected" }
-                    @if is_of_cluster { th scope="col" { "Node" } }
-                    @if visit.visitor.operates { th scope="col" { span.unseen { "Actions" } } }
+                    @if is_clustered { th scope="col" { "Node" } }
+                    @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
                 } }
                 tbody { @for (address, (node, connection)) in &rows {
-                    (row(visit, *address, connection, is_of_cluster.then_some(&**node)))
+                    (row(context, *address, connection, is_clustered.then_some(&**node)))
                 } }
             } }
         }
-        (parts::pages(is_begun, there(&[]), next.map(|next| there(&[("after", &next.to_string())]))))
+        (parts::pagination(is_later_page, page_link(&[]), next.map(|next| page_link(&[("after", &next.to_string())]))))
     }
 }
 
-fn search(wanted: &Wanted, fields: &[(&str, String); 4]) -> Markup {
+fn search(filter: &ConnectionFilter, fields: &[(&str, String); 4]) -> Markup {
     let [(_, address), (_, app), (_, zone), _] = fields;
     html! { form.search role="search" {
         label { span { "Address" } input name="address" value=(address) placeholder="10.0."; }
@@ -78,38 +83,43 @@ fn search(wanted: &Wanted, fields: &[(&str, String); 4]) -> Markup {
         label { span { "Zone" } input name="zone" value=(zone); }
         label { span { "Protocol" } select name="protocol" {
             option value="" { "Any" }
-            @for (protocol, called) in PROTOCOLS {
-                option value=(protocol) selected[wanted.protocol == protocol] { (called) }
+            @for (protocol, display_name) in PROTOCOLS {
+                option value=(protocol) selected[filter.protocol == protocol] { (display_name) }
             }
         } }
         button { "Search" }
     } }
 }
 
-fn row(visit: &Visit<'_>, address: SocketAddr, row: &ConnectionRow, node: Option<&str>) -> Markup {
+fn row(
+    context: &PageContext<'_>,
+    address: SocketAddr,
+    row: &ConnectionRow,
+    node: Option<&str>,
+) -> Markup {
     let app = row.app.as_deref().unwrap_or_default();
     let protocol = PROTOCOLS.iter().find(|(name, _)| *name == &*row.protocol);
-    let library = row.told.client_version.as_deref();
-    let operators = visit.node.meta();
-    let sides = [Side::Publisher, Side::Subscriber];
-    let is_off = sides.map(|side| operators.is_client_off(side, address.ip(), app));
+    let library = row.client_info.client_version.as_deref();
+    let meta_state = context.node.meta();
+    let sides = [RegistrationSide::Publisher, RegistrationSide::Subscriber];
+    let is_off = sides.map(|side| meta_state.is_client_off(side, address.ip(), app));
     let is_off = is_off.contains(&true);
     html! { tr {
         th scope="row" { (address) @if is_off { " " span.badge { "disabled" } } }
         td { (app) }
         td { (row.zone.as_deref().unwrap_or_default()) }
-        td title=[library] { (protocol.map_or(&*row.protocol, |(_, called)| called)) }
+        td title=[library] { (protocol.map_or(&*row.protocol, |(_, display_name)| display_name)) }
         td.number data-label="publishers" { (figures::count(row.publishers)) }
         td.number data-label="subscribers" { (figures::count(row.subscribers)) }
         td.number.soft data-label="sent" { (figures::bytes(row.sent_bytes)) }
-        td.soft { (figures::ago(visit.now_ms, row.opened_ms)) }
+        td.soft { (figures::ago(context.now_ms, row.opened_ms)) }
         @if let Some(node) = node { td { (node) } }
-        @if visit.visitor.operates { td {
-            @let deed = if is_off { Deed::TakeOn } else { Deed::TakeOff };
+        @if context.user.may_operate { td {
+            @let action = if is_off { ConsoleAction::EnableClients } else { ConsoleAction::DisableClients };
             // An address that was disabled as a whole must be enabled as a whole.
-            @let is_whole = operators.clients_off().any(|off| off.client.ip == address.ip());
+            @let is_whole = meta_state.clients_off().any(|off| off.client.ip == address.ip());
             @let app = if is_whole { "" } else { app };
-            a href=(link(deed.path(), &[("ips", &address.ip().to_string()), ("app", app)])) {
+            a href=(link(action.path(), &[("ips", &address.ip().to_string()), ("app", app)])) {
                 (if is_off { "Enable…" } else { "Disable…" }) span.unseen { " " (address) }
             }
         } }

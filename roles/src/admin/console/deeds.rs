@@ -5,37 +5,37 @@ use std::net::IpAddr;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 
-use super::{Visit, figures, page_alone, parts, redirect};
-use crate::admin::endpoint::Deed;
-use crate::admin::peer_query::{Survey, Wanted};
-use crate::admin::reply::{Came, Problem};
-use crate::admin::survey::connections::here;
-use crate::admin::survey::everywhere;
+use super::{PageContext, figures, message_page, parts, redirect};
+use crate::admin::endpoint::ConsoleAction;
+use crate::admin::peer_query::{ConnectionFilter, Survey};
+use crate::admin::reply::{ApiError, ChangeResult};
+use crate::admin::survey::connections::local_connections;
+use crate::admin::survey::survey_cluster;
 
-impl Deed {
-    fn question(self) -> &'static str {
+impl ConsoleAction {
+    fn title(self) -> &'static str {
         match self {
-            Self::TakeOff => "Disable clients?",
-            Self::TakeOn => "Enable clients?",
+            Self::DisableClients => "Disable clients?",
+            Self::EnableClients => "Enable clients?",
             Self::StopPushing => "Stop pushes?",
-            Self::PushAgain => "Resume pushes?",
+            Self::ResumePushing => "Resume pushes?",
             Self::PauseMoves => "Pause rebalancing?",
             Self::ResumeMoves => "Resume rebalancing?",
         }
     }
 
-    fn means(self) -> &'static str {
+    fn explanation(self) -> &'static str {
         match self {
-            Self::TakeOff => {
+            Self::DisableClients => {
                 "Their registrations are removed immediately, on all nodes. New registrations are ignored until you enable the clients again."
             }
-            Self::TakeOn => "The clients reconnect and register again.",
+            Self::EnableClients => "The clients reconnect and register again.",
             Self::StopPushing => {
                 "Subscribers receive no updates, so failed providers stay in their lists. Registrations are still accepted."
             }
-            Self::PushAgain => {
+            Self::ResumePushing => {
                 "Subscribers receive the current list of every service that changed while pushes were stopped."
             }
             Self::PauseMoves => {
@@ -45,83 +45,93 @@ impl Deed {
         }
     }
 
-    fn answer(self) -> &'static str {
+    fn button_label(self) -> &'static str {
         match self {
-            Self::TakeOff => "Disable clients",
-            Self::TakeOn => "Enable clients",
+            Self::DisableClients => "Disable clients",
+            Self::EnableClients => "Enable clients",
             Self::StopPushing => "Stop pushes",
-            Self::PushAgain => "Resume pushes",
+            Self::ResumePushing => "Resume pushes",
             Self::PauseMoves => "Pause rebalancing",
             Self::ResumeMoves => "Resume rebalancing",
         }
     }
 
     /// Whether the action disrupts clients.
-    fn is_grave(self) -> bool {
-        matches!(self, Self::TakeOff | Self::StopPushing)
+    fn is_disruptive(self) -> bool {
+        matches!(self, Self::DisableClients | Self::StopPushing)
     }
 
     fn is_about_clients(self) -> bool {
-        matches!(self, Self::TakeOff | Self::TakeOn)
+        matches!(self, Self::DisableClients | Self::EnableClients)
     }
 }
 
 /// Renders the confirmation page.
-pub(in crate::admin) async fn ask(visit: &Visit<'_>, deed: Deed) -> Result<Markup, Problem> {
-    let given = |name| visit.value(name).unwrap_or_default();
+pub(in crate::admin) async fn confirmation(
+    context: &PageContext<'_>,
+    action: ConsoleAction,
+) -> Result<Markup, ApiError> {
+    let given = |name| context.value(name).unwrap_or_default();
     let (ips, app) = (given("ips"), given("app"));
-    if deed.is_about_clients() && ips.is_empty() {
-        return Err(Problem::missing("ips"));
+    if action.is_about_clients() && ips.is_empty() {
+        return Err(ApiError::missing("ips"));
     }
-    let met = match (deed.is_about_clients(), ips.parse()) {
-        (true, Ok(ip)) => Some(connected(visit, ip, app).await),
+    let affected = match (action.is_about_clients(), ips.parse()) {
+        (true, Ok(ip)) => Some(connected(context, ip, app).await),
         _ => None,
     };
     Ok(html! {
         section.ask {
-            h1 { (deed.question()) }
-            @if deed.is_about_clients() {
+            h1 { (action.title()) }
+            @if action.is_about_clients() {
                 p.whom {
                     @if !app.is_empty() { b { (app) } " at " }
                     b { (ips) }
-                    @if let Some(met) = met { span.soft { ", " (figures::count(met)) " connected" } }
+                    @if let Some(affected) = affected { span.soft { ", " (figures::count(affected)) " connected" } }
                 }
             }
-            p { (deed.means()) }
-            @if visit.visitor.operates {
-                form method="post" action=(deed.path()) {
+            p { (action.explanation()) }
+            @if context.user.may_operate {
+                form method="post" action=(action.path()) {
                     @if !ips.is_empty() { input type="hidden" name="ips" value=(ips); }
                     @if !app.is_empty() { input type="hidden" name="app" value=(app); }
-                    button.grave[deed.is_grave()] { (deed.answer()) }
+                    button.grave[action.is_disruptive()] { (action.button_label()) }
                     a.button.quiet href="/console/operators" { "Cancel" }
                 }
-            } @else { (parts::lacks_right(visit)) }
+            } @else { (parts::read_only_notice(context)) }
         }
     })
 }
 
 /// Counts the connections that the action would affect.
-async fn connected(visit: &Visit<'_>, ip: IpAddr, app: &str) -> u64 {
-    let wanted = Wanted::at(ip, app);
-    let survey = Survey::Connections(wanted.clone());
-    let told = everywhere(visit.node, survey, here(visit.node, &wanted)).await;
-    let counts = told.by.iter().map(|(_, connected)| connected.count);
+async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
+    let filter = ConnectionFilter::at(ip, app);
+    let survey = Survey::Connections(filter.clone());
+    let results = survey_cluster(
+        context.node,
+        survey,
+        local_connections(context.node, &filter),
+    )
+    .await;
+    let counts = results.by_node.iter().map(|(_, connected)| connected.count);
     counts.fold(0, u64::saturating_add)
 }
 
 /// Converts the outcome of an admin change into a redirect or an error page.
-pub(crate) fn done(outcome: Result<Response, Problem>) -> Response {
+pub(crate) fn result_page(outcome: Result<HttpResponse, ApiError>) -> HttpResponse {
     let response = match outcome {
         Ok(response) => response,
-        Err(problem) => return super::refusal(&problem),
+        Err(error) => return super::error_page(&error),
     };
-    match response.extensions().get::<Came>() {
-        Some(Came::Refused(why)) => page_alone(
+    match response.extensions().get::<ChangeResult>() {
+        Some(ChangeResult::Refused(why)) => message_page(
             StatusCode::CONFLICT,
             "Change rejected",
             &html! { p { (why) } },
         ),
-        Some(Came::Met(met)) => redirect(&format!("/console/operators?met={met}")),
+        Some(ChangeResult::Applied(affected)) => {
+            redirect(&format!("/console/operators?met={affected}"))
+        }
         None => redirect("/console/operators?met=0"),
     }
 }

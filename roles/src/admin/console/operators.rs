@@ -1,33 +1,35 @@
 //! The admin page: the current operator settings and the recent changes made through this node.
 
 use maud::{Markup, html};
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::limits;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::meta::state::OffSince;
-use rollcall_core::meta::{Blacklist, MetaState, Switch, copies_id};
+use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 
-use super::{Visit, figures, link, parts};
-use crate::admin::endpoint::Deed;
+use super::{PageContext, figures, link, parts};
+use crate::admin::endpoint::ConsoleAction;
 
 /// The number of characters shown of a stored value.
-const VALUE_SHOWN: usize = 2_000;
+const VALUE_CHARS_MAX: usize = 2_000;
 
 /// `/console/operators`.
-pub(in crate::admin) fn page(visit: &Visit<'_>) -> Markup {
-    let operators = visit.node.meta();
-    let met = visit.value("met").and_then(|met| met.parse().ok());
+pub(in crate::admin) fn page(context: &PageContext<'_>) -> Markup {
+    let meta_state = context.node.meta();
+    let affected = context
+        .value("met")
+        .and_then(|affected| affected.parse().ok());
     html! {
         h1 { "Admin" }
-        @if let Some(met) = met { (parts::done(met)) }
-        (pane("Switches", None, &switches(visit, &operators)))
-        (off(visit, &operators))
-        (blacklist(operators.blacklist()))
-        (keys(&operators))
-        (centers(visit, &operators))
-        (provided(&operators))
-        (pane("Recent changes", None, &changes(visit)))
+        @if let Some(affected) = affected { (parts::done_notice(affected)) }
+        (pane("Switches", None, &switches(context, &meta_state)))
+        (disabled_clients(context, &meta_state))
+        (blacklist(meta_state.blacklist()))
+        (keys(&meta_state))
+        (centers(context, &meta_state))
+        (provided(&meta_state))
+        (pane("Recent changes", None, &changes(context)))
     }
 }
 
@@ -38,12 +40,21 @@ fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
     } }
 }
 
-fn switches(visit: &Visit<'_>, operators: &MetaState) -> Markup {
-    let is_on = |switch| operators.switch(switch) != Some(false);
-    let (pushes, moves) = (!operators.is_push_stopped(), !operators.are_slots_kept());
-    let turn = |is_on, [off, on]: [Deed; 2]| Some(if is_on { off } else { on });
-    let pushing = turn(pushes, [Deed::StopPushing, Deed::PushAgain]);
-    let moving = turn(moves, [Deed::PauseMoves, Deed::ResumeMoves]);
+fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let is_on = |switch| meta_state.switch(switch) != Some(false);
+    let (pushes, moves) = (
+        !meta_state.is_push_stopped(),
+        !meta_state.is_rebalancing_paused(),
+    );
+    let turn = |is_on, [off, on]: [ConsoleAction; 2]| Some(if is_on { off } else { on });
+    let pushing = turn(
+        pushes,
+        [ConsoleAction::StopPushing, ConsoleAction::ResumePushing],
+    );
+    let moving = turn(
+        moves,
+        [ConsoleAction::PauseMoves, ConsoleAction::ResumeMoves],
+    );
     let renews = "Check session nodes against data nodes and repair differences";
     let expires = "Expire publishers whose client or session node is gone";
     let rows = [
@@ -53,41 +64,41 @@ fn switches(visit: &Visit<'_>, operators: &MetaState) -> Markup {
         (expires, is_on(Switch::DatumExpire), None),
     ];
     html! {
-        ul.switches { @for (what, is_on, deed) in rows { li {
+        ul.switches { @for (what, is_on, action) in rows { li {
             span.state.on[is_on] { (if is_on { "on" } else { "off" }) }
             span { (what) }
-            @if let (true, Some(deed)) = (visit.visitor.operates, deed) {
-                a href=(deed.path()) { (if is_on { "Turn off…" } else { "Turn on…" }) span.unseen { " " (what) } }
+            @if let (true, Some(action)) = (context.user.may_operate, action) {
+                a href=(action.path()) { (if is_on { "Turn off…" } else { "Turn on…" }) span.unseen { " " (what) } }
             }
         } } }
-        @if let Some(copies) = operators.copies() { p.soft { "Replication factor: " (copies) "." } }
-        @if operators.is_shutdown_requested() { p.notice { "A shutdown of the session nodes was requested." } }
+        @if let Some(copies) = meta_state.replicas() { p.soft { "Replication factor: " (copies) "." } }
+        @if meta_state.is_shutdown_requested() { p.notice { "A shutdown of the session nodes was requested." } }
     }
 }
 
-fn off(visit: &Visit<'_>, operators: &MetaState) -> Markup {
-    let whole = operators.clients_off().map(|off| ("", off));
-    let apps = operators.apps_off().map(|(app, off)| (&**app, off));
+fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let whole = meta_state.clients_off().map(|off| ("", off));
+    let apps = meta_state.apps_off().map(|(app, off)| (&**app, off));
     let all: Vec<_> = whole.chain(apps).collect();
-    let shown = &all[..all.len().min(limits::CONSOLE_PARTIES_MAX)];
+    let visible = &all[..all.len().min(limits::CONSOLE_REGISTRATIONS_MAX)];
     let content = html! {
-        @if all.is_empty() { p.none { "None." } } @else { (clients_off(visit, shown)) }
-        @if visit.visitor.operates { form.search action=(Deed::TakeOff.path()) {
+        @if all.is_empty() { p.none { "None." } } @else { (disabled_table(context, visible)) }
+        @if context.user.may_operate { form.search action=(ConsoleAction::DisableClients.path()) {
             label { span { "Address" } input name="ips" required placeholder="10.0.0.7"; }
             label { span { "Application (optional)" } input name="app"; }
             button { "Disable…" }
-        } } @else { (parts::lacks_right(visit)) }
+        } } @else { (parts::read_only_notice(context)) }
     };
     pane("Disabled clients", Some(all.len()), &content)
 }
 
-fn clients_off(visit: &Visit<'_>, shown: &[(&str, &OffSince)]) -> Markup {
+fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> Markup {
     html! { div.wide { table {
         thead { tr {
             th scope="col" { "Address" } th scope="col" { "Application" } th scope="col" { "Disabled" }
-            @if visit.visitor.operates { th scope="col" { span.unseen { "Actions" } } }
+            @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
         } }
-        tbody { @for (app, off) in shown { tr {
+        tbody { @for (app, off) in visible { tr {
             @let ip = off.client.ip.to_string();
             th scope="row" { (ip) }
             td { @if app.is_empty() { span.soft { "all" } } @else { (app) } }
@@ -96,8 +107,8 @@ fn clients_off(visit: &Visit<'_>, shown: &[(&str, &OffSince)]) -> Markup {
                 (true, false) => "publishing",
                 _ => "subscribing",
             }) }
-            @if visit.visitor.operates { td {
-                a href=(link(Deed::TakeOn.path(), &[("ips", &ip), ("app", app)])) { "Enable…" span.unseen { " " (ip) " " (app) } }
+            @if context.user.may_operate { td {
+                a href=(link(ConsoleAction::EnableClients.path(), &[("ips", &ip), ("app", app)])) { "Enable…" span.unseen { " " (ip) " " (app) } }
             } }
         } } }
     } } }
@@ -110,13 +121,13 @@ fn blacklist(blacklist: &Blacklist) -> Markup {
     ];
     let sides = sides.iter().filter(|(_, addresses)| !addresses.is_empty());
     html! { @for (title, addresses) in sides {
-        @let shown = addresses.iter().take(limits::CONSOLE_PARTIES_MAX);
-        (pane(title, Some(addresses.len()), &html! { p { @for address in shown { code { (address) } " " } } }))
+        @let visible = addresses.iter().take(limits::CONSOLE_REGISTRATIONS_MAX);
+        (pane(title, Some(addresses.len()), &html! { p { @for address in visible { code { (address) } " " } } }))
     } }
 }
 
-fn keys(operators: &MetaState) -> Markup {
-    let keys = Key::all(operators);
+fn keys(meta_state: &MetaState) -> Markup {
+    let keys = AccessKey::all(meta_state);
     let content = html! {
         @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
             thead { tr {
@@ -126,17 +137,17 @@ fn keys(operators: &MetaState) -> Markup {
                 th scope="row" { (name) }
                 td data-before="publishes" { @for pattern in &key.publish { code { (pattern) } " " } }
                 td data-before="subscribes to" { @for pattern in &key.subscribe { code { (pattern) } " " } }
-                td { @if key.power() > Power::Nothing { span.badge { (key.power().as_str()) } } }
+                td { @if key.power() > AdminRole::Nothing { span.badge { (key.power().as_str()) } } }
             } } }
         } } }
     };
     pane("Access keys", Some(keys.len()), &content)
 }
 
-fn centers(visit: &Visit<'_>, operators: &MetaState) -> Markup {
-    let centers = Center::all(operators);
+fn centers(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let centers = Center::all(meta_state);
     let content = html! {
-        @if centers.is_empty() { p.none { "None. The local data center is " (visit.node.facts().data_center) "." } } @else { div.wide { table {
+        @if centers.is_empty() { p.none { "None. The local data center is " (context.node.facts().data_center) "." } } @else { div.wide { table {
             thead { tr { th scope="col" { "Data center" } th scope="col" { "Servers" } } }
             tbody { @for center in &centers { tr {
                 th scope="row" { (center.name) }
@@ -150,35 +161,35 @@ fn centers(visit: &Visit<'_>, operators: &MetaState) -> Markup {
 /// Whether another section of the page shows this value.
 fn is_shown_elsewhere(id: &DataInfoId) -> bool {
     let mut switches = Switch::ALL.into_iter();
-    Key::is_stored_as(id)
-        || Center::is_stored_as(id)
-        || *id == copies_id()
+    AccessKey::is_key_id(id)
+        || Center::is_center_id(id)
+        || *id == replicas_id()
         || *id == Blacklist::data_info_id()
         || switches.any(|switch| switch.data_info_id() == *id)
 }
 
-fn provided(operators: &MetaState) -> Markup {
-    let values = operators.all_provided();
+fn provided(meta_state: &MetaState) -> Markup {
+    let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
     let values: Vec<_> = values.filter(|(id, _)| !is_shown_elsewhere(id)).collect();
     let content = html! {
         @if values.is_empty() { p.none { "None." } }
-        @for (id, value) in values.iter().take(limits::CONSOLE_PARTIES_MAX) { details {
-            summary { (id.data_id()) (parts::belongs(id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
-            pre { (value.chars().take(VALUE_SHOWN).collect::<String>()) }
+        @for (id, value) in values.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { details {
+            summary { (id.data_id()) (parts::scope_badges(id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
+            pre { (value.chars().take(VALUE_CHARS_MAX).collect::<String>()) }
         } }
-        @if values.len() > limits::CONSOLE_PARTIES_MAX { p.soft { "Showing the first " (limits::CONSOLE_PARTIES_MAX) "." } }
+        @if values.len() > limits::CONSOLE_REGISTRATIONS_MAX { p.soft { "Showing the first " (limits::CONSOLE_REGISTRATIONS_MAX) "." } }
     };
     pane("Persistent data", Some(values.len()), &content)
 }
 
-fn changes(visit: &Visit<'_>) -> Markup {
-    let changes = &visit.chronicle.borrow().changes;
+fn changes(context: &PageContext<'_>) -> Markup {
+    let changes = &context.history.borrow().changes;
     html! { @if changes.is_empty() { p.none { "None since this node started. Each node lists and logs the changes made through it." } } @else {
         ol.events { @for change in changes.iter().rev() { li {
-            span.when { (figures::ago(visit.now_ms, change.at_ms)) }
+            span.when { (figures::ago(context.now_ms, change.at_ms)) }
             span {
-                code { (change.path) } " " (change.asked) span.soft { " by " (change.by) }
+                code { (change.path) } " " (change.params) span.soft { " by " (change.caller) }
                 @if let Some(why) = &change.refused { span.lacking { " rejected: " (why) } }
             }
         } } }

@@ -2,21 +2,21 @@
 //! cost is independent of the number of services.
 
 use maud::{Markup, html};
-use rollcall_core::query::Counts;
+use rollcall_core::query::CoreCounts;
 use rollcall_core::stats::{Histogram, Stats};
 
-use super::chronicle::{Sample, sum};
+use super::chronicle::{LoadSample, sum};
 use super::cluster;
-use super::{Visit, figures, parts, plot};
+use super::{PageContext, figures, parts, plot};
 use crate::admin::gather::stats;
-use crate::admin::node::{ClusterFacts, Facts, Phase};
+use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// Selects the latency histogram of one stage.
-pub(crate) type Took = fn(&Stats) -> &Histogram;
+pub(crate) type StageHistogram = fn(&Stats) -> &Histogram;
 
 /// The stages from a change to its acknowledged push, each timed from the previous one, and their
 /// total.
-pub(crate) const STAGES: [(&str, Took); 5] = [
+pub(crate) const STAGES: [(&str, StageHistogram); 5] = [
     ("notification", |stats| &stats.push_change_to_notice),
     ("encoding", |stats| &stats.push_notice_to_body),
     ("sending", |stats| &stats.push_body_to_socket),
@@ -25,62 +25,62 @@ pub(crate) const STAGES: [(&str, Took); 5] = [
 ];
 
 /// `/console`.
-pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
-    let facts = visit.node.facts();
-    let cluster = visit.node.cluster();
+pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
+    let facts = context.node.facts();
+    let cluster = context.node.cluster();
     let nodes = match &cluster {
-        Some(cluster) => cluster::counted(visit.node, cluster).await,
+        Some(cluster) => cluster::node_counts(context.node, cluster).await,
         None => Vec::new(),
     };
     // A starting node has no counters yet.
-    let stats = stats(visit.node).await.ok();
+    let stats = stats(context.node).await.ok();
     let stats = stats.map(|cores| sum(&cores));
     let now = stats
         .as_ref()
-        .map(|stats| Sample::of(visit.node.monotonic(), stats));
+        .map(|stats| LoadSample::new(context.node.monotonic(), stats));
     html! {
         h1.unseen { "Overview" }
         (parts::live(3, html! {
-            (health(visit, &facts, cluster.as_ref(), &nodes))
+            (health(context, &facts, cluster.as_ref(), &nodes))
             (warnings(&facts.warnings))
             @if let Some(stats) = &stats { (tiles(stats, &nodes)) }
-            (plot::lately(&visit.chronicle.borrow(), now.as_ref()))
-            @if let Some(cluster) = &cluster { (cluster::show(visit, cluster, &nodes)) }
+            (plot::recent_load(&context.history.borrow(), now.as_ref()))
+            @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &nodes)) }
             @if let Some(stats) = &stats { (latency(stats)) }
-            (events(visit))
+            (events(context))
         }))
     }
 }
 
 /// The health banner at the top of the page.
 fn health(
-    visit: &Visit<'_>,
-    facts: &Facts,
+    context: &PageContext<'_>,
+    facts: &NodeFacts,
     cluster: Option<&ClusterFacts>,
-    nodes: &[cluster::Counted<'_>],
+    nodes: &[cluster::NodeCounts<'_>],
 ) -> Markup {
-    let mut reasons = facts.troubles.clone();
+    let mut reasons = facts.degraded_reasons.clone();
     reasons.extend(
         cluster
             .iter()
             .flat_map(|cluster| cluster::faults(cluster, nodes)),
     );
-    if visit.node.meta().is_push_stopped() {
+    if context.node.meta().is_push_stopped() {
         reasons.push("pushes are stopped by an operator: subscribers receive no updates".into());
     }
-    let (class, says) = match facts.phase {
-        Phase::Starting => ("waits", "Starting: waiting for the cluster"),
-        Phase::Draining => ("waits", "Stopping: moving clients to other nodes"),
-        Phase::Serving if reasons.is_empty() => ("well", "Healthy"),
-        Phase::Serving => ("ill", "Degraded: still serving clients"),
+    let (class, summary) = match facts.phase {
+        NodePhase::Starting => ("waits", "Starting: waiting for the cluster"),
+        NodePhase::Draining => ("waits", "Stopping: moving clients to other nodes"),
+        NodePhase::Serving if reasons.is_empty() => ("well", "Healthy"),
+        NodePhase::Serving => ("ill", "Degraded: still serving clients"),
     };
     let name = cluster.and_then(|cluster| {
         let mut nodes = cluster.nodes.iter();
         nodes.find(|node| node.id == cluster.node)
     });
-    let up = figures::span(visit.now_ms.saturating_sub(facts.started_ms));
+    let up = figures::span(context.now_ms.saturating_sub(facts.started_ms));
     html! { section.health.(class) {
-        p.verdict { (says) }
+        p.verdict { (summary) }
         @if !reasons.is_empty() { ul { @for reason in &reasons { li { (reason) } } } }
         p.soft {
             @if let Some(node) = name { "Node " b { (node.name) } " in cluster " b { (cluster.map_or("", |it| &it.name)) } " · " }
@@ -100,17 +100,17 @@ fn warnings(warnings: &[String]) -> Markup {
 }
 
 /// The totals of the cluster, summed over the nodes that responded.
-fn tiles(stats: &Stats, nodes: &[cluster::Counted<'_>]) -> Markup {
-    let here = Counts {
+fn tiles(stats: &Stats, nodes: &[cluster::NodeCounts<'_>]) -> Markup {
+    let local = CoreCounts {
         connections: stats.connections,
         publishers: stats.publishers,
         subscribers: stats.subscribers,
-        ..Counts::default()
+        ..CoreCounts::default()
     };
-    let mut all = Counts::default();
-    let told = nodes.iter().filter_map(|(_, counts)| counts.as_ref());
-    told.for_each(|counts| all.add(counts));
-    let all = if nodes.is_empty() { here } else { all };
+    let mut all = CoreCounts::default();
+    let reported = nodes.iter().filter_map(|(_, counts)| counts.as_ref());
+    reported.for_each(|counts| all.add(counts));
+    let all = if nodes.is_empty() { local } else { all };
     let tiles = [
         ("Connections", all.connections, Some("/console/connections")),
         ("Publishers", all.publishers, None),
@@ -134,7 +134,7 @@ fn latency(stats: &Stats) -> Markup {
     let stages: Vec<_> = stages.collect();
     let longest = stages
         .iter()
-        .filter_map(|(_, times)| times.within(0.99))
+        .filter_map(|(_, times)| times.quantile(0.99))
         .max();
     html! {
         h2 { "Push latency" }
@@ -147,7 +147,7 @@ fn latency(stats: &Stats) -> Markup {
                 th scope="row" { (name) }
                 td.number data-label="median" { (time(times, 0.5)) }
                 td.number data-label="p99" { (time(times, 0.99)) }
-                td.bars aria-hidden="true" { (plot::bar(times.within(0.5), times.within(0.99), longest)) }
+                td.bars aria-hidden="true" { (plot::bar(times.quantile(0.5), times.quantile(0.99), longest)) }
             } } }
         } } } @else { p.none { "No pushes yet." } }
     }
@@ -155,17 +155,17 @@ fn latency(stats: &Stats) -> Markup {
 
 fn time(times: &Histogram, part: f64) -> String {
     times
-        .within(part)
+        .quantile(part)
         .map_or_else(|| "–".to_owned(), figures::latency)
 }
 
-fn events(visit: &Visit<'_>) -> Markup {
-    let chronicle = visit.chronicle.borrow();
-    html! { @if !chronicle.events.is_empty() {
+fn events(context: &PageContext<'_>) -> Markup {
+    let history = context.history.borrow();
+    html! { @if !history.events.is_empty() {
         h2 { "Recent events" }
-        ol.events { @for event in chronicle.events.iter().rev() { li {
-            span.when { (figures::ago(visit.now_ms, event.at_ms)) }
-            span { (event.what) }
+        ol.events { @for event in history.events.iter().rev() { li {
+            span.when { (figures::ago(context.now_ms, event.at_ms)) }
+            span { (event.description) }
         } } }
     } }
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use rollcall_core::model::names::{DataInfoId, Name};
 
-use super::{Visit, figures};
+use super::{PageContext, figures};
 use crate::admin::params::data_info_id;
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
@@ -12,7 +12,7 @@ pub(in crate::admin) fn live(every_seconds: u32, content: Markup) -> Markup {
 }
 
 /// The list of changes since the page was opened, which the script fills in.
-pub(in crate::admin) fn diary() -> Markup {
+pub(in crate::admin) fn change_log() -> Markup {
     html! { section #diary hidden {
         h2 { "Changes since you opened this page" }
         p.none { "No changes yet." }
@@ -31,7 +31,7 @@ pub(in crate::admin) fn name(data_id: &str) -> Markup {
 }
 
 /// Badges for the group and tenant, unless they are the defaults.
-pub(in crate::admin) fn belongs(id: &DataInfoId) -> Markup {
+pub(in crate::admin) fn scope_badges(id: &DataInfoId) -> Markup {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
         @if id.group() != usual.group() { " " span.badge title="group" { (id.group()) } }
@@ -40,13 +40,13 @@ pub(in crate::admin) fn belongs(id: &DataInfoId) -> Markup {
 }
 
 /// Parses the text form of a service id.
-pub(in crate::admin) fn id_of(text: &str) -> DataInfoId {
+pub(in crate::admin) fn parse_id(text: &str) -> DataInfoId {
     // Text in any other form is a plain service name.
     data_info_id("id", text).unwrap_or_else(|_| DataInfoId::new(text, "", ""))
 }
 
 /// A notice naming the nodes that did not respond, so that incomplete results are recognizable.
-pub(in crate::admin) fn silent(nodes: &[Name]) -> Markup {
+pub(in crate::admin) fn unresponsive_notice(nodes: &[Name]) -> Markup {
     html! { @if !nodes.is_empty() {
         p.notice { "Incomplete results: " (match nodes {
             [one] if one.is_empty() => "this node did not respond in time.".to_owned(),
@@ -56,19 +56,23 @@ pub(in crate::admin) fn silent(nodes: &[Name]) -> Markup {
 }
 
 /// Links to the first and the next page.
-pub(in crate::admin) fn pages(is_begun: bool, first: String, next: Option<String>) -> Markup {
-    html! { @if is_begun || next.is_some() { nav.pages aria-label="Pagination" {
-        @if is_begun { a href=(first) { "First page" } }
+pub(in crate::admin) fn pagination(
+    is_later_page: bool,
+    first: String,
+    next: Option<String>,
+) -> Markup {
+    html! { @if is_later_page || next.is_some() { nav.pages aria-label="Pagination" {
+        @if is_later_page { a href=(first) { "First page" } }
         @if let Some(next) = next { a rel="next" href=(next) { "Next page" } }
     } } }
 }
 
 /// Explains to a read-only user how to get permission for changes.
-pub(in crate::admin) fn lacks_right(visit: &Visit<'_>) -> Markup {
-    let visitor = &visit.visitor;
+pub(in crate::admin) fn read_only_notice(context: &PageContext<'_>) -> Markup {
+    let user = &context.user;
     html! { p.soft {
-        @if visitor.is_signed_in { "Your access key is read-only." }
-        @else if visitor.can_sign_in { a href=(visit.sign_in()) { "Sign in" } " to make changes." }
+        @if user.is_signed_in { "Your access key is read-only." }
+        @else if user.can_sign_in { a href=(context.sign_in_link()) { "Sign in" } " to make changes." }
         @else {
             "The console is read-only until a credential exists. Set " code { "[admin] token" } ", or create an access key with "
             code { "rollcall access add-key NAME --may operate" } "."
@@ -77,8 +81,8 @@ pub(in crate::admin) fn lacks_right(visit: &Visit<'_>) -> Markup {
 }
 
 /// The confirmation shown after a change.
-pub(in crate::admin) fn done(met: u64) -> Markup {
+pub(in crate::admin) fn done_notice(affected: u64) -> Markup {
     html! { p.notice.well role="status" {
-        "Done." @if met > 0 { " " (figures::count(met)) @if met == 1 { " client affected." } @else { " clients affected." } }
+        "Done." @if affected > 0 { " " (figures::count(affected)) @if affected == 1 { " client affected." } @else { " clients affected." } }
     } }
 }

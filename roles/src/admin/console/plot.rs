@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::chronicle::{Chronicle, Sample};
+use super::chronicle::{LoadSample, RecentHistory};
 use super::figures;
 
 /// The size of a chart in SVG units; the page scales it.
 const WIDTH: f64 = 240.0;
 const HEIGHT: f64 = 48.0;
 /// A line with fewer values does not span the full width.
-const FEW: usize = 13;
+const FULL_WIDTH_VALUES: usize = 13;
 /// The minimum window for the current rate, which would otherwise fluctuate.
-const RATE_OVER: Duration = Duration::from_secs(4);
+const RATE_WINDOW: Duration = Duration::from_secs(4);
 
 /// Charts of the node's load over the last minutes, with the current values.
-pub(in crate::admin) fn lately(chronicle: &Chronicle, now: Option<&Sample>) -> Markup {
-    let samples: Vec<Sample> = chronicle.samples.iter().copied().collect();
+pub(in crate::admin) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> Markup {
+    let samples: Vec<LoadSample> = history.samples.iter().copied().collect();
     let pairs = samples.iter().zip(samples.iter().skip(1));
-    let rates = |counter: fn(&Sample) -> u64| {
+    let rates = |counter: fn(&LoadSample) -> u64| {
         let rates = pairs.clone().map(|(one, next)| rate(one, next, counter));
         let before = now.and_then(|now| {
             let mut before = samples.iter().rev();
-            before.find(|it| now.at.since(it.at) >= RATE_OVER)
+            before.find(|it| now.at.since(it.at) >= RATE_WINDOW)
         });
         let newest = now
             .zip(before)
@@ -41,18 +41,18 @@ pub(in crate::admin) fn lately(chronicle: &Chronicle, now: Option<&Sample>) -> M
     } }
 }
 
-fn rate(one: &Sample, next: &Sample, counter: impl Fn(&Sample) -> u64) -> f64 {
+fn rate(one: &LoadSample, next: &LoadSample, counter: impl Fn(&LoadSample) -> u64) -> f64 {
     let more = counter(next).saturating_sub(counter(one));
     more as f64 / next.at.since(one.at).as_secs_f64().max(0.001)
 }
 
 fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
     let top = values.iter().copied().fold(1.0, f64::max);
-    let step = WIDTH / (values.len().max(FEW) - 1) as f64;
+    let step = WIDTH / (values.len().max(FULL_WIDTH_VALUES) - 1) as f64;
     let left = WIDTH - step * values.len().saturating_sub(1) as f64;
-    let points = values.iter().enumerate().map(|(place, value)| {
+    let points = values.iter().enumerate().map(|(index, value)| {
         let (x, y) = (
-            left + step * place as f64,
+            left + step * index as f64,
             HEIGHT - 2.0 - value / top * (HEIGHT - 6.0),
         );
         format!("{x:.1},{y:.1}")
@@ -76,12 +76,12 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
 /// stages differ by orders of magnitude.
 pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
     let shortest = 500_f64.ln();
-    let place =
+    let position =
         |nanos: u64| ((nanos as f64).ln() - shortest) / ((longest as f64).ln() - shortest) * 100.0;
     html! { svg.bar viewBox="0 0 100 8" preserveAspectRatio="none" {
         @if let (Some(half), Some(most)) = (half, most) {
-            rect.most x="0" y="1" height="6" width=(format!("{:.1}", place(most))) {}
-            rect.half x="0" y="1" height="6" width=(format!("{:.1}", place(half))) {}
+            rect.most x="0" y="1" height="6" width=(format!("{:.1}", position(most))) {}
+            rect.half x="0" y="1" height="6" width=(format!("{:.1}", position(half))) {}
         }
     } }
 }

@@ -5,51 +5,51 @@ use maud::{Markup, html};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
-use super::{Visit, figures, link, parts, services};
+use super::{PageContext, figures, link, parts, services};
 use crate::admin::params::data_info_id;
 use crate::admin::peer_query::Survey;
-use crate::admin::reply::Problem;
-use crate::admin::survey::everywhere;
-use crate::admin::survey::service::{Kept, Party, here};
+use crate::admin::reply::ApiError;
+use crate::admin::survey::service::{Registrant, ServiceDetail, local_service};
+use crate::admin::survey::survey_cluster;
 
 /// `/console/service?id=`.
-pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem> {
-    let id = data_info_id("id", visit.value("id").ok_or(Problem::missing("id"))?)?;
+pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
     let survey = Survey::Service(id.clone());
-    let told = everywhere(visit.node, survey, here(visit.node, &id)).await;
-    let mut whole = Kept::default();
-    for (_, kept) in told.by {
-        if kept.version > whole.version {
-            (whole.version, whole.publishers) = (kept.version, kept.publishers);
-            whole.listed = kept.listed;
+    let results = survey_cluster(context.node, survey, local_service(context.node, &id)).await;
+    let mut whole = ServiceDetail::default();
+    for (_, detail) in results.by_node {
+        if detail.version > whole.version {
+            (whole.version, whole.publishers) = (detail.version, detail.publishers);
+            whole.listed = detail.listed;
         }
-        whole.subscribers = whole.subscribers.saturating_add(kept.subscribers);
-        whole.consumers.extend(kept.consumers);
+        whole.subscribers = whole.subscribers.saturating_add(detail.subscribers);
+        whole.consumers.extend(detail.consumers);
     }
-    whole.consumers.truncate(limits::CONSOLE_PARTIES_MAX);
-    let is_all = told.silent.is_empty();
+    whole.consumers.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
+    let is_all = results.unresponsive.is_empty();
     Ok(html! {
         p.path { a href="/console/services" { "Services" } " /" }
         h1.name { (parts::name(id.data_id())) }
-        (parts::belongs(&id))
+        (parts::scope_badges(&id))
         (parts::live(2, html! {
-            (parts::silent(&told.silent))
+            (parts::unresponsive_notice(&results.unresponsive))
             p.facts {
                 span { b { (figures::count(whole.publishers)) } " " (if whole.publishers == 1 { "publisher" } else { "publishers" }) }
                 span { b { (figures::count(whole.subscribers)) } " " (if whole.subscribers == 1 { "subscriber" } else { "subscribers" }) }
-                span { "changed " (services::changed(visit, whole.version)) }
-                @if let Some(keepers) = keepers(visit, &id) { span { "stored on " (keepers) } }
+                span { "changed " (services::changed(context, whole.version)) }
+                @if let Some(holders) = holder_names(context, &id) { span { "stored on " (holders) } }
             }
-            (parties(visit, &PUBLISHERS, &whole.listed, whole.publishers, is_all))
-            (parties(visit, &SUBSCRIBERS, &whole.consumers, whole.subscribers, is_all))
+            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, is_all))
+            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, is_all))
         }))
-        (parts::diary())
+        (parts::change_log())
     })
 }
 
 /// The names of the service's owner and replicas. Returns `None` on a standalone node.
-fn keepers(visit: &Visit<'_>, id: &DataInfoId) -> Option<String> {
-    let (cluster, (_, row)) = (visit.node.cluster()?, visit.node.slot_of(id)?);
+fn holder_names(context: &PageContext<'_>, id: &DataInfoId) -> Option<String> {
+    let (cluster, (_, row)) = (context.node.cluster()?, context.node.slot_of(id)?);
     let name = |holder| {
         let listed = cluster.nodes.iter().find(|it| it.id == holder);
         listed.map(|it| it.name.to_string())
@@ -59,77 +59,86 @@ fn keepers(visit: &Visit<'_>, id: &DataInfoId) -> Option<String> {
 }
 
 /// The layout of the publisher or subscriber table: its title and first two columns.
-struct Side {
+struct RegistrantTable {
     title: &'static str,
     columns: [&'static str; 2],
-    cells: fn(&Party) -> [Markup; 2],
+    cells: fn(&Registrant) -> [Markup; 2],
     /// The name of a row in the change log.
-    name: fn(&Party) -> String,
+    name: fn(&Registrant) -> String,
 }
 
-const PUBLISHERS: Side = Side {
+const PUBLISHERS: RegistrantTable = RegistrantTable {
     title: "Publishers",
     columns: ["Published data", "Application"],
-    cells: |party| {
+    cells: |registrant| {
         let strings = html! {
-            @for text in &party.says { code { (text) } }
-            @if party.unsaid > 0 { span.soft { "and " (party.unsaid) " more" } }
+            @for text in &registrant.says { code { (text) } }
+            @if registrant.unsaid > 0 { span.soft { "and " (registrant.unsaid) " more" } }
         };
         [
             strings,
-            html! { (party.app.as_deref().unwrap_or_default()) },
+            html! { (registrant.app.as_deref().unwrap_or_default()) },
         ]
     },
-    name: |party| party.says.first().cloned().unwrap_or_default(),
+    name: |registrant| registrant.says.first().cloned().unwrap_or_default(),
 };
 
-const SUBSCRIBERS: Side = Side {
+const SUBSCRIBERS: RegistrantTable = RegistrantTable {
     title: "Subscribers",
     columns: ["Application", "Scope"],
-    cells: |party| {
-        let sees = match party.says.first().map(String::as_str) {
+    cells: |registrant| {
+        let scope_name = match registrant.says.first().map(String::as_str) {
             Some("zone") => "zone",
             Some("global") => "global",
             _ => "data center",
         };
-        [html! { (party.called()) }, html! { (sees) }]
+        [
+            html! { (registrant.display_name()) },
+            html! { (scope_name) },
+        ]
     },
-    name: Party::called,
+    name: Registrant::display_name,
 };
 
-impl Party {
-    fn called(&self) -> String {
+impl Registrant {
+    fn display_name(&self) -> String {
         let app = self.app.as_deref().map(str::to_owned);
         app.unwrap_or_else(|| self.address.to_string())
     }
 }
 
-fn parties(visit: &Visit<'_>, side: &Side, shown: &[Party], count: u64, is_all: bool) -> Markup {
-    let is_whole = is_all && count == shown.len() as u64;
+fn registrants(
+    context: &PageContext<'_>,
+    side: &RegistrantTable,
+    visible: &[Registrant],
+    count: u64,
+    is_all: bool,
+) -> Markup {
+    let is_whole = is_all && count == visible.len() as u64;
     html! { section data-whole=[is_whole.then_some(side.title)] {
         h2 { (side.title) " " span.soft { (figures::count(count)) } }
-        @if shown.is_empty() { p.none { "None." } } @else {
+        @if visible.is_empty() { p.none { "None." } } @else {
             div.wide { table data-diary=(side.title) {
                 thead { tr {
                     @for column in side.columns { th scope="col" { (column) } }
                     th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
                 } }
-                tbody { @for party in shown { (row(visit, side, party)) } }
+                tbody { @for registrant in visible { (row(context, side, registrant)) } }
             } }
         }
-        @if count > shown.len() as u64 { p.soft { "Showing the first " (shown.len()) "." } }
+        @if count > visible.len() as u64 { p.soft { "Showing the first " (visible.len()) "." } }
     } }
 }
 
-fn row(visit: &Visit<'_>, side: &Side, party: &Party) -> Markup {
-    let address = party.address.to_string();
-    let since_ms = u64::try_from(party.since_ms).unwrap_or_default();
-    let [first, second] = (side.cells)(party);
-    html! { tr data-key={ (address) " " (party.says.join(" ")) } data-name=((side.name)(party)) {
+fn row(context: &PageContext<'_>, side: &RegistrantTable, registrant: &Registrant) -> Markup {
+    let address = registrant.address.to_string();
+    let since_ms = u64::try_from(registrant.since_ms).unwrap_or_default();
+    let [first, second] = (side.cells)(registrant);
+    html! { tr data-key={ (address) " " (registrant.says.join(" ")) } data-name=((side.name)(registrant)) {
         th scope="row" { (first) }
         td { (second) }
-        td { (party.zone.as_deref().unwrap_or_default()) }
+        td { (registrant.zone.as_deref().unwrap_or_default()) }
         td { a href=(link("/console/connections", &[("address", &address)])) { (address) } }
-        td.soft { (figures::ago(visit.now_ms, since_ms)) }
+        td.soft { (figures::ago(context.now_ms, since_ms)) }
     } }
 }

@@ -4,26 +4,30 @@
 use maud::{Markup, html};
 use rollcall_core::model::version::DatumVersion;
 
-use super::{Visit, figures, link, parts};
-use crate::admin::peer_query::{Search, Survey};
-use crate::admin::survey::everywhere;
-use crate::admin::survey::services::{Listed, Rows, here};
+use super::{PageContext, figures, link, parts};
+use crate::admin::peer_query::{ServiceFilter, Survey};
+use crate::admin::survey::services::{ServiceRows, ServiceSummary, local_services};
+use crate::admin::survey::survey_cluster;
 
 /// `/console/services?named=&after=`.
-pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
-    let asked = |name| visit.value(name).unwrap_or_default().to_owned();
-    let search = Search {
-        named: asked("named"),
-        after: asked("after"),
+pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
+    let param = |name| context.value(name).unwrap_or_default().to_owned();
+    let search = ServiceFilter {
+        named: param("named"),
+        after: param("after"),
     };
     let named = search.named.clone();
-    let is_begun = !search.after.is_empty();
+    let is_later_page = !search.after.is_empty();
     let survey = Survey::Services(search.clone());
-    let told = everywhere(visit.node, survey, here(visit.node, &search)).await;
-    let mut all = Rows::new();
-    for (id, listed) in told.by.into_iter().flat_map(|(_, told)| told.rows) {
+    let results = survey_cluster(context.node, survey, local_services(context.node, &search)).await;
+    let mut all = ServiceRows::new();
+    for (id, summary) in results
+        .by_node
+        .into_iter()
+        .flat_map(|(_, results)| results.rows)
+    {
         if let Some(entry) = all.entry(id) {
-            entry.or_default().add(listed);
+            entry.or_default().add(summary);
         }
     }
     let (rows, next) = all.page();
@@ -33,7 +37,7 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
             label { span { "Name contains" } input type="search" name="named" value=(named); }
             button { "Search" }
         }
-        (parts::silent(&told.silent))
+        (parts::unresponsive_notice(&results.unresponsive))
         @if rows.is_empty() {
             p.none { @if named.is_empty() { "No services are registered." } @else { "No service has “" (named) "” in its name." } }
         } @else {
@@ -42,33 +46,33 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
                     th scope="col" { "Service" } th.number scope="col" { "Publishers" }
                     th.number scope="col" { "Subscribers" } th scope="col" { "Last change" }
                 } }
-                tbody { @for (id, listed) in &rows { (row(visit, id, *listed)) } }
+                tbody { @for (id, summary) in &rows { (row(context, id, *summary)) } }
             } }
         }
-        (parts::pages(is_begun, link("/console/services", &[("named", &named)]), next.map(|next| {
+        (parts::pagination(is_later_page, link("/console/services", &[("named", &named)]), next.map(|next| {
             link("/console/services", &[("named", &named), ("after", &next)])
         })))
     }
 }
 
-fn row(visit: &Visit<'_>, id: &str, listed: Listed) -> Markup {
-    let parsed = parts::id_of(id);
+fn row(context: &PageContext<'_>, id: &str, summary: ServiceSummary) -> Markup {
+    let parsed = parts::parse_id(id);
     html! { tr {
         th scope="row" {
             a href=(link("/console/service", &[("id", id)])) { (parts::name(parsed.data_id())) }
-            (parts::belongs(&parsed))
+            (parts::scope_badges(&parsed))
         }
-        td.number.lacking[listed.publishers == 0] data-label="publishers" { (figures::count(listed.publishers)) }
-        td.number data-label="subscribers" { (figures::count(listed.clients)) }
-        td.soft { (changed(visit, listed.version)) }
+        td.number.lacking[summary.publishers == 0] data-label="publishers" { (figures::count(summary.publishers)) }
+        td.number data-label="subscribers" { (figures::count(summary.clients)) }
+        td.soft { (changed(context, summary.version)) }
     } }
 }
 
 /// How long ago a version was issued.
-pub(in crate::admin) fn changed(visit: &Visit<'_>, version: i64) -> Markup {
+pub(in crate::admin) fn changed(context: &PageContext<'_>, version: i64) -> Markup {
     let number = DatumVersion::new(u64::try_from(version).unwrap_or_default());
-    html! { @match number.given_ms() {
-        Some(given_ms) => span title={ "version " (version) } { (figures::ago(visit.now_ms, given_ms)) },
+    html! { @match number.issued_ms() {
+        Some(given_ms) => span title={ "version " (version) } { (figures::ago(context.now_ms, given_ms)) },
         None => "–",
     } }
 }

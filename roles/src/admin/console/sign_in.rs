@@ -3,16 +3,16 @@
 
 use maud::{Markup, html};
 
-use super::Visit;
+use super::PageContext;
 
 /// `/console/sign-in`. `why` is the error of the previous attempt.
-pub(in crate::admin) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
+pub(in crate::admin) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
     html! { section.ask {
         h1 { "Sign in" }
         @if let Some(why) = why { p.notice role="alert" { (why) } }
-        @if visit.visitor.can_sign_in {
+        @if context.user.can_sign_in {
             form method="post" action="/console/sign-in" {
-                @if let Some(next) = visit.value("next") { input type="hidden" name="next" value=(next); }
+                @if let Some(next) = context.value("next") { input type="hidden" name="next" value=(next); }
                 // Password managers need a user name to store the secret under.
                 input type="text" name="user" value="operator" autocomplete="username" hidden;
                 label { span { "Secret" }
@@ -21,6 +21,6 @@ pub(in crate::admin) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
                 p.soft #which { "Enter the " code { "[admin] token" } ", or an access key as " code { "NAME:SECRET" } "." }
                 button { "Sign in" }
             }
-        } @else { (super::parts::lacks_right(visit)) }
+        } @else { (super::parts::read_only_notice(context)) }
     } }
 }

@@ -4,14 +4,14 @@ use rollcall_core::model::names::NodeId;
 
 use super::{Exposition, seconds};
 use crate::admin::{ClusterFacts, SlotFacts};
-use crate::meta::raft::{Health, Times};
+use crate::meta::raft::{LatencyTotals, RaftStatus};
 
 /// Appends the cluster metrics.
-pub(super) fn tell(text: &mut Exposition, cluster: &ClusterFacts) {
+pub(super) fn write(text: &mut Exposition, cluster: &ClusterFacts) {
     if let Some(slots) = &cluster.slots {
-        tell_slots(text, slots, cluster.node);
+        write_slots(text, slots, cluster.node);
     }
-    let leads = cluster.leader == Some(cluster.node);
+    let is_leader = cluster.leader == Some(cluster.node);
     let mut gauge = |name, help, value: u64| {
         text.family(name, help, "gauge");
         text.sample(name, "", value);
@@ -29,12 +29,12 @@ pub(super) fn tell(text: &mut Exposition, cluster: &ClusterFacts) {
     gauge(
         "cluster_place",
         "Index of the last committed Raft log entry that this node has received.",
-        cluster.place,
+        cluster.log_index,
     );
     gauge(
         "cluster_in_step",
         "1 if this node is a cluster member and has the current admin settings.",
-        cluster.is_in_step.into(),
+        cluster.is_up_to_date.into(),
     );
     gauge(
         "raft_has_leader",
@@ -44,21 +44,21 @@ pub(super) fn tell(text: &mut Exposition, cluster: &ClusterFacts) {
     gauge(
         "raft_leads",
         "1 if this node is the Raft leader.",
-        leads.into(),
+        is_leader.into(),
     );
-    tell_times(
+    write_times(
         text,
         "cluster_commit_seconds",
         "Time from proposing a Raft command on this node until it is committed and applied here.",
         cluster.commits,
     );
     if let Some(health) = &cluster.health {
-        tell_raft(text, health);
+        write_raft(text, health);
     }
 }
 
-fn tell_raft(text: &mut Exposition, health: &Health) {
-    let is_broken = health.trouble.is_some();
+fn write_raft(text: &mut Exposition, health: &RaftStatus) {
+    let is_broken = health.fatal_error.is_some();
     let gauges = [
         (
             "raft_term",
@@ -68,7 +68,7 @@ fn tell_raft(text: &mut Exposition, health: &Health) {
         (
             "raft_written",
             "Index of the last Raft log entry. Meta nodes only.",
-            health.written,
+            health.last_index,
         ),
         (
             "raft_applied",
@@ -85,7 +85,7 @@ fn tell_raft(text: &mut Exposition, health: &Health) {
         text.family(name, help, "gauge");
         text.sample(name, "", value);
     }
-    tell_times(
+    write_times(
         text,
         "raft_disk_seconds",
         "Raft log write and sync latency. Meta nodes only.",
@@ -93,21 +93,21 @@ fn tell_raft(text: &mut Exposition, health: &Health) {
     );
 }
 
-fn tell_times(text: &mut Exposition, name: &str, help: &str, times: Times) {
+fn write_times(text: &mut Exposition, name: &str, help: &str, times: LatencyTotals) {
     text.family(name, help, "summary");
     let nanos = u64::try_from(times.total.as_nanos()).unwrap_or(u64::MAX);
     text.sample(&format!("{name}_sum"), "", seconds(nanos));
     text.sample(&format!("{name}_count"), "", times.count);
 }
 
-fn tell_slots(text: &mut Exposition, slots: &SlotFacts, here: NodeId) {
-    let (owned, copied) = slots.held.get(&here).copied().unwrap_or_default();
-    let of_node = [("owned", owned), ("copied", copied)];
+fn write_slots(text: &mut Exposition, slots: &SlotFacts, node: NodeId) {
+    let (owned, replicated) = slots.held.get(&node).copied().unwrap_or_default();
+    let of_node = [("owned", owned), ("copied", replicated)];
     let unsettled = [
         ("moving", slots.moving),
         ("incomplete", slots.incomplete),
-        ("not_level", slots.not_level),
-        ("short_of_copies", slots.short),
+        ("not_level", slots.out_of_sync),
+        ("short_of_copies", slots.under_replicated),
     ];
     let families = [
         (

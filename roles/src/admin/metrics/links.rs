@@ -1,11 +1,11 @@
 //! The peer link metrics of a cluster member.
 
-use rollcall_io::links::{Direction, Register};
+use rollcall_io::links::{Direction, LinkTable};
 
 use super::Exposition;
 
 /// Appends the link metrics.
-pub(super) fn tell(text: &mut Exposition, register: &Register) {
+pub(super) fn write(text: &mut Exposition, register: &LinkTable) {
     let links = register.links();
     text.family("links", "Open peer links, outbound and inbound.", "gauge");
     for direction in [Direction::Out, Direction::In] {
@@ -21,7 +21,7 @@ pub(super) fn tell(text: &mut Exposition, register: &Register) {
     let relayed = links.iter().filter(|link| link.relay.is_some());
     text.sample("links_relayed", "", relayed.count());
     text.family("links_in_clear", "Peer links without TLS.", "gauge");
-    let in_clear = links.iter().filter(|link| !link.is_sealed);
+    let in_clear = links.iter().filter(|link| !link.is_tls);
     text.sample("links_in_clear", "", in_clear.count());
     let queued: usize = links.iter().map(|link| link.queue_bytes).sum();
     text.family(

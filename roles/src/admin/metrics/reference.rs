@@ -5,11 +5,11 @@ use std::path::Path;
 use std::{env, fs};
 
 use rollcall_core::stats::Stats;
-use rollcall_io::links::Register;
+use rollcall_io::links::LinkTable;
 
 use super::{Exposition, exposition, links, tests};
-use crate::admin::{ClusterFacts, Facts, Role, SlotFacts, fake};
-use crate::meta::raft::Health;
+use crate::admin::{ClusterFacts, NodeFacts, Role, SlotFacts, fake};
+use crate::meta::raft::RaftStatus;
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -68,15 +68,21 @@ fn parse(scrape: &str) -> Metrics {
 
 /// The metrics of a node with a TLS certificate and every role.
 fn scrape(member: Option<&ClusterFacts>) -> Metrics {
-    let facts = Facts {
-        tls_ends_ms: Some(1),
+    let facts = NodeFacts {
+        tls_expires_ms: Some(1),
         ..tests::facts()
     };
-    let answered = [Role::Session, Role::Meta, Role::Data].map(|role| ((role, 200), 1));
-    let text = exposition(&[Stats::default()], &facts, member, false, &answered.into());
+    let responses = [Role::Session, Role::Meta, Role::Data].map(|role| ((role, 200), 1));
+    let text = exposition(
+        &[Stats::default()],
+        &facts,
+        member,
+        false,
+        &responses.into(),
+    );
     let mut text = Exposition(text);
     if member.is_some() {
-        links::tell(&mut text, &Register::default());
+        links::write(&mut text, &LinkTable::default());
     }
     parse(&text.0)
 }
@@ -115,7 +121,7 @@ fn page() -> String {
     let single = scrape(None);
     let mut cluster = scrape(Some(&ClusterFacts {
         slots: Some(SlotFacts::default()),
-        health: Some(Health::default()),
+        health: Some(RaftStatus::default()),
         ..fake::two_nodes()
     }));
     cluster.retain(|name, _| !single.contains_key(name));

@@ -5,58 +5,79 @@ use hyper::Method;
 use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
-use super::{Change, Endpoint, Route, Turn, change, get, vital};
-use crate::admin::endpoint::{Deed, File, Page};
-use crate::admin::reply::Makes;
+use super::{AdminChange, ClientAction, Endpoint, Route, change, get, vital};
+use crate::admin::endpoint::{ConsoleAction, ConsoleAsset, ConsolePage};
+use crate::admin::reply::Produces;
 
-const fn page(path: &'static str, page: Page) -> Route {
-    get(path, Makes::Anything, Endpoint::Console(page))
+const fn page(path: &'static str, page: ConsolePage) -> Route {
+    get(path, Produces::Anything, Endpoint::Console(page))
 }
 
 /// A page that needs no credentials and is served under overload, because signing in depends on it.
-const fn open(path: &'static str, page: Page) -> Route {
-    vital(path, Makes::Anything, Endpoint::Console(page))
+const fn open(path: &'static str, page: ConsolePage) -> Route {
+    vital(path, Produces::Anything, Endpoint::Console(page))
 }
 
 const fn form(path: &'static str, endpoint: Endpoint) -> Route {
     Route {
         method: Method::POST,
         path,
-        makes: Makes::Anything,
+        produces: Produces::Anything,
         urgency: Urgency::Vital,
         endpoint,
     }
 }
 
 /// The routes of an action: GET shows the confirmation page, and POST performs it.
-const fn deed(deed: Deed, what: Change) -> [Route; 2] {
-    let mut done = change(Method::POST, deed.path(), what);
-    done.makes = Makes::Anything;
-    [page(deed.path(), Page::Ask(deed)), done]
+const fn action_routes(action: ConsoleAction, what: AdminChange) -> [Route; 2] {
+    let mut submit = change(Method::POST, action.path(), what);
+    submit.produces = Produces::Anything;
+    [page(action.path(), ConsolePage::Confirm(action)), submit]
 }
 
 pub(super) static PAGES: &[Route] = &[
-    vital("/", Makes::Anything, Endpoint::Root),
-    page("/console", Page::Overview),
-    page("/console/services", Page::Services),
-    page("/console/service", Page::Service),
-    page("/console/connections", Page::Connections),
-    page("/console/operators", Page::Operators),
-    open("/console/sign-in", Page::SignIn),
+    vital("/", Produces::Anything, Endpoint::Root),
+    page("/console", ConsolePage::Overview),
+    page("/console/services", ConsolePage::Services),
+    page("/console/service", ConsolePage::Service),
+    page("/console/connections", ConsolePage::Connections),
+    page("/console/operators", ConsolePage::Operators),
+    open("/console/sign-in", ConsolePage::SignIn),
     form("/console/sign-in", Endpoint::SignIn),
     form("/console/sign-out", Endpoint::SignOut),
-    open("/console/style.css", Page::File(File::Style)),
-    open("/console/live.js", Page::File(File::Script)),
-    open("/console/icon.svg", Page::File(File::Icon)),
+    open(
+        "/console/style.css",
+        ConsolePage::Asset(ConsoleAsset::Style),
+    ),
+    open("/console/live.js", ConsolePage::Asset(ConsoleAsset::Script)),
+    open("/console/icon.svg", ConsolePage::Asset(ConsoleAsset::Icon)),
 ];
 
-pub(super) static DEEDS: &[Route] = ALL_DEEDS.as_flattened();
+pub(super) static ACTIONS: &[Route] = ACTION_PAIRS.as_flattened();
 
-static ALL_DEEDS: [[Route; 2]; 6] = [
-    deed(Deed::TakeOff, Change::Clients(Turn::Off)),
-    deed(Deed::TakeOn, Change::Clients(Turn::On)),
-    deed(Deed::StopPushing, Change::Turn(&[Switch::StopPush], true)),
-    deed(Deed::PushAgain, Change::Turn(&[Switch::StopPush], false)),
-    deed(Deed::PauseMoves, Change::Turn(&[Switch::SlotMoves], false)),
-    deed(Deed::ResumeMoves, Change::Turn(&[Switch::SlotMoves], true)),
+static ACTION_PAIRS: [[Route; 2]; 6] = [
+    action_routes(
+        ConsoleAction::DisableClients,
+        AdminChange::Clients(ClientAction::Disable),
+    ),
+    action_routes(
+        ConsoleAction::EnableClients,
+        AdminChange::Clients(ClientAction::Enable),
+    ),
+    action_routes(
+        ConsoleAction::StopPushing,
+        AdminChange::SetSwitches(&[Switch::StopPush], true),
+    ),
+    action_routes(
+        ConsoleAction::ResumePushing,
+        AdminChange::SetSwitches(&[Switch::StopPush], false),
+    ),
+    action_routes(
+        ConsoleAction::PauseMoves,
+        AdminChange::SetSwitches(&[Switch::SlotMoves], false),
+    ),
+    action_routes(
+        ConsoleAction::ResumeMoves,
+        AdminChange::SetSwitches(&[Switch::SlotMoves], true),
+    ),
 ];

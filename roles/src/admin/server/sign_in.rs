@@ -4,20 +4,20 @@ use std::time::Instant;
 
 use hyper::Method;
 use hyper::header::SET_COOKIE;
-use rollcall_core::auth::{Key, Power};
-use rollcall_io::http::{RequestHead, Response};
+use rollcall_core::auth::{AccessKey, AdminRole};
+use rollcall_io::http::{HttpResponse, RequestHead};
 
-use super::Admin;
-use crate::admin::api::Asked;
-use crate::admin::auth::sign_in::{Tickets, is_of_our_page, with_bearer};
-use crate::admin::console::{self, Visit, Visitor};
+use super::AdminServer;
+use crate::admin::api::ApiCall;
+use crate::admin::auth::sign_in::{Tickets, is_read_or_same_origin, with_bearer};
+use crate::admin::console::{self, ConsoleUser, PageContext};
 use crate::admin::params::Params;
-use crate::admin::reply::Problem;
+use crate::admin::reply::ApiError;
 use crate::admin::{Role, routes};
 
-const WRONG: &str = "invalid token or access key";
+const INVALID_SECRET: &str = "invalid token or access key";
 
-impl Admin {
+impl AdminServer {
     /// The request with its ticket's secret as a bearer token, if it has a valid ticket.
     pub(super) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
         self.tickets
@@ -25,51 +25,55 @@ impl Admin {
     }
 
     /// Collects the inputs for rendering a console page.
-    pub(super) fn visit<'a>(&'a self, asked: &'a Asked) -> Visit<'a> {
-        let visitor = Visitor {
-            is_signed_in: self.signed_in(&asked.request.head).is_some(),
-            operates: asked.power >= Power::Operate,
-            can_sign_in: self.access.token.is_some() || Key::is_any(&self.node.meta()),
+    pub(super) fn page_context<'a>(&'a self, call: &'a ApiCall) -> PageContext<'a> {
+        let user = ConsoleUser {
+            is_signed_in: self.signed_in(&call.request.head).is_some(),
+            may_operate: call.admin_role >= AdminRole::Operate,
+            can_sign_in: self.access.token.is_some() || AccessKey::any_exists(&self.node.meta()),
         };
-        let address = asked.request.head.uri.path_and_query();
-        Visit {
+        let address = call.request.head.uri.path_and_query();
+        PageContext {
             node: &*self.node,
-            params: &asked.params,
+            params: &call.params,
             page: address.map_or("", |address| address.as_str()),
-            chronicle: &self.chronicle,
-            visitor,
+            history: &self.history,
+            user,
             now_ms: self.node.wall_ms(),
         }
     }
 
     /// `/console/sign-in` with the form fields `secret` and `next`.
-    pub(super) fn sign_in(&self, role: Role, asked: &Asked) -> Result<Response, Problem> {
-        let (head, peer) = (&asked.request.head, asked.request.peer);
-        check_page(head)?;
-        let form = Params::of_form(&head.headers, &asked.request.body)?;
-        let again = |problem| {
-            self.audit.refused(role, head, peer, &problem);
-            let visit = Visit {
+    pub(super) fn sign_in(&self, role: Role, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+        let (head, peer) = (&call.request.head, call.request.peer);
+        check_origin(head)?;
+        let form = Params::from_form(&head.headers, &call.request.body)?;
+        let retry = |error| {
+            self.audit.log_rejection(role, head, peer, &error);
+            let context = PageContext {
                 params: &form,
-                ..self.visit(asked)
+                ..self.page_context(call)
             };
-            Ok(console::sign_in_again(&visit, &problem))
+            Ok(console::sign_in_again(&context, &error))
         };
         let now = Instant::now();
-        if let Some(wait) = self.guesses.borrow().wait(peer.ip(), now) {
-            return again(Problem::TooOften { wait });
+        if let Some(wait) = self.throttle.borrow().wait(peer.ip(), now) {
+            return retry(ApiError::TooManyAttempts { wait });
         }
-        let shown = form.value("secret").unwrap_or_default();
-        let (now_ms, is_sealed) = (self.node.wall_ms(), asked.request.is_sealed);
+        let secret = form.value("secret").unwrap_or_default();
+        let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
         let cookie = self
             .tickets
-            .issue(shown, &self.access, &self.node.meta(), now_ms, is_sealed);
+            .issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
         let Some(cookie) = cookie else {
-            self.guesses.borrow_mut().was_wrong(peer.ip(), shown, now);
-            return again(Problem::Unauthorized { why: WRONG });
+            self.throttle
+                .borrow_mut()
+                .record_failure(peer.ip(), secret, now);
+            return retry(ApiError::Unauthorized {
+                why: INVALID_SECRET,
+            });
         };
-        if let Err(problem) = self.may_look(role, asked, shown) {
-            return again(problem);
+        if let Err(error) = self.check_may_view(role, call, secret) {
+            return retry(error);
         }
         let mut response = console::redirect(form.value("next").unwrap_or_default());
         response.headers_mut().insert(SET_COOKIE, cookie);
@@ -77,10 +81,12 @@ impl Admin {
     }
 
     /// Checks that the secret allows viewing the console. An access key may allow only publishing.
-    fn may_look(&self, role: Role, asked: &Asked, shown: &str) -> Result<(), Problem> {
-        let (head, peer) = (&asked.request.head, asked.request.peer);
-        let wrong = Problem::Unauthorized { why: WRONG };
-        let head = with_bearer(head, shown).ok_or(wrong)?;
+    fn check_may_view(&self, role: Role, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
+        let (head, peer) = (&call.request.head, call.request.peer);
+        let invalid = ApiError::Unauthorized {
+            why: INVALID_SECRET,
+        };
+        let head = with_bearer(head, secret).ok_or(invalid)?;
         let overview = routes::find(role, &Method::GET, console::ROOT)?.route;
         let checked = self.access.check(overview, &head, peer, &self.node.meta());
         checked.map(drop)
@@ -88,18 +94,20 @@ impl Admin {
 }
 
 /// `/console/sign-out`.
-pub(super) fn sign_out(asked: &Asked) -> Result<Response, Problem> {
-    check_page(&asked.request.head)?;
+pub(super) fn sign_out(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_origin(&call.request.head)?;
     let mut response = console::redirect("");
-    response.headers_mut().insert(SET_COOKIE, Tickets::end());
+    response
+        .headers_mut()
+        .insert(SET_COOKIE, Tickets::clear_cookie());
     Ok(response)
 }
 
-fn check_page(head: &RequestHead) -> Result<(), Problem> {
-    if is_of_our_page(head) {
+fn check_origin(head: &RequestHead) -> Result<(), ApiError> {
+    if is_read_or_same_origin(head) {
         Ok(())
     } else {
-        Err(Problem::Forbidden {
+        Err(ApiError::Forbidden {
             why: "cross-origin form rejected; submit it from the console of this node",
         })
     }

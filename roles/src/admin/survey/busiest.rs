@@ -5,64 +5,73 @@ use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::query::{Answer, BusyRow, Query};
+use rollcall_core::query::{BusyRow, Query, QueryResult};
 
 use crate::admin::gather;
-use crate::admin::node::{Node, Unanswered};
+use crate::admin::node::{AdminNode, QueryError};
 
 /// The busiest services that this node owns.
-pub(crate) async fn here(node: &dyn Node, named: &str) -> Result<Vec<BusyRow>, Unanswered> {
+pub(crate) async fn local_busiest(
+    node: &dyn AdminNode,
+    name_filter: &str,
+) -> Result<Vec<BusyRow>, QueryError> {
     let mut all = Vec::new();
     for core in gather::cores(node) {
-        let named = named.to_owned();
-        match node.ask(core, Query::Busiest { named }).await? {
-            Answer::Busiest(rows) => all.extend(rows),
-            other => return Err(gather::misunderstood(core, &other)),
+        let name_filter = name_filter.to_owned();
+        match node
+            .query_core(core, Query::Busiest { name_filter })
+            .await?
+        {
+            QueryResult::Busiest(rows) => all.extend(rows),
+            other => return Err(gather::unexpected_answer(core, &other)),
         }
     }
-    Ok(most(all))
+    Ok(merge_busiest(all))
 }
 
 /// The number of this node's clients that subscribe to each service. The home cores know a
 /// service's topics, and the connection cores know each topic's subscribers.
-pub(crate) async fn followed_here(
-    node: &dyn Node,
-    of: &[DataInfoId],
-) -> Result<Vec<(DataInfoId, u64)>, Unanswered> {
-    let of = Arc::<[_]>::from(of);
-    let mut parts = Vec::new();
+pub(crate) async fn local_subscriber_counts(
+    node: &dyn AdminNode,
+    services: &[DataInfoId],
+) -> Result<Vec<(DataInfoId, u64)>, QueryError> {
+    let services = Arc::<[_]>::from(services);
+    let mut topics = Vec::new();
     for core in gather::cores(node) {
-        let of = Arc::clone(&of);
-        match node.ask(core, Query::Parts { of }).await? {
-            Answer::Parts(known) => parts.extend(known),
-            other => return Err(gather::misunderstood(core, &other)),
+        let services = Arc::clone(&services);
+        match node.query_core(core, Query::Topics { services }).await? {
+            QueryResult::Topics(existing) => topics.extend(existing),
+            other => return Err(gather::unexpected_answer(core, &other)),
         }
     }
-    let parts = Arc::<[_]>::from(parts);
-    let mut followed = BTreeMap::<_, u64>::new();
+    let topics = Arc::<[_]>::from(topics);
+    let mut counts = BTreeMap::<_, u64>::new();
     for core in gather::cores(node) {
-        let parts = Arc::clone(&parts);
-        match node.ask(core, Query::SubscribedTo { parts }).await? {
-            Answer::Subscribed(told) => told.rows.into_iter().for_each(|row| {
-                *followed.entry(row.data_info_id).or_default() += row.clients;
+        let topics = Arc::clone(&topics);
+        match node
+            .query_core(core, Query::SubscribedTo { topics })
+            .await?
+        {
+            QueryResult::Subscribed(slice) => slice.rows.into_iter().for_each(|row| {
+                *counts.entry(row.data_info_id).or_default() += row.clients;
             }),
-            other => return Err(gather::misunderstood(core, &other)),
+            other => return Err(gather::unexpected_answer(core, &other)),
         }
     }
-    Ok(followed.into_iter().collect())
+    Ok(counts.into_iter().collect())
 }
 
 /// Merges rows and keeps the busiest. A service that recently changed owner has a row from each,
 /// and their rates are added.
-pub(crate) fn most(rows: impl IntoIterator<Item = BusyRow>) -> Vec<BusyRow> {
+pub(crate) fn merge_busiest(rows: impl IntoIterator<Item = BusyRow>) -> Vec<BusyRow> {
     let mut all = BTreeMap::<DataInfoId, BusyRow>::new();
     for row in rows {
         let id = row.datum.data_info_id.clone();
         match all.get_mut(&id) {
-            Some(known) => {
-                known.changes_per_second += row.changes_per_second;
-                if known.datum.version < row.datum.version {
-                    known.datum = row.datum;
+            Some(existing) => {
+                existing.changes_per_second += row.changes_per_second;
+                if existing.datum.version < row.datum.version {
+                    existing.datum = row.datum;
                 }
             }
             None => drop(all.insert(id, row)),
@@ -95,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_owners_tell_of_a_service_is_one_row_as_the_newer_has_it() {
+    fn rows_from_two_owners_merge_with_the_newer_datum() {
         let rows = [
             row("quiet", 0.0, 9),
             row("moved", 1.0, 3),
@@ -103,7 +112,7 @@ mod tests {
             row("moved", 2.0, 2),
         ];
 
-        let most = most(rows);
+        let most = merge_busiest(rows);
 
         let expected = [
             row("moved", 3.0, 3),

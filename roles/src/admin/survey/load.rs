@@ -5,12 +5,12 @@ use rollcall_io::host;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::gather;
-use crate::admin::node::{Node, Unanswered};
+use crate::admin::node::{AdminNode, QueryError};
 
 /// The load counters of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Load {
+pub(crate) struct NodeLoad {
     /// The process uptime at the time of the snapshot.
     pub(crate) up_ms: u64,
     /// The resident memory of the process.
@@ -19,9 +19,9 @@ pub(crate) struct Load {
     pub(crate) cores: Vec<Stats>,
 }
 
-impl Load {
+impl NodeLoad {
     /// Takes a snapshot of this node.
-    pub(crate) async fn here(node: &dyn Node) -> Result<Self, Unanswered> {
+    pub(crate) async fn local(node: &dyn AdminNode) -> Result<Self, QueryError> {
         let cores = gather::stats(node).await?;
         Ok(Self {
             // The monotonic clock starts with the process.

@@ -8,29 +8,29 @@ use rollcall_core::query::{PublisherRow, Query, RegistrationRow, Selection, Subs
 use serde::{Deserialize, Serialize};
 
 use crate::admin::gather::{deadline, find_datum, for_each};
-use crate::admin::node::{Node, Unanswered};
+use crate::admin::node::{AdminNode, QueryError};
 use crate::admin::params::canonical;
 
 /// The number of strings shown per publisher.
-const STRINGS_SHOWN: usize = 4;
+const STRINGS_MAX: usize = 4;
 /// The number of characters shown per string.
-const STRING_SHOWN: usize = 300;
+const STRING_CHARS_MAX: usize = 300;
 
 /// One node's view of a service.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::admin) struct Kept {
+pub(in crate::admin) struct ServiceDetail {
     pub(in crate::admin) version: i64,
     pub(in crate::admin) publishers: u64,
     /// The first publishers, up to the display limit.
-    pub(in crate::admin) listed: Vec<Party>,
+    pub(in crate::admin) listed: Vec<Registrant>,
     pub(in crate::admin) subscribers: u64,
-    pub(in crate::admin) consumers: Vec<Party>,
+    pub(in crate::admin) consumers: Vec<Registrant>,
 }
 
 /// A publisher or subscriber. The registration id is omitted, because it is enough to cancel the
 /// registration.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin) struct Party {
+pub(in crate::admin) struct Registrant {
     pub(in crate::admin) address: SocketAddr,
     pub(in crate::admin) app: Option<Name>,
     pub(in crate::admin) zone: Option<Name>,
@@ -40,12 +40,12 @@ pub(in crate::admin) struct Party {
     pub(in crate::admin) unsaid: usize,
 }
 
-impl Party {
-    fn of(row: RegistrationRow, mut says: Vec<String>) -> Self {
-        let unsaid = says.len().saturating_sub(STRINGS_SHOWN);
-        says.truncate(STRINGS_SHOWN);
-        for text in &mut says {
-            if let Some((end, _)) = text.char_indices().nth(STRING_SHOWN) {
+impl Registrant {
+    fn new(row: RegistrationRow, mut values: Vec<String>) -> Self {
+        let omitted = values.len().saturating_sub(STRINGS_MAX);
+        values.truncate(STRINGS_MAX);
+        for text in &mut values {
+            if let Some((end, _)) = text.char_indices().nth(STRING_CHARS_MAX) {
                 text.truncate(end);
                 text.push('…');
             }
@@ -55,36 +55,49 @@ impl Party {
             app: row.app,
             zone: row.zone,
             since_ms: row.registered_ms,
-            says,
-            unsaid,
+            says: values,
+            unsaid: omitted,
         }
     }
 }
 
 /// The service's publishers stored on this node, and its subscribers connected here.
-pub(in crate::admin) async fn here(node: &dyn Node, id: &DataInfoId) -> Result<Kept, Unanswered> {
-    let (until, mut kept) = (deadline(node), Kept::default());
+pub(in crate::admin) async fn local_service(
+    node: &dyn AdminNode,
+    id: &DataInfoId,
+) -> Result<ServiceDetail, QueryError> {
+    let (until, mut detail) = (deadline(node), ServiceDetail::default());
     let of = || Selection::DataInfoId(id.clone());
     if let Some(datum) = find_datum(node, id).await? {
-        (kept.version, kept.publishers) = (datum.version, datum.publishers);
-        let query = |after| Query::StoredPublishers { of: of(), after };
+        (detail.version, detail.publishers) = (datum.version, datum.publishers);
+        let query = |after| Query::StoredPublishers {
+            selection: of(),
+            after,
+        };
         for_each(node, until, query, async |row: PublisherRow| {
-            if kept.listed.len() < limits::CONSOLE_PARTIES_MAX {
-                kept.listed.push(Party::of(row.registration, row.boxes));
+            if detail.listed.len() < limits::CONSOLE_REGISTRATIONS_MAX {
+                detail
+                    .listed
+                    .push(Registrant::new(row.registration, row.boxes));
             }
             Ok(())
         })
         .await?;
     }
-    let query = |after| Query::Subscribers { of: of(), after };
+    let query = |after| Query::Subscribers {
+        selection: of(),
+        after,
+    };
     for_each(node, until, query, async |row: SubscriberRow| {
-        kept.subscribers += 1;
-        if kept.consumers.len() < limits::CONSOLE_PARTIES_MAX {
+        detail.subscribers += 1;
+        if detail.consumers.len() < limits::CONSOLE_REGISTRATIONS_MAX {
             let scope = vec![row.scope.as_str().to_owned()];
-            kept.consumers.push(Party::of(row.registration, scope));
+            detail
+                .consumers
+                .push(Registrant::new(row.registration, scope));
         }
         Ok(())
     })
     .await?;
-    Ok(kept)
+    Ok(detail)
 }

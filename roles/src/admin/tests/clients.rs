@@ -5,9 +5,9 @@ use super::*;
 const DONE: &str = "{\"success\":true,\"message\":\"\"}";
 
 #[test]
-fn connections_are_taken_off_in_the_forms_of_both_versions() {
+fn connections_are_disabled_in_the_formats_of_both_versions() {
     let node = golden();
-    let port = Port::of(&node, SESSION).with("content-type", "application/json; charset=utf-8");
+    let port = TestPort::of(&node, SESSION).with("content-type", "application/json; charset=utf-8");
     let five = json!({ "connectIds": [CLIENT] }).to_string();
     let six = json!({ "connectIds": [{
         "clientHostAddress": "127.0.0.1", "clientPort": 58568, "sessionHostAddress": "127.0.0.1", "sessionPort": 9600,
@@ -25,15 +25,15 @@ fn connections_are_taken_off_in_the_forms_of_both_versions() {
     }
 
     let (off, on) = (
-        Order::Off(Clients::with([at(CLIENT)])),
-        Order::Open(Clients::with([at(CLIENT)])),
+        AdminCommand::DropRegistrations(ClientSelector::by_connections([at(CLIENT)])),
+        AdminCommand::Reconnect(ClientSelector::by_connections([at(CLIENT)])),
     );
-    assert_eq!(*node.orders.borrow(), [off.clone(), on.clone(), off, on]);
+    assert_eq!(*node.commands.borrow(), [off.clone(), on.clone(), off, on]);
 }
 
 #[test]
-fn a_request_without_connections_is_refused_in_the_words_of_the_original() {
-    let port = Port::of(&golden(), SESSION);
+fn a_request_without_connections_gets_sofaregistrys_message() {
+    let port = TestPort::of(&golden(), SESSION);
     let none = "{\"success\":false,\"message\":\"ConnectIds can not be null.\"}";
 
     let nothing = port.post("/api/clients/off", "");
@@ -51,9 +51,9 @@ fn a_request_without_connections_is_refused_in_the_words_of_the_original() {
 }
 
 #[test]
-fn rubbish_takes_nobody_off() {
+fn an_invalid_body_disables_no_client() {
     let node = golden();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
     let rubbish = [
         "{\"connectIds\":[",
         "{\"connectIds\":\"x\"}",
@@ -65,17 +65,17 @@ fn rubbish_takes_nobody_off() {
     ];
 
     for body in rubbish {
-        let seen = port.post("/api/clients/off", body);
-        assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{body}");
+        let response = port.post("/api/clients/off", body);
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{body}");
     }
 
-    assert!(node.orders.borrow().is_empty());
+    assert!(node.commands.borrow().is_empty());
 }
 
 #[test]
-fn addresses_are_off_for_good_until_they_are_on() {
+fn addresses_stay_disabled_until_enabled() {
     let node = golden();
-    let port = Port::of(&node, META).with("content-type", "application/x-www-form-urlencoded");
+    let port = TestPort::of(&node, META).with("content-type", "application/x-www-form-urlencoded");
     let query = || port.get("/api/clientManager/query").body;
 
     assert_eq!(
@@ -114,7 +114,7 @@ fn addresses_are_off_for_good_until_they_are_on() {
 #[test]
 fn one_side_of_a_client_can_be_off() {
     let node = golden();
-    let port = Port::of(&node, META);
+    let port = TestPort::of(&node, META);
     let ips = "ips=[{\"address\":\"1.1.1.1\",\"pub\":true,\"sub\":false}]";
 
     assert!(
@@ -143,23 +143,28 @@ fn one_side_of_a_client_can_be_off() {
 }
 
 #[test]
-fn the_session_port_takes_clients_off_here_or_for_good() {
+fn the_session_port_disables_clients_once_or_persistently() {
     let node = golden();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
 
     assert!(
         port.post("/api/clientManager/clientOff", "ips=127.0.0.9")
             .is_ok("application/json", DONE)
     );
     let ip = "127.0.0.9".parse().expect("an address");
-    assert_eq!(*node.orders.borrow(), [Order::Off(Clients::at([ip]))]);
+    assert_eq!(
+        *node.commands.borrow(),
+        [AdminCommand::DropRegistrations(
+            ClientSelector::by_addresses([ip])
+        )]
+    );
     assert!(!node.is_off("127.0.0.9", "pay"));
 
-    let lasting = port.post(
+    let persistent = port.post(
         "/api/clientManager/persistence/clientOff",
         "ips=127.0.0.9;127.0.0.8",
     );
-    assert!(lasting.is_ok(
+    assert!(persistent.is_ok(
         "application/json",
         "{\"success\":true,\"message\":null,\"data\":1}"
     ));
@@ -176,10 +181,10 @@ fn the_session_port_takes_clients_off_here_or_for_good() {
 fn one_application_behind_an_address_is_off_until_it_is_on() {
     let node = golden();
     for (role, under) in [(META, ""), (SESSION, "persistence/")] {
-        let port = Port::of(&node, role);
+        let port = TestPort::of(&node, role);
         let turn = |turn: &str, form: &str| {
-            let told = port.post(&format!("/api/clientManager/{under}{turn}"), form);
-            assert_eq!(told.json()["success"], true, "{form}");
+            let response = port.post(&format!("/api/clientManager/{under}{turn}"), form);
+            assert_eq!(response.json()["success"], true, "{form}");
         };
 
         turn("clientOff", "ips=127.0.0.1;127.0.0.2&app=pay%20%26%20go");
@@ -194,9 +199,9 @@ fn one_application_behind_an_address_is_off_until_it_is_on() {
 }
 
 #[test]
-fn an_application_is_told_to_register_anew_at_this_node() {
+fn an_application_is_disabled_and_enabled_once_on_this_node() {
     let node = golden();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
 
     for turn in ["clientOff", "clientOpen"] {
         let path = format!("/api/clientManager/{turn}");
@@ -207,18 +212,21 @@ fn an_application_is_told_to_register_anew_at_this_node() {
     }
 
     let ip = "127.0.0.9".parse().expect("an address");
-    let pay = Clients::of_apps([(ip, "pay".into())]);
+    let pay = ClientSelector::by_apps([(ip, "pay".into())]);
     assert_eq!(
-        *node.orders.borrow(),
-        [Order::Off(pay.clone()), Order::Open(pay)]
+        *node.commands.borrow(),
+        [
+            AdminCommand::DropRegistrations(pay.clone()),
+            AdminCommand::Reconnect(pay)
+        ]
     );
     assert!(!node.is_off("127.0.0.9", "pay"));
 }
 
 #[test]
-fn addresses_and_applications_can_be_off_together_and_are_shown_apart() {
+fn disabled_addresses_and_applications_are_listed_separately() {
     let node = golden();
-    let port = Port::of(&node, META);
+    let port = TestPort::of(&node, META);
     let ips = "ips=[{\"address\":\"1.1.1.1\",\"pub\":true},\
                {\"address\":\"1.1.1.2\",\"sub\":true,\"app\":\"pay\"},\
                {\"address\":\"1.1.1.3\",\"pub\":true,\"app\":null}]";
@@ -230,9 +238,9 @@ fn addresses_and_applications_can_be_off_together_and_are_shown_apart() {
 
     assert!(node.is_off("1.1.1.1", "pay") && node.is_off("1.1.1.3", "pay"));
     assert!(!node.is_off("1.1.1.2", "pay"), "only its subscribers are");
-    let shown = port.get("/api/clientManager/query").body;
+    let body = port.get("/api/clientManager/query").body;
     assert_eq!(
-        shown,
+        body,
         "{\"success\":true,\"message\":null,\"data\":{\"version\":1,\"clientOffAddress\":{\
          \"1.1.1.1\":{\"version\":0,\"address\":\"1.1.1.1\",\"pub\":true,\"sub\":false},\
          \"1.1.1.3\":{\"version\":0,\"address\":\"1.1.1.3\",\"pub\":true,\"sub\":false}},\"reduces\":[],\
@@ -241,9 +249,9 @@ fn addresses_and_applications_can_be_off_together_and_are_shown_apart() {
 }
 
 #[test]
-fn what_is_no_application_takes_nobody_off() {
+fn an_invalid_application_name_disables_no_client() {
     let node = golden();
-    let meta = Port::of(&node, META);
+    let meta = TestPort::of(&node, META);
     let long = format!("ips=1.1.1.1&app={}", "x".repeat(1025));
     let entry = |app: &str| format!("ips=[{{\"address\":\"1.1.1.1\",\"pub\":true,\"app\":{app}}}]");
     let no_app = [
@@ -257,13 +265,17 @@ fn what_is_no_application_takes_nobody_off() {
     ];
 
     for (path, form) in &no_app {
-        let told = meta.post(&format!("/api/clientManager/{path}"), form);
-        assert_eq!(told.status, StatusCode::BAD_REQUEST, "{form}");
-        assert!(told.body.contains("parameter app "), "{}", told.body);
+        let response = meta.post(&format!("/api/clientManager/{path}"), form);
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{form}");
+        assert!(
+            response.body.contains("parameter app "),
+            "{}",
+            response.body
+        );
     }
-    let here = Port::of(&node, SESSION).post("/api/clientManager/clientOff", &no_app[0].1);
+    let here = TestPort::of(&node, SESSION).post("/api/clientManager/clientOff", &no_app[0].1);
 
     assert_eq!(here.status, StatusCode::BAD_REQUEST);
-    assert!(node.orders.borrow().is_empty());
+    assert!(node.commands.borrow().is_empty());
     assert_eq!(node.meta.borrow().clients_off_version(), 0);
 }

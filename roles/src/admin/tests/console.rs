@@ -1,6 +1,6 @@
 //! The console's pages, sign-in and actions.
 
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::query::DatumRow;
@@ -15,7 +15,7 @@ const HOST: (&str, &str) = ("host", "127.0.0.1:9615");
 const ORIGIN: (&str, &str) = ("origin", "http://127.0.0.1:9615");
 
 /// The port as a browser uses it, with a cookie if it has one.
-fn browser(admin: &Rc<Admin>, cookie: &str) -> Port {
+fn browser(admin: &Rc<AdminServer>, cookie: &str) -> TestPort {
     let mut headers = HeaderMap::new();
     for (name, value) in [
         HOST,
@@ -25,37 +25,37 @@ fn browser(admin: &Rc<Admin>, cookie: &str) -> Port {
     ] {
         headers.insert(name, value.parse().expect("a header value"));
     }
-    Port {
+    TestPort {
         admin: Rc::clone(admin),
         role: META,
         peer: at("10.0.0.9:40000"),
         local: at("127.0.0.1:9615"),
-        is_sealed: false,
+        is_tls: false,
         headers,
     }
 }
 
-fn with_token(node: &Rc<FakeNode>) -> Rc<Admin> {
-    let access = Access {
+fn with_token(node: &Rc<FakeNode>) -> Rc<AdminServer> {
+    let access = AccessPolicy {
         token: Some(MaskedString::new(TOKEN.to_owned())),
-        root: Secret::new(b"what only the nodes know").ok(),
-        ..Access::default()
+        root_secret: Secret::new(b"what only the nodes know").ok(),
+        ..AccessPolicy::default()
     };
-    Admin::new(Rc::new(Rc::clone(node)), access)
+    AdminServer::new(Rc::new(Rc::clone(node)), access)
 }
 
 /// Signs in and returns the cookie.
-fn sign_in(admin: &Rc<Admin>, secret: &str) -> Option<String> {
+fn sign_in(admin: &Rc<AdminServer>, secret: &str) -> Option<String> {
     let form = format!("secret={secret}&next=%2Fconsole%2Fservices%3Fnamed%3Da");
-    let seen = browser(admin, "").post("/console/sign-in", &form);
-    let cookie = seen.headers.get("set-cookie")?.to_str().expect("text");
-    assert_eq!(seen.status, StatusCode::SEE_OTHER);
-    assert_eq!(seen.headers["location"], "/console/services?named=a");
+    let response = browser(admin, "").post("/console/sign-in", &form);
+    let cookie = response.headers.get("set-cookie")?.to_str().expect("text");
+    assert_eq!(response.status, StatusCode::SEE_OTHER);
+    assert_eq!(response.headers["location"], "/console/services?named=a");
     cookie.split(';').next().map(str::to_owned)
 }
 
 #[test]
-fn what_others_have_named_is_text_on_every_page() {
+fn client_supplied_names_are_escaped_on_every_page() {
     let node = golden();
     {
         let mut cores = node.cores.borrow_mut();
@@ -94,19 +94,23 @@ fn what_others_have_named_is_text_on_every_page() {
         format!("/console/clients/off?ips={encoded}&app={encoded}"),
         format!("/console/sign-in?next={encoded}"),
     ] {
-        let seen = port.get(&path);
+        let response = port.get(&path);
         assert!(
-            seen.body.contains("&lt;script&gt;alert"),
+            response.body.contains("&lt;script&gt;alert"),
             "{path}: {}",
-            seen.body
+            response.body
         );
         assert!(
-            !seen.body.contains("<script>alert"),
+            !response.body.contains("<script>alert"),
             "{path}: {}",
-            seen.body
+            response.body
         );
-        assert!(!seen.body.contains("</script>\"&"), "{path}: {}", seen.body);
-        let policy = seen.headers["content-security-policy"].to_str();
+        assert!(
+            !response.body.contains("</script>\"&"),
+            "{path}: {}",
+            response.body
+        );
+        let policy = response.headers["content-security-policy"].to_str();
         assert!(policy.is_ok_and(|it| it.contains("script-src 'self'") && !it.contains("unsafe")));
     }
 }
@@ -145,8 +149,8 @@ fn services_are_found_by_a_part_of_their_name_and_come_in_pages() {
         publishers: 3,
     };
     let services: Vec<_> = (0..1_000).map(datum).collect();
-    for (place, service) in services.iter().rev().enumerate() {
-        node.cores.borrow_mut()[place % 2]
+    for (index, service) in services.iter().rev().enumerate() {
+        node.cores.borrow_mut()[index % 2]
             .datums
             .push(service.clone());
     }
@@ -172,28 +176,28 @@ fn services_are_found_by_a_part_of_their_name_and_come_in_pages() {
 }
 
 #[test]
-fn a_browser_changes_nothing_before_somebody_has_signed_in() {
+fn a_browser_changes_nothing_before_sign_in() {
     let node = golden();
     let admin = with_token(&node);
     let off =
         |cookie: &str| browser(&admin, cookie).post("/console/clients/off", "ips=10.0.0.7&app=pay");
 
-    let asked = browser(&admin, "").get("/console/clients/off?ips=10.0.0.7&app=pay");
+    let confirmation = browser(&admin, "").get("/console/clients/off?ips=10.0.0.7&app=pay");
     assert!(
-        !asked.body.contains("Disable clients</button>"),
+        !confirmation.body.contains("Disable clients</button>"),
         "{}",
-        asked.body
+        confirmation.body
     );
     assert_eq!(off("").status, StatusCode::FORBIDDEN);
     assert!(!node.is_off("10.0.0.7", "pay"));
 
     assert_eq!(sign_in(&admin, "another-horse-battery"), None);
     let cookie = sign_in(&admin, TOKEN).expect("the right secret");
-    let asked = browser(&admin, &cookie).get("/console/clients/off?ips=10.0.0.7&app=pay");
+    let confirmation = browser(&admin, &cookie).get("/console/clients/off?ips=10.0.0.7&app=pay");
     assert!(
-        asked.body.contains("Disable clients</button>"),
+        confirmation.body.contains("Disable clients</button>"),
         "{}",
-        asked.body
+        confirmation.body
     );
     assert!(!node.is_off("10.0.0.7", "pay"), "it only asks");
 
@@ -201,13 +205,13 @@ fn a_browser_changes_nothing_before_somebody_has_signed_in() {
     assert_eq!(done.status, StatusCode::SEE_OTHER);
     assert!(node.is_off("10.0.0.7", "pay"));
     let page = browser(&admin, &cookie).get(done.headers["location"].to_str().expect("text"));
-    for told in [
+    for expected in [
         "2 clients affected",
         "/console/clients/off",
         "ips=10.0.0.7",
         "by token from 10.0.0.9",
     ] {
-        assert!(page.body.contains(told), "{told}: {}", page.body);
+        assert!(page.body.contains(expected), "{expected}: {}", page.body);
     }
 
     // A page on another port of this host also sends the cookie.
@@ -223,18 +227,18 @@ fn a_browser_changes_nothing_before_somebody_has_signed_in() {
 fn where_readers_need_a_key_a_browser_is_asked_to_sign_in() {
     let node = golden();
     let admin = with_token(&node);
-    let root = admin.access.root.as_ref().expect("it was given");
-    let secrets = Power::ALL.map(|power| {
-        let key = Key::new(Vec::new(), Vec::new(), power, 1);
+    let root = admin.access.root_secret.as_ref().expect("it was given");
+    let secrets = AdminRole::ALL.map(|admin_role| {
+        let key = AccessKey::new(Vec::new(), Vec::new(), admin_role, 1);
         let put = MetaCommand::Put {
-            data_info_id: Key::id(power.as_str()),
+            data_info_id: AccessKey::id(admin_role.as_str()),
             version: 1,
             value: key.value(),
         };
         node.apply(put).expect("there is room");
-        key.secret(root, power.as_str())
+        key.secret(root, admin_role.as_str())
     });
-    let [nothing, reads, operates, _] = Power::ALL;
+    let [nothing, reads, operates, _] = AdminRole::ALL;
 
     let sent = browser(&admin, "").get("/console/services?named=a");
 
@@ -244,25 +248,26 @@ fn where_readers_need_a_key_a_browser_is_asked_to_sign_in() {
     for open in [form, "/console/style.css"] {
         assert_eq!(browser(&admin, "").get(open).status, StatusCode::OK);
     }
-    let cookie =
-        |power: Power, secret: &str| sign_in(&admin, &format!("{}%3A{secret}", power.as_str()));
+    let cookie = |admin_role: AdminRole, secret: &str| {
+        sign_in(&admin, &format!("{}%3A{secret}", admin_role.as_str()))
+    };
     assert_eq!(cookie(nothing, &secrets[0]), None);
-    for (power, secret) in [(reads, &secrets[1]), (operates, &secrets[2])] {
-        let cookie = cookie(power, secret).expect("the secret of the key");
-        let seen = |path| browser(&admin, &cookie).get(path);
-        let page = seen("/console/operators");
+    for (admin_role, secret) in [(reads, &secrets[1]), (operates, &secrets[2])] {
+        let cookie = cookie(admin_role, secret).expect("the secret of the key");
+        let response = |path| browser(&admin, &cookie).get(path);
+        let page = response("/console/operators");
         assert_eq!(page.status, StatusCode::OK);
         assert!(!page.body.contains(secret) && page.body.contains("administer"));
-        assert_eq!(page.body.contains("Turn off…"), power == operates);
-        assert_eq!(seen("/api/operators").status, StatusCode::FORBIDDEN);
+        assert_eq!(page.body.contains("Turn off…"), admin_role == operates);
+        assert_eq!(response("/api/operators").status, StatusCode::FORBIDDEN);
         let done = browser(&admin, &cookie).post("/console/pushing/stop", "");
-        assert_eq!(done.status == StatusCode::SEE_OTHER, power == operates);
-        assert_eq!(node.meta.borrow().is_push_stopped(), power == operates);
+        assert_eq!(done.status == StatusCode::SEE_OTHER, admin_role == operates);
+        assert_eq!(node.meta.borrow().is_push_stopped(), admin_role == operates);
     }
 }
 
 #[test]
-fn whoever_tries_secrets_in_the_form_has_to_wait() {
+fn failed_sign_ins_are_throttled() {
     let admin = with_token(&golden());
     let tried = |number: u32| {
         let form = format!("secret=guess-{number}");

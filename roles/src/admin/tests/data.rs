@@ -9,8 +9,8 @@ use super::*;
 const QUERY: &str = "/digest/datum/query?dataId=com.example.golden.Echo&group=DEFAULT_GROUP&instanceId=DEFAULT_INSTANCE_ID";
 
 #[test]
-fn a_datum_has_the_fields_of_the_original_in_their_sequence() {
-    let port = Port::of(&golden(), DATA);
+fn a_datum_has_sofaregistrys_fields_in_order() {
+    let port = TestPort::of(&golden(), DATA);
     let datum = json!({ "DefaultDataCenter": {
         "dataInfoId": "com.example.golden.Echo#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP",
         "dataCenter": "DefaultDataCenter", "dataId": "com.example.golden.Echo",
@@ -28,36 +28,36 @@ fn a_datum_has_the_fields_of_the_original_in_their_sequence() {
 }
 
 #[test]
-fn a_publisher_that_is_long_goes_out_in_pieces_and_of_one_answer_at_a_time() {
+fn a_large_publisher_is_streamed_in_one_response_at_a_time() {
     let node = golden();
     let text = "x".repeat(3 * limits::HTTP_ROW_BYTES);
     node.cores.borrow_mut()[0].publishers[0].boxes = vec![text.clone()];
-    let port = Port::of(&node, DATA);
+    let port = TestPort::of(&node, DATA);
 
-    let other = node.whole_answer.take();
+    let other = node.large_response_permit.take();
     assert_ne!(port.get(QUERY).status, StatusCode::OK);
     drop(other);
-    let rests = node.rests.get();
-    let seen = port.get(QUERY);
+    let rests = node.yields.get();
+    let response = port.get(QUERY);
 
-    assert!(seen.body.contains(&text));
-    assert!(node.rests.get() >= rests + 3);
+    assert!(response.body.contains(&text));
+    assert!(node.yields.get() >= rests + 3);
 }
 
 #[test]
-fn a_datum_that_is_not_there_is_told_as_the_original_does() {
-    let port = Port::of(&empty(), DATA);
+fn a_missing_datum_is_reported_as_in_sofaregistry() {
+    let port = TestPort::of(&empty(), DATA);
 
     assert!(port.get(QUERY).is_ok("application/json", "{}"));
     let own = port.get(&format!("{QUERY}&dataCenter=DefaultDataCenter"));
     assert!(own.is_ok("application/json", "{\"DefaultDataCenter\":null}"));
-    let foreign = Port::of(&golden(), DATA).get(&format!("{QUERY}&dataCenter=NoSuchDc"));
-    assert!(foreign.is_ok("application/json", "{\"NoSuchDc\":null}"));
+    let remote = TestPort::of(&golden(), DATA).get(&format!("{QUERY}&dataCenter=NoSuchDc"));
+    assert!(remote.is_ok("application/json", "{\"NoSuchDc\":null}"));
 }
 
 #[test]
 fn publishers_of_a_connection_are_found_in_both_spellings() {
-    let port = Port::of(&golden(), DATA);
+    let port = TestPort::of(&golden(), DATA);
     let publishers = json!({ "7d81966d-0d1f-4d69-aff9-1d8af914796d": session::publisher() });
 
     let five = port.post("/digest/connect/query", "{\"127.0.0.1\":\"58568\"}");
@@ -83,7 +83,7 @@ fn publishers_of_a_connection_are_found_in_both_spellings() {
 
 #[test]
 fn datums_are_counted_and_listed() {
-    let port = Port::of(&golden(), DATA);
+    let port = TestPort::of(&golden(), DATA);
     let id = "com.example.golden.Echo#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP";
 
     let line = "CacheDigest [Datum] size of datum in DefaultDataCenter is 1,\
@@ -92,7 +92,7 @@ fn datums_are_counted_and_listed() {
         port.get("/digest/datum/count")
             .is_ok("application/json", line)
     );
-    let fresh = Port::of(&empty(), DATA).get("/digest/datum/count");
+    let fresh = TestPort::of(&empty(), DATA).get("/digest/datum/count");
     assert!(fresh.is_ok("application/json", "CacheDigest datum cache is empty"));
     assert_eq!(
         port.get("/datum/api/getDatumSizes").json(),
@@ -110,7 +110,7 @@ fn datums_are_counted_and_listed() {
 
 #[test]
 fn hosts_of_a_role_are_listed_by_data_center() {
-    let port = Port::of(&golden(), DATA);
+    let port = TestPort::of(&golden(), DATA);
 
     let hosts = |role| port.get(&format!("/digest/{role}/serverList/query")).body;
 
@@ -145,57 +145,59 @@ fn first(connections: usize) -> String {
 }
 
 #[test]
-fn a_thousand_connections_are_asked_for_in_one_walk() {
-    let questions = |connections: usize| {
+fn a_thousand_connections_take_one_scan() {
+    let queries = |connections: usize| {
         let node = Rc::new(publishing(1_000, 3, "text"));
-        let seen = Port::of(&node, DATA).post("/digest/connect/query", &first(connections));
-        let told = seen.json();
-        let told = told.as_object().expect("an object");
-        assert_eq!(told.len(), connections);
-        for (at, (shown, publishers)) in told.iter().enumerate() {
+        let response = TestPort::of(&node, DATA).post("/digest/connect/query", &first(connections));
+        let parsed = response.json();
+        let parsed = parsed.as_object().expect("an object");
+        assert_eq!(parsed.len(), connections);
+        for (at, (shown, publishers)) in parsed.iter().enumerate() {
             assert_eq!(*shown, format!("10.0.0.1:{}_10.0.0.2:1", 1_000 + at));
             assert_eq!(publishers.as_object().map(|it| it.len()), Some(3));
         }
-        node.asked.get()
+        node.queries.get()
     };
 
-    assert_eq!(questions(1_000), questions(1));
+    assert_eq!(queries(1_000), queries(1));
 }
 
 #[test]
-fn connections_that_hold_more_than_fits_in_memory_are_told_in_several_walks() {
+fn connections_over_the_memory_limit_take_several_scans() {
     let text = "x".repeat(data::GROUPED_BYTES_MAX / 8);
     let node = Rc::new(publishing(7, 3, &text));
     let walk = 21_usize.div_ceil(node.slice);
 
-    let seen = Port::of(&node, DATA).post("/digest/connect/query", &first(7));
+    let response = TestPort::of(&node, DATA).post("/digest/connect/query", &first(7));
 
-    let told = seen.json();
-    let told = told.as_object().expect("an object");
-    let shown: Vec<_> = told.keys().map(|shown| &shown[..13]).collect();
+    let parsed = response.json();
+    let parsed = parsed.as_object().expect("an object");
+    let shown: Vec<_> = parsed.keys().map(|shown| &shown[..13]).collect();
     let expected: Vec<_> = (0..7)
         .map(|at| format!("10.0.0.1:{}", 1_000 + at))
         .collect();
     assert_eq!(shown, expected);
     assert!(
-        told.values()
+        parsed
+            .values()
             .all(|it| it.as_object().is_some_and(|it| it.len() == 3))
     );
-    assert_eq!(node.asked.get(), 4 * walk, "two at a time");
+    assert_eq!(node.queries.get(), 4 * walk, "two at a time");
 }
 
 #[test]
-fn a_connection_that_alone_holds_more_than_fits_is_told_too() {
+fn a_single_connection_over_the_memory_limit_is_returned() {
     let text = "x".repeat(data::GROUPED_BYTES_MAX);
     let node = Rc::new(publishing(2, 2, &text));
 
-    let seen = Port::of(&node, DATA).post("/digest/connect/query", &first(2));
+    let response = TestPort::of(&node, DATA).post("/digest/connect/query", &first(2));
 
-    let told = seen.json();
-    let told = told.as_object().expect("an object");
-    assert_eq!(told.len(), 2);
+    let parsed = response.json();
+    let parsed = parsed.as_object().expect("an object");
+    assert_eq!(parsed.len(), 2);
     assert!(
-        told.values()
+        parsed
+            .values()
             .all(|it| it.as_object().is_some_and(|it| it.len() == 2))
     );
 }

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use super::*;
 
 #[test]
-fn servers_are_told_in_the_form_that_clients_parse() {
-    let port = Port::of(&golden(), SESSION);
+fn servers_are_listed_in_the_format_that_clients_parse() {
+    let port = TestPort::of(&golden(), SESSION);
 
     assert!(
         port.get("/api/servers/query")
@@ -39,7 +39,7 @@ fn servers_are_told_in_the_form_that_clients_parse() {
 
 #[test]
 fn the_parameters_of_the_real_clients_are_taken() {
-    let port = Port::of(&golden(), SESSION);
+    let port = TestPort::of(&golden(), SESSION);
     let java = "?env=null&zone=DEFAULT_ZONE&dataCenter=DefaultDataCenter&appName=golden-app&instanceId=null";
     let node = "?env=&zone=DEFAULT_ZONE&dataCenter=DefaultDataCenter&appName=app&instanceId=";
 
@@ -51,10 +51,10 @@ fn the_parameters_of_the_real_clients_are_taken() {
         "?zone=default_zone",
         "?appName=100%&zone",
     ] {
-        let seen = port.get(&format!("/api/servers/query{query}"));
+        let response = port.get(&format!("/api/servers/query{query}"));
         assert!(
-            seen.is_ok("text/plain", "127.0.0.1:9600"),
-            "{query}: {seen:?}"
+            response.is_ok("text/plain", "127.0.0.1:9600"),
+            "{query}: {response:?}"
         );
     }
 }
@@ -66,7 +66,7 @@ fn other(host: &str, zone: &str) -> NodeEntry {
         bolt_port: 9700,
         zone: zone.into(),
         connections: Some(80),
-        welcome: Welcome::AsOthers,
+        preference: DiscoveryPreference::Normal,
     }
 }
 
@@ -75,9 +75,9 @@ fn a_server_that_takes_no_clients_is_not_named() {
     let node = golden();
     let mut apart = other("10.0.0.2", "DEFAULT_ZONE");
     apart.roles.session = false;
-    node.facts.borrow_mut().others = vec![apart];
+    node.facts.borrow_mut().peers = vec![apart];
 
-    let named = Port::of(&node, SESSION).get("/api/servers/query").body;
+    let named = TestPort::of(&node, SESSION).get("/api/servers/query").body;
 
     assert_eq!(named, "127.0.0.1:9600");
 }
@@ -85,9 +85,9 @@ fn a_server_that_takes_no_clients_is_not_named() {
 #[test]
 fn a_zone_has_its_own_servers_and_without_any_all() {
     let node = golden();
-    node.facts.borrow_mut().others =
+    node.facts.borrow_mut().peers =
         vec![other("10.0.0.2", "SHANGHAI"), other("::2", "DEFAULT_ZONE")];
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
 
     assert_eq!(
         port.get("/api/servers/query").body,
@@ -106,15 +106,15 @@ fn a_zone_has_its_own_servers_and_without_any_all() {
 }
 
 #[test]
-fn where_some_have_too_few_clients_they_are_named_with_one_other() {
+fn underloaded_servers_are_listed_with_one_fallback() {
     let node = golden();
     let zone = "DEFAULT_ZONE";
     let mut empty = other("10.0.0.9", zone);
-    empty.welcome = Welcome::First;
-    node.facts.borrow_mut().others = vec![other("10.0.0.2", zone), empty];
-    let port = Port::of(&node, SESSION);
+    empty.preference = DiscoveryPreference::First;
+    node.facts.borrow_mut().peers = vec![other("10.0.0.2", zone), empty];
+    let port = TestPort::of(&node, SESSION);
 
-    let told: BTreeSet<_> = (0..100)
+    let listed: BTreeSet<_> = (0..100)
         .map(|_| port.get("/api/servers/query").body)
         .collect();
 
@@ -122,86 +122,91 @@ fn where_some_have_too_few_clients_they_are_named_with_one_other() {
         "10.0.0.9:9700;10.0.0.2:9700",
         "10.0.0.9:9700;127.0.0.1:9600",
     ];
-    assert_eq!(told, each_time_one.map(str::to_owned).into());
+    assert_eq!(listed, each_time_one.map(str::to_owned).into());
     let all = port.get("/api/servers/dataCenter").body;
     assert_eq!(all.matches(':').count(), 3, "{all}");
 }
 
 #[test]
-fn who_is_about_to_leave_is_named_only_where_there_is_no_other() {
+fn a_leaving_server_is_listed_only_if_there_is_no_other() {
     let node = golden();
-    node.facts.borrow_mut().welcome = Welcome::Last;
-    let port = Port::of(&node, SESSION);
+    node.facts.borrow_mut().preference = DiscoveryPreference::Last;
+    let port = TestPort::of(&node, SESSION);
 
     assert_eq!(port.get("/api/servers/query").body, "127.0.0.1:9600");
-    node.facts.borrow_mut().others = vec![other("10.0.0.2", "DEFAULT_ZONE")];
+    node.facts.borrow_mut().peers = vec![other("10.0.0.2", "DEFAULT_ZONE")];
     assert_eq!(port.get("/api/servers/query").body, "10.0.0.2:9700");
 }
 
 #[test]
 fn a_draining_node_does_not_list_itself() {
     let node = golden();
-    node.facts.borrow_mut().phase = Phase::Draining;
-    let port = Port::of(&node, SESSION);
+    node.facts.borrow_mut().phase = NodePhase::Draining;
+    let port = TestPort::of(&node, SESSION);
 
     assert!(port.get("/api/servers/query").is_ok("text/plain", ""));
     assert!(
         port.get("/api/servers/query.json")
             .is_ok("application/json", "[]")
     );
-    node.facts.borrow_mut().others = vec![other("10.0.0.2", "SHANGHAI")];
+    node.facts.borrow_mut().peers = vec![other("10.0.0.2", "SHANGHAI")];
     assert_eq!(port.get("/api/servers/query").body, "10.0.0.2:9700");
 }
 
 /// The discovery response for a client that connects from `peer` to `local` while Bolt listens on
 /// `bolt`.
-fn told(bolt: &str, advertise: Option<(&str, Option<u16>)>, peer: &str, local: &str) -> String {
+fn discovered(
+    bolt: &str,
+    advertise: Option<(&str, Option<u16>)>,
+    peer: &str,
+    local: &str,
+) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);
-    node.facts.borrow_mut().advertise = advertise.map(|(host, port)| Advertise {
+    node.facts.borrow_mut().advertise = advertise.map(|(host, port)| AdvertisedBolt {
         host: host.into(),
         port,
     });
-    Port::of(&node, SESSION)
+    TestPort::of(&node, SESSION)
         .between(peer, local)
         .get("/api/servers/query")
         .body
 }
 
 #[test]
-fn a_client_is_told_the_address_at_which_it_reached_us() {
+fn a_client_gets_the_address_it_connected_to() {
     let (near, far, six) = ("127.0.0.1:1", "10.0.0.9:1", "[fd00::9]:1");
 
     assert_eq!(
-        told("0.0.0.0:9611", None, far, "10.0.0.1:9603"),
+        discovered("0.0.0.0:9611", None, far, "10.0.0.1:9603"),
         "10.0.0.1:9611"
     );
     assert_eq!(
-        told("[::]:9600", None, six, "[fd00::1]:9603"),
+        discovered("[::]:9600", None, six, "[fd00::1]:9603"),
         "[fd00::1]:9600"
     );
     assert_eq!(
-        told("[::]:9600", None, "[::1]:1", "[::1]:9603"),
+        discovered("[::]:9600", None, "[::1]:1", "[::1]:9603"),
         "127.0.0.1:9600",
         "which Java can parse"
     );
     assert_eq!(
-        told("0.0.0.0:9600", None, near, "127.0.0.1:9603"),
+        discovered("0.0.0.0:9600", None, near, "127.0.0.1:9603"),
         "127.0.0.1:9600"
     );
     assert_eq!(
-        told("0.0.0.0:9600", None, "[::1]:1", "[::1]:9603"),
+        discovered("0.0.0.0:9600", None, "[::1]:1", "[::1]:9603"),
         "127.0.0.1:9600"
     );
 }
 
 #[test]
-fn a_client_with_a_tunnel_is_told_to_use_it_and_no_other_way() {
+fn a_tunnelled_client_gets_only_its_tunnel() {
     let node = golden();
     node.facts.borrow_mut().bolt = at("0.0.0.0:9600");
-    node.facts.borrow_mut().others = vec![other("10.0.0.2", "DEFAULT_ZONE")];
-    let port = || Port::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
-    let told = |port: Port| port.get("/api/servers/query").body;
+    node.facts.borrow_mut().peers = vec![other("10.0.0.2", "DEFAULT_ZONE")];
+    let port = || TestPort::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
+    let listed = |port: TestPort| port.get("/api/servers/query").body;
     let both = "10.0.0.1:9600;10.0.0.2:9700";
 
     for (host, way) in [
@@ -209,19 +214,19 @@ fn a_client_with_a_tunnel_is_told_to_use_it_and_no_other_way() {
         ("127.0.0.2:9603", "127.0.0.2:9600"),
         ("10.0.0.1:9603", both),
     ] {
-        assert_eq!(told(port().sealed().with("host", host)), way);
-        assert_eq!(told(port().with("host", host)), both, "in the clear");
+        assert_eq!(listed(port().with_tls().with("host", host)), way);
+        assert_eq!(listed(port().with("host", host)), both, "in the clear");
     }
 }
 
 #[test]
-fn a_port_bound_to_one_address_is_told_as_that() {
+fn a_port_bound_to_one_address_is_listed_with_it() {
     assert_eq!(
-        told("10.0.0.5:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
+        discovered("10.0.0.5:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
         "10.0.0.5:9600"
     );
     assert_eq!(
-        told("127.0.0.1:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
+        discovered("127.0.0.1:9600", None, "127.0.0.1:1", "127.0.0.1:9603"),
         "127.0.0.1:9600"
     );
 }
@@ -231,7 +236,7 @@ fn an_advertised_address_goes_first() {
     let far = ("10.0.0.9:1", "10.0.0.1:9603");
 
     assert_eq!(
-        told(
+        discovered(
             "0.0.0.0:9600",
             Some(("registry.example", None)),
             far.0,
@@ -240,7 +245,7 @@ fn an_advertised_address_goes_first() {
         "registry.example:9600"
     );
     assert_eq!(
-        told(
+        discovered(
             "0.0.0.0:9600",
             Some(("10.1.1.1", Some(30600))),
             far.0,
@@ -251,34 +256,34 @@ fn an_advertised_address_goes_first() {
 }
 
 #[test]
-fn nobody_is_told_an_address_that_cannot_be_reached() {
+fn an_unreachable_address_is_never_listed() {
     let far = ("10.0.0.9:1", "10.0.0.1:9603");
 
     assert_eq!(
-        told("0.0.0.0:9600", Some(("0.0.0.0", None)), far.0, far.1),
+        discovered("0.0.0.0:9600", Some(("0.0.0.0", None)), far.0, far.1),
         "10.0.0.1:9600"
     );
     assert_eq!(
-        told("0.0.0.0:9600", Some(("127.0.0.1", None)), far.0, far.1),
+        discovered("0.0.0.0:9600", Some(("127.0.0.1", None)), far.0, far.1),
         "10.0.0.1:9600"
     );
-    assert_eq!(told("127.0.0.1:9600", None, far.0, far.1), "");
+    assert_eq!(discovered("127.0.0.1:9600", None, far.0, far.1), "");
     assert_eq!(
-        told("0.0.0.0:9600", None, "10.0.0.9:1", "127.0.0.1:9603"),
+        discovered("0.0.0.0:9600", None, "10.0.0.9:1", "127.0.0.1:9603"),
         ""
     );
 }
 
 /// The discovery response on an interface with these addresses, for a request with this `Host`
 /// header.
-fn told_on(interface: &[&str], host: &'static str, bolt: &str, local: &str) -> String {
+fn discovered_on(interface: &[&str], host: &'static str, bolt: &str, local: &str) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);
     let addresses = interface
         .iter()
         .map(|ip| ip.parse::<IpAddr>().expect("an address"));
     node.interface.borrow_mut().extend(addresses);
-    Port::of(&node, SESSION)
+    TestPort::of(&node, SESSION)
         .between("[fd00::9]:1", local)
         .with("host", host)
         .get("/api/servers/query")
@@ -286,31 +291,31 @@ fn told_on(interface: &[&str], host: &'static str, bolt: &str, local: &str) -> S
 }
 
 #[test]
-fn a_client_on_ipv6_is_told_what_java_can_parse() {
+fn an_ipv6_client_gets_an_address_that_java_can_parse() {
     let (dual, six) = (&["fd00::1", "10.0.0.1", "fe80::1"], &["fd00::1", "fe80::1"]);
     let (address, name) = ("[fd00::1]:9603", "registry.example:9603");
 
     for bolt in ["[::]:9600", "0.0.0.0:9600"] {
         for local in ["[fd00::1]:9603", "[fe80::1]:9603"] {
-            assert_eq!(told_on(dual, address, bolt, local), "10.0.0.1:9600");
+            assert_eq!(discovered_on(dual, address, bolt, local), "10.0.0.1:9600");
         }
     }
-    let by_name = told_on(six, name, "[::]:9600", "[fd00::1]:9603");
+    let by_name = discovered_on(six, name, "[::]:9600", "[fd00::1]:9603");
     assert_eq!(by_name, "registry.example:9600");
-    let own = told_on(six, name, "[fd00::1]:9600", "[fd00::1]:9603");
+    let own = discovered_on(six, name, "[fd00::1]:9600", "[fd00::1]:9603");
     assert_eq!(own, "registry.example:9600");
-    let other = told_on(six, name, "[fd00::2]:9600", "[fd00::1]:9603");
+    let other = discovered_on(six, name, "[fd00::2]:9600", "[fd00::1]:9603");
     assert_eq!(other, "[fd00::2]:9600", "the name leads elsewhere");
 }
 
 #[test]
-fn only_what_is_listened_at_and_can_be_reached_is_told() {
+fn only_bound_and_reachable_addresses_are_listed() {
     let six = &["fd00::1", "fe80::1"];
-    let asked = |bolt, local| told_on(six, "[fd00::1]:9603", bolt, local);
+    let discover = |bolt, local| discovered_on(six, "[fd00::1]:9603", bolt, local);
 
-    assert_eq!(asked("0.0.0.0:9600", "[fd00::1]:9603"), "");
-    assert_eq!(asked("[::]:9600", "[fe80::1]:9603"), "[fd00::1]:9600");
-    let only_link = told_on(&["fe80::1"], "x", "[::]:9600", "[fe80::1]:9603");
+    assert_eq!(discover("0.0.0.0:9600", "[fd00::1]:9603"), "");
+    assert_eq!(discover("[::]:9600", "[fe80::1]:9603"), "[fd00::1]:9600");
+    let only_link = discovered_on(&["fe80::1"], "x", "[::]:9600", "[fe80::1]:9603");
     assert_eq!(only_link, "", "a link-local address needs its zone");
-    assert_eq!(asked("127.0.0.1:9600", "[fd00::1]:9603"), "");
+    assert_eq!(discover("127.0.0.1:9600", "[fd00::1]:9603"), "");
 }

@@ -3,10 +3,10 @@
 use rollcall_core::model::names::NodeId;
 
 use super::*;
-use crate::meta::raft::Health;
+use crate::meta::raft::RaftStatus;
 
 #[test]
-fn a_node_at_work_answers_as_the_original() {
+fn a_serving_node_responds_as_sofaregistry_does() {
     let node = golden();
     let checks = [
         (
@@ -28,19 +28,19 @@ fn a_node_at_work_answers_as_the_original() {
     ];
 
     for (role, message) in checks {
-        let seen = Port::of(&node, role).get("/health/check");
+        let response = TestPort::of(&node, role).get("/health/check");
         let body = format!("{{\"success\":true,\"message\":\"{message}\"}}");
-        assert!(seen.is_ok("application/json", &body), "{seen:?}");
+        assert!(response.is_ok("application/json", &body), "{response:?}");
     }
 }
 
 #[test]
-fn who_is_not_ready_says_so_with_500_and_503() {
+fn an_unready_role_returns_500_and_503() {
     let node = golden();
     let phases = |phase| {
         node.facts.borrow_mut().phase = phase;
         [SESSION, META, DATA].map(|role| {
-            let port = Port::of(&node, role);
+            let port = TestPort::of(&node, role);
             (
                 port.get("/health/check").status.as_u16(),
                 port.get("/readyz").status.as_u16(),
@@ -48,14 +48,14 @@ fn who_is_not_ready_says_so_with_500_and_503() {
         })
     };
 
-    assert_eq!(phases(Phase::Starting), [(500, 503); 3]);
+    assert_eq!(phases(NodePhase::Starting), [(500, 503); 3]);
     assert_eq!(
-        phases(Phase::Draining),
+        phases(NodePhase::Draining),
         [(500, 503), (200, 200), (200, 200)]
     );
-    assert_eq!(phases(Phase::Serving), [(200, 200); 3]);
+    assert_eq!(phases(NodePhase::Serving), [(200, 200); 3]);
     assert!(
-        Port::of(&node, DATA)
+        TestPort::of(&node, DATA)
             .get("/livez")
             .is_ok("text/plain", "ok")
     );
@@ -64,7 +64,7 @@ fn who_is_not_ready_says_so_with_500_and_503() {
 #[test]
 fn the_runtime_and_warnings_are_reported_without_affecting_health() {
     let node = golden();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
     assert_eq!(port.get("/api/cluster").json()["warnings"], json!([]));
     assert!(!port.get("/console").body.contains("Configuration warnings"));
 
@@ -85,12 +85,12 @@ fn the_runtime_and_warnings_are_reported_without_affecting_health() {
 #[test]
 fn the_root_path_redirects_to_the_console_on_every_port_even_while_starting() {
     let node = golden();
-    for phase in [Phase::Starting, Phase::Serving] {
+    for phase in [NodePhase::Starting, NodePhase::Serving] {
         node.facts.borrow_mut().phase = phase;
         for role in [SESSION, META, DATA] {
-            let seen = Port::of(&node, role).get("/");
-            assert_eq!(seen.status, StatusCode::SEE_OTHER);
-            assert_eq!(seen.headers["location"], "/console");
+            let response = TestPort::of(&node, role).get("/");
+            assert_eq!(response.status, StatusCode::SEE_OTHER);
+            assert_eq!(response.headers["location"], "/console");
         }
     }
 }
@@ -99,16 +99,16 @@ fn the_root_path_redirects_to_the_console_on_every_port_even_while_starting() {
 fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
     let node = golden();
     node.facts.borrow_mut().warnings = ["links are not encrypted".to_owned()].into();
-    let health = Health {
+    let health = RaftStatus {
         voters: [1, 2, 3].map(NodeId).to_vec(),
         voter_addresses: [(NodeId(3), "10.0.0.3:9610".to_owned())].into(),
-        ..Health::default()
+        ..RaftStatus::default()
     };
     node.cluster.replace(Some(ClusterFacts {
         health: Some(health),
         ..fake::two_nodes()
     }));
-    let port = Port::of(&node, META);
+    let port = TestPort::of(&node, META);
 
     let cluster = port.get("/api/cluster").json();
     assert_eq!(cluster["runtime"], "io_uring");

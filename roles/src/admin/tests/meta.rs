@@ -5,8 +5,8 @@ use super::*;
 const SUCCESS: &str = "{\"success\":true,\"message\":null}";
 
 #[test]
-fn nodes_have_the_fields_of_the_original_in_their_sequence() {
-    let port = Port::of(&golden(), META);
+fn nodes_have_sofaregistrys_fields_in_order() {
+    let port = TestPort::of(&golden(), META);
     let url = "{\"protocol\":null,\"host\":\"\",\"ipAddress\":\"127.0.0.1\",\"port\":0,\"path\":\"\",\
                \"serializerIndex\":1,\"parameters\":null,\"addressString\":\"127.0.0.1:0\"}";
     let nodes = |entry: &str| {
@@ -37,10 +37,10 @@ fn nodes_have_the_fields_of_the_original_in_their_sequence() {
 }
 
 #[test]
-fn the_push_switch_is_told_on_both_ports() {
+fn the_push_switch_is_reported_on_both_ports() {
     let node = golden();
-    let (meta, session) = (Port::of(&node, META), Port::of(&node, SESSION));
-    let told = || {
+    let (meta, session) = (TestPort::of(&node, META), TestPort::of(&node, SESSION));
+    let reported = || {
         (
             meta.get("/digest/pushSwitch").body,
             session.get("/digest/pushSwitch").body,
@@ -49,26 +49,26 @@ fn the_push_switch_is_told_on_both_ports() {
     let (open, closed) = ("{\"pushSwitch\":\"open\"}", "{\"pushSwitch\":\"closed\"}");
 
     let never = "{\"msg\":\"OperationStatus is NOTFOUND\",\"pushSwitch\":\"open\"}";
-    assert_eq!(told(), (never.into(), open.into()));
+    assert_eq!(reported(), (never.into(), open.into()));
     assert!(
         meta.get("/stopPushDataSwitch/open")
             .is_ok("application/json", SUCCESS)
     );
-    assert_eq!(told(), (closed.into(), closed.into()));
+    assert_eq!(reported(), (closed.into(), closed.into()));
     assert!(
         meta.get("/stopPushDataSwitch/close")
             .is_ok("application/json", SUCCESS)
     );
-    assert_eq!(told(), (open.into(), open.into()));
+    assert_eq!(reported(), (open.into(), open.into()));
 }
 
 #[test]
 fn the_renew_switches_turn_together_and_apart() {
-    let port = Port::of(&golden(), META);
+    let port = TestPort::of(&golden(), META);
     let turned = |path: &str| {
         assert!(port.get(path).is_ok("application/json", SUCCESS), "{path}");
-        let told = port.get("/renewSwitch/get").json();
-        let text = |name: &str| told[name].as_str().expect("a text").to_owned();
+        let reported = port.get("/renewSwitch/get").json();
+        let text = |name: &str| reported[name].as_str().expect("a text").to_owned();
         (
             text("enableDataDatumExpire"),
             text("enableDataRenewSnapshot"),
@@ -93,8 +93,8 @@ fn the_renew_switches_turn_together_and_apart() {
 }
 
 #[test]
-fn a_mode_that_nothing_reads_is_taken_as_it_always_was() {
-    let port = Port::of(&golden(), META);
+fn the_unused_decision_mode_is_accepted() {
+    let port = TestPort::of(&golden(), META);
     let set = |body: &str| port.post("/decisionMode", body);
 
     for body in ["\"RUNTIME\"", "\"OFF\"", ""] {
@@ -112,8 +112,8 @@ fn value(version: i64, data: &str) -> String {
 }
 
 #[test]
-fn a_value_is_put_asked_for_and_removed() {
-    let port = Port::of(&golden(), META);
+fn a_value_is_put_queried_and_removed() {
+    let port = TestPort::of(&golden(), META);
     let query = "/persistentData/query?dataInfoId=com.example.golden.Config%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP";
 
     assert!(
@@ -138,15 +138,15 @@ fn a_value_is_put_asked_for_and_removed() {
 }
 
 #[test]
-fn a_value_without_what_it_needs_is_told_what_it_lacks() {
-    let port = Port::of(&golden(), META);
+fn a_missing_field_is_named_in_the_error() {
+    let port = TestPort::of(&golden(), META);
     let lacks = |path: &str, name: &str| {
         let mut body: Value = serde_json::from_str(&value(1, "v")).expect("JSON");
         body.as_object_mut().expect("an object").remove(name);
-        let seen = port.post(path, &body.to_string());
-        assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{seen:?}");
+        let response = port.post(path, &body.to_string());
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{response:?}");
         assert_eq!(
-            seen.json(),
+            response.json(),
             json!({ "success": false, "message": format!("parameter {name} is missing") })
         );
     };
@@ -158,9 +158,9 @@ fn a_value_without_what_it_needs_is_told_what_it_lacks() {
 }
 
 #[test]
-fn a_setting_put_as_a_value_is_what_it_means() {
+fn a_setting_put_as_a_value_takes_effect() {
     let node = golden();
-    let port = Port::of(&node, META);
+    let port = TestPort::of(&node, META);
     let put = |data: &str| {
         let setting = json!({
             "dataId": "session.stop.push.data.switch", "instanceId": "9600", "group": "CONFIG", "version": 1, "data": data,
@@ -176,7 +176,7 @@ fn a_setting_put_as_a_value_is_what_it_means() {
 #[test]
 fn a_blacklist_replaces_the_one_before() {
     let node = golden();
-    let port = Port::of(&node, META);
+    let port = TestPort::of(&node, META);
     let lists = r#"{"FORBIDDEN_PUB":{"IP_FULL":["1.1.1.1","10.15.233.150"]},"FORBIDDEN_SUB_BY_PREFIX":{"IP_FULL":["1.1.1.1"]}}"#;
     let is_forbidden = |side, ip: &str| {
         node.meta
@@ -189,19 +189,19 @@ fn a_blacklist_replaces_the_one_before() {
             .is_ok("application/json", SUCCESS)
     );
     assert!(
-        is_forbidden(Side::Publisher, "10.15.233.150")
-            && !is_forbidden(Side::Subscriber, "10.15.233.150")
+        is_forbidden(RegistrationSide::Publisher, "10.15.233.150")
+            && !is_forbidden(RegistrationSide::Subscriber, "10.15.233.150")
     );
     assert!(
         port.post("/blacklist/update", "{}")
             .is_ok("application/json", SUCCESS)
     );
-    assert!(!is_forbidden(Side::Publisher, "10.15.233.150"));
+    assert!(!is_forbidden(RegistrationSide::Publisher, "10.15.233.150"));
 }
 
 #[test]
-fn rubbish_is_no_blacklist() {
-    let port = Port::of(&golden(), META);
+fn an_invalid_blacklist_is_rejected() {
+    let port = TestPort::of(&golden(), META);
     let rubbish = [
         "",
         "not json",
@@ -213,15 +213,16 @@ fn rubbish_is_no_blacklist() {
     ];
 
     for body in rubbish {
-        let seen = port.post("/blacklist/update", body);
-        assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{body}");
-        assert_eq!(seen.json()["success"], false);
+        let response = port.post("/blacklist/update", body);
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{body}");
+        assert_eq!(response.json()["success"], false);
     }
 }
 
 #[test]
 fn sessions_stop_only_after_pushing_was_stopped() {
-    let port = Port::of(&golden(), META).with("content-type", "application/x-www-form-urlencoded");
+    let port =
+        TestPort::of(&golden(), META).with("content-type", "application/x-www-form-urlencoded");
 
     let early = port.post("/shutdown/update", "shutdown=true").json();
     port.get("/stopPushDataSwitch/open");

@@ -1,6 +1,6 @@
 //! The Nacos admin endpoints.
 
-use rollcall_core::query::Introduction;
+use rollcall_core::query::ClientInfo;
 
 use super::*;
 
@@ -10,7 +10,7 @@ const NAME: &str = "1700000000000_10.0.0.7_51234";
 fn node() -> Rc<FakeNode> {
     let of_nacos = |address: &str, name: &str| {
         let mut row = fake::connection(address);
-        row.told = Introduction {
+        row.client_info = ClientInfo {
             connection: Some(name.into()),
             client_version: Some("Nacos-Java-Client:v3".into()),
             labels: vec![("source".into(), "sdk".into())],
@@ -29,8 +29,8 @@ fn node() -> Rc<FakeNode> {
 }
 
 #[test]
-fn all_connections_are_shown_by_name_and_others_are_not() {
-    let port = Port::of(&node(), SESSION);
+fn only_nacos_connections_are_listed_by_id() {
+    let port = TestPort::of(&node(), SESSION);
 
     let current = port.get("/nacos/v2/core/loader/current").json();
     let wrapped = port.get("/nacos/v3/admin/core/loader/current").json();
@@ -47,8 +47,8 @@ fn all_connections_are_shown_by_name_and_others_are_not() {
 }
 
 #[test]
-fn one_is_found_by_its_name_and_a_wrong_name_is_told() {
-    let port = Port::of(&node(), SESSION);
+fn a_connection_is_found_by_id_and_a_malformed_id_is_rejected() {
+    let port = TestPort::of(&node(), SESSION);
     let ask = |name: &str| port.get(&format!("/nacos/v2/ns/client?clientId={name}"));
 
     assert_eq!(ask(NAME).json()["data"]["clientPort"], "51234");
@@ -57,34 +57,34 @@ fn one_is_found_by_its_name_and_a_wrong_name_is_told() {
 }
 
 #[test]
-fn clients_are_sent_away_by_who_may_change_something() {
+fn moving_clients_needs_permission() {
     let node = node();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
     let one = format!("/nacos/v2/core/loader/reloadClient?connectionId={NAME}");
 
     assert_eq!(port.get(&one).body, "success");
     let to = "redirectAddress=10.0.0.2:8848";
     let some = format!("/nacos/v3/admin/core/loader/reloadCurrent?count=0&{to}");
     assert_eq!(port.post(&some, "").body, "success");
-    let stranger = Port::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
-    assert_eq!(stranger.get(&one).status, StatusCode::FORBIDDEN);
+    let remote = TestPort::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
+    assert_eq!(remote.get(&one).status, StatusCode::FORBIDDEN);
 
     let departures = node.departures.borrow();
     let [first, second] = &departures[..] else {
         panic!("{departures:?}")
     };
-    assert_eq!(first.who, Leaving::One(at("10.0.0.7:51234")));
+    assert_eq!(first.clients, ClientsToMove::One(at("10.0.0.7:51234")));
     assert_eq!(second.to.as_deref(), Some("10.0.0.2:8848"));
-    let all = Leaving::Part {
+    let all = ClientsToMove::Part {
         part: 1.0,
         before: u64::MAX,
     };
-    assert_eq!(second.who, all);
+    assert_eq!(second.clients, all);
 }
 
 #[test]
-fn the_cluster_tells_how_many_clients_each_node_has() {
-    let port = Port::of(&node(), SESSION);
+fn the_cluster_view_counts_the_clients_of_each_node() {
+    let port = TestPort::of(&node(), SESSION);
 
     let cluster = port.get("/nacos/v2/core/loader/cluster").json();
 

@@ -7,12 +7,12 @@ const MAX: &str = "18,446,744,073,709,551,615";
 const RAW_VALUE: &str = "$serde_json::private::RawValue";
 
 /// The session port of a node whose only peer gives these answers.
-fn with_peer(answers: &[Value]) -> Port {
+fn with_peer(answers: &[Value]) -> TestPort {
     let node = golden();
     node.cluster.replace(Some(fake::two_nodes()));
     node.peer_answers
         .replace(answers.iter().map(Value::to_string).collect());
-    Port::of(&node, SESSION)
+    TestPort::of(&node, SESSION)
 }
 
 #[test]
@@ -52,15 +52,15 @@ fn subscribers_of_the_busiest_services_saturate() {
 #[test]
 fn nacos_load_totals_saturate() {
     let node = golden();
-    node.facts.borrow_mut().others.push(NodeEntry {
+    node.facts.borrow_mut().peers.push(NodeEntry {
         roles: Roles::ALL,
         host: "10.0.0.2".into(),
         bolt_port: 9600,
         zone: "DEFAULT_ZONE".into(),
         connections: Some(u64::MAX),
-        welcome: Welcome::AsOthers,
+        preference: DiscoveryPreference::Normal,
     });
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
 
     assert_eq!(
         port.get("/nacos/v2/core/loader/cluster").json()["total"],
@@ -112,7 +112,7 @@ fn json_nested_in_strings_cannot_exceed_the_depth_limit() {
         (META, "/api/operators"),
         (META, "/blacklist/update"),
     ] {
-        let seen = Port::of(&golden(), role).post(path, &body);
+        let seen = TestPort::of(&golden(), role).post(path, &body);
         assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{path}");
     }
 }

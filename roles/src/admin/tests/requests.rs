@@ -1,33 +1,36 @@
 //! Behavior common to all routes: errors, methods, content types and access control.
 
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::{AccessKey, AdminRole};
 
 use super::*;
 
 #[test]
-fn an_unknown_path_is_404_and_says_so() {
+fn an_unknown_path_is_404_with_a_message() {
     for role in [SESSION, META, DATA] {
         for path in ["/no/such/path", "/health", "/manage/noPeer"] {
-            let seen = Port::of(&golden(), role).get(path);
-            assert_eq!(seen.status, StatusCode::NOT_FOUND);
+            let response = TestPort::of(&golden(), role).get(path);
+            assert_eq!(response.status, StatusCode::NOT_FOUND);
             let message = format!("no such path on this port: {path}");
-            assert_eq!(seen.json(), json!({ "success": false, "message": message }));
+            assert_eq!(
+                response.json(),
+                json!({ "success": false, "message": message })
+            );
         }
     }
 }
 
 #[test]
 fn a_wrong_method_is_405_with_the_right_ones() {
-    let put = Port::of(&golden(), META).send(Method::PUT, "/persistentData/put", "{}");
-    let get = Port::of(&golden(), SESSION).get("/api/clients/off");
-    let post = Port::of(&golden(), SESSION).post("/health/check", "");
-    let options = Port::of(&golden(), SESSION).send(Method::OPTIONS, "/health/check", "");
+    let put = TestPort::of(&golden(), META).send(Method::PUT, "/persistentData/put", "{}");
+    let get = TestPort::of(&golden(), SESSION).get("/api/clients/off");
+    let post = TestPort::of(&golden(), SESSION).post("/health/check", "");
+    let options = TestPort::of(&golden(), SESSION).send(Method::OPTIONS, "/health/check", "");
 
-    for (seen, allow) in [(&put, "POST"), (&get, "POST"), (&post, "GET, HEAD")] {
-        assert_eq!(seen.status, StatusCode::METHOD_NOT_ALLOWED);
-        assert_eq!(seen.headers["allow"], allow);
+    for (response, allow) in [(&put, "POST"), (&get, "POST"), (&post, "GET, HEAD")] {
+        assert_eq!(response.status, StatusCode::METHOD_NOT_ALLOWED);
+        assert_eq!(response.headers["allow"], allow);
         assert_eq!(
-            seen.json()["message"],
+            response.json()["message"],
             format!("method not allowed; allowed methods: {allow}")
         );
     }
@@ -58,9 +61,12 @@ fn a_bad_parameter_is_400_and_named() {
     ];
 
     for (role, path, name) in bad {
-        let seen = Port::of(&node, role).get(path);
-        assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{path}");
-        let message = seen.json()["message"].as_str().expect("a text").to_owned();
+        let response = TestPort::of(&node, role).get(path);
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{path}");
+        let message = response.json()["message"]
+            .as_str()
+            .expect("a text")
+            .to_owned();
         assert!(
             message.starts_with(&format!("parameter {name} ")),
             "{message}"
@@ -69,7 +75,7 @@ fn a_bad_parameter_is_400_and_named() {
 }
 
 #[test]
-fn a_bad_body_is_400_and_told_why() {
+fn a_bad_body_is_400_with_a_reason() {
     let node = golden();
     let bad = [
         (SESSION, "/digest/all/connect/query", "{}"),
@@ -87,16 +93,16 @@ fn a_bad_body_is_400_and_told_why() {
     ];
 
     for (role, path, body) in bad {
-        let seen = Port::of(&node, role).post(path, body);
-        assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{path} {body}");
-        assert_eq!(seen.json()["success"], false);
+        let response = TestPort::of(&node, role).post(path, body);
+        assert_eq!(response.status, StatusCode::BAD_REQUEST, "{path} {body}");
+        assert_eq!(response.json()["success"], false);
     }
 }
 
 #[test]
-fn what_a_client_does_not_accept_or_send_rightly_is_406_and_415() {
-    let choosy = Port::of(&golden(), SESSION).with("accept", "text/html");
-    let typed = Port::of(&golden(), SESSION).with("content-type", "text/plain");
+fn wrong_content_types_are_406_and_415() {
+    let choosy = TestPort::of(&golden(), SESSION).with("accept", "text/html");
+    let typed = TestPort::of(&golden(), SESSION).with("content-type", "text/plain");
 
     assert_eq!(
         choosy.get("/health/check").status,
@@ -118,40 +124,45 @@ fn what_a_client_does_not_accept_or_send_rightly_is_406_and_415() {
 }
 
 #[test]
-fn changes_from_another_host_need_the_token_and_questions_do_not() {
+fn remote_changes_need_the_token_and_reads_do_not() {
     let node = golden();
-    let far = |access: Access| {
-        let mut port = Port::of(&node, META).between("10.0.0.9:1", "10.0.0.1:9615");
-        port.admin = Admin::new(Rc::new(Rc::clone(&node)), access);
+    let far = |access: AccessPolicy| {
+        let mut port = TestPort::of(&node, META).between("10.0.0.9:1", "10.0.0.1:9615");
+        port.admin = AdminServer::new(Rc::new(Rc::clone(&node)), access);
         port
     };
-    let with_token = || Access {
+    let with_token = || AccessPolicy {
         token: Some(crate::config::MaskedString::new("s3cret".to_owned())),
         trust_loopback: false,
-        ..Access::default()
+        ..AccessPolicy::default()
     };
 
-    let closed = far(Access::default()).get("/stopPushDataSwitch/open");
-    let asked = far(with_token()).get("/stopPushDataSwitch/open");
+    let closed = far(AccessPolicy::default()).get("/stopPushDataSwitch/open");
+    let challenged = far(with_token()).get("/stopPushDataSwitch/open");
     assert_eq!(
-        (closed.status, asked.status),
+        (closed.status, challenged.status),
         (StatusCode::FORBIDDEN, StatusCode::UNAUTHORIZED)
     );
-    assert_eq!(asked.headers["www-authenticate"], "Bearer");
+    assert_eq!(challenged.headers["www-authenticate"], "Bearer");
     assert!(!node.meta.borrow().is_push_stopped());
 
     assert_eq!(
-        far(Access::default()).get("/digest/pushSwitch").status,
+        far(AccessPolicy::default())
+            .get("/digest/pushSwitch")
+            .status,
         StatusCode::OK
     );
-    let shown = far(with_token()).with("authorization", "Bearer s3cret");
-    assert_eq!(shown.get("/stopPushDataSwitch/open").status, StatusCode::OK);
+    let authorized = far(with_token()).with("authorization", "Bearer s3cret");
+    assert_eq!(
+        authorized.get("/stopPushDataSwitch/open").status,
+        StatusCode::OK
+    );
     assert!(node.meta.borrow().is_push_stopped());
 }
 
 #[test]
 fn requests_are_counted_by_role_and_status() {
-    let port = Port::of(&golden(), SESSION);
+    let port = TestPort::of(&golden(), SESSION);
     port.get("/api/servers/query");
     port.get("/no/such/path");
 
@@ -172,45 +183,45 @@ fn requests_are_counted_by_role_and_status() {
 }
 
 #[test]
-fn whoever_gives_no_orders_learns_no_id_by_which_a_registration_can_be_taken_back() {
+fn read_only_callers_see_no_registration_ids() {
     let node = golden();
     let datum = "/digest/datum/query?dataId=com.example.golden.Echo&instanceId=DEFAULT_INSTANCE_ID&group=DEFAULT_GROUP";
     let registrations = format!("/digest/all/data/query?dataInfoId={ECHO}");
     for (role, path) in [(SESSION, &*registrations), (DATA, datum)] {
-        let near = Port::of(&node, role).get(path);
-        let far = Port::of(&node, role).between("10.0.0.9:1", "10.0.0.1:9603");
+        let near = TestPort::of(&node, role).get(path);
+        let far = TestPort::of(&node, role).between("10.0.0.9:1", "10.0.0.1:9603");
         let far = far.get(path);
         assert_eq!((near.status, far.status), (StatusCode::OK, StatusCode::OK));
 
         let near = near.json();
-        let mut veiled = near.clone();
-        crate::admin::api::json::veil(&mut veiled);
-        assert_eq!(far.json(), veiled);
+        let mut redacted = near.clone();
+        crate::admin::api::json::redact_ids(&mut redacted);
+        assert_eq!(far.json(), redacted);
         assert_ne!(far.json(), near);
     }
 }
 
 #[test]
-fn whoever_merely_operates_makes_no_key_by_another_name() {
+fn the_operate_role_cannot_store_a_key_as_a_value() {
     let node = golden();
     let root = rollcall_core::cluster::link::Secret::new(b"what only the nodes know")
         .expect("long enough");
-    let key = Key::new(Vec::new(), Vec::new(), Power::Operate, 1);
+    let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Operate, 1);
     let secret = key.secret(&root, "clerk");
     let put = rollcall_core::meta::MetaCommand::Put {
-        data_info_id: Key::id("clerk"),
+        data_info_id: AccessKey::id("clerk"),
         version: 1,
         value: key.value(),
     };
     node.meta.borrow_mut().apply(put).expect("there is room");
-    let access = Access {
-        root: Some(root),
-        ..Access::default()
+    let access = AccessPolicy {
+        root_secret: Some(root),
+        ..AccessPolicy::default()
     };
-    let mut port = Port::of(&node, META);
-    port.admin = Admin::new(Rc::new(Rc::clone(&node)), access);
-    let shown = format!("Bearer clerk:{secret}");
-    let port = port.with("authorization", &shown);
+    let mut port = TestPort::of(&node, META);
+    port.admin = AdminServer::new(Rc::new(Rc::clone(&node)), access);
+    let authorized = format!("Bearer clerk:{secret}");
+    let port = port.with("authorization", &authorized);
     let put = |group: &str| {
         let body = json!({"dataId": "chief", "group": group, "instanceId": "DEFAULT_INSTANCE_ID", "version": 1, "data": "{}"});
         port.post("/persistentData/put", &body.to_string()).status

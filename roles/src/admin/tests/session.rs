@@ -61,8 +61,8 @@ fn watcher() -> Value {
 }
 
 #[test]
-fn registrations_of_an_id_have_the_fields_of_the_original_in_their_sequence() {
-    let port = Port::of(&golden(), SESSION);
+fn registrations_have_sofaregistrys_fields_in_order() {
+    let port = TestPort::of(&golden(), SESSION);
     let query = |kind: &str| port.get(&format!("/digest/{kind}/data/query?dataInfoId={ECHO}"));
 
     assert_eq!(
@@ -82,16 +82,16 @@ fn registrations_of_an_id_have_the_fields_of_the_original_in_their_sequence() {
 
 #[test]
 fn registrations_of_a_connection_are_found_in_both_spellings() {
-    let port = Port::of(&golden(), SESSION).with("content-type", "application/json");
+    let port = TestPort::of(&golden(), SESSION).with("content-type", "application/json");
     let all =
         json!({ "SUB": [subscriber()], "WAT": [watcher()], "PUB": [publisher()] }).to_string();
 
     for connection in [CLIENT.to_owned(), format!("{CLIENT}_127.0.0.1:9600")] {
-        let seen = port.post(
+        let response = port.post(
             "/digest/all/connect/query",
             &json!([connection]).to_string(),
         );
-        assert!(seen.is_ok("application/json", &all), "{seen:?}");
+        assert!(response.is_ok("application/json", &all), "{response:?}");
     }
     assert!(
         port.post("/digest/all/connect/query", "[\"127.0.0.1:1\"]")
@@ -108,17 +108,17 @@ fn counts_are_those_of_all_cores() {
     let line = "Subscriber count: 1, Publisher count: 1, Watcher count: 1";
 
     assert!(
-        Port::of(&golden(), SESSION)
+        TestPort::of(&golden(), SESSION)
             .get("/digest/data/count")
             .is_ok("application/json", line)
     );
-    let choosy = Port::of(&golden(), SESSION).with("accept", "text/plain");
+    let choosy = TestPort::of(&golden(), SESSION).with("accept", "text/plain");
     assert!(choosy.get("/digest/data/count").is_ok("text/plain", line));
 }
 
 #[test]
-fn ids_and_their_checksum_are_those_of_the_original() {
-    let port = Port::of(&golden(), SESSION);
+fn ids_and_their_checksum_match_sofaregistry() {
+    let port = TestPort::of(&golden(), SESSION);
     let id = "com.example.golden.Echo#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP";
 
     assert_eq!(port.get("/digest/getDataInfoIdList").json(), json!([id]));
@@ -134,7 +134,7 @@ fn ids_and_their_checksum_are_those_of_the_original() {
         port.get("/digest/all/getDataInfoIdListGroupByCount").json()[0],
         json!({ id: 2 })
     );
-    let fresh = Port::of(&empty(), SESSION);
+    let fresh = TestPort::of(&empty(), SESSION);
     assert!(
         fresh
             .get("/digest/getDataInfoIdList")
@@ -149,20 +149,20 @@ fn ids_and_their_checksum_are_those_of_the_original() {
 
 #[test]
 fn hosts_of_a_role_are_listed() {
-    let port = Port::of(&golden(), SESSION);
+    let port = TestPort::of(&golden(), SESSION);
 
     for role in ["session", "data", "meta"] {
-        let seen = port.get(&format!("/digest/{role}/serverList/query"));
+        let response = port.get(&format!("/digest/{role}/serverList/query"));
         assert!(
-            seen.is_ok("application/json", "[\"127.0.0.1\"]"),
-            "{seen:?}"
+            response.is_ok("application/json", "[\"127.0.0.1\"]"),
+            "{response:?}"
         );
     }
 }
 
 #[test]
 fn connections_are_listed_briefly_and_in_detail() {
-    let port = Port::of(&golden(), SESSION);
+    let port = TestPort::of(&golden(), SESSION);
 
     assert_eq!(port.get("/connections/query").json(), json!([CLIENT]));
     let details = port
@@ -182,7 +182,7 @@ fn connections_are_listed_briefly_and_in_detail() {
 }
 
 #[test]
-fn an_answer_over_many_rows_is_whole_whatever_the_slices() {
+fn a_response_over_many_slices_is_complete() {
     let mut core = FakeCore::default();
     for number in 0..1000 {
         core.connections
@@ -194,19 +194,21 @@ fn an_answer_over_many_rows_is_whole_whatever_the_slices() {
         FakeCore::default(),
     ]));
 
-    let seen = Port::of(&node, SESSION).get("/connections/details").json();
+    let response = TestPort::of(&node, SESSION)
+        .get("/connections/details")
+        .json();
 
-    assert_eq!(seen.as_array().map(Vec::len), Some(1000));
-    assert_eq!(seen[999]["address"], "10.0.0.1:1999");
+    assert_eq!(response.as_array().map(Vec::len), Some(1000));
+    assert_eq!(response[999]["address"], "10.0.0.1:1999");
 }
 
 #[test]
-fn a_silent_core_is_an_error_and_not_a_shorter_answer() {
+fn an_unresponsive_core_causes_an_error_not_a_partial_response() {
     let node = Rc::new(FakeNode {
-        silent: Some(CoreId(1)),
+        unresponsive: Some(CoreId(1)),
         ..fake::golden()
     });
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
 
     for path in [
         "/digest/data/count",
@@ -214,32 +216,39 @@ fn a_silent_core_is_an_error_and_not_a_shorter_answer() {
         "/metrics",
         "/api/servers/queryWithWeight",
     ] {
-        let seen = port.get(path);
-        assert_eq!(seen.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
-        assert_eq!(seen.json()["message"], "core 1 did not respond: it is busy");
+        let response = port.get(path);
+        assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
+        assert_eq!(
+            response.json()["message"],
+            "core 1 did not respond: it is busy"
+        );
     }
     assert_eq!(port.get("/api/servers/query").status, StatusCode::OK);
 }
 
 #[test]
-fn an_answer_that_takes_too_long_is_ended_and_not_shorter() {
+fn a_slow_response_fails_instead_of_being_truncated() {
     let mut core = FakeCore::default();
     for number in 0..1_000 {
         let address = format!("10.0.0.1:{}", 1_000 + number);
         core.connections.push(fake::connection(&address));
     }
     let mut node = fake::with_cores(vec![core]);
-    node.answers_within = limits::HTTP_ANSWER_MAX / 100;
+    node.query_duration = limits::HTTP_RESPONSE_TIMEOUT / 100;
     let node = Rc::new(node);
 
-    let seen = Port::of(&node, SESSION).get("/connections/query");
+    let response = TestPort::of(&node, SESSION).get("/connections/query");
 
-    assert_eq!(seen.status, StatusCode::SERVICE_UNAVAILABLE, "{seen:?}");
-    assert!(node.asked.get() <= 100, "{}", node.asked.get());
+    assert_eq!(
+        response.status,
+        StatusCode::SERVICE_UNAVAILABLE,
+        "{response:?}"
+    );
+    assert!(node.queries.get() <= 100, "{}", node.queries.get());
 }
 
 #[test]
-fn a_long_answer_lets_others_have_their_turn_after_each_piece() {
+fn a_long_response_yields_after_each_chunk() {
     let mut core = FakeCore::default();
     for number in 0..1_000 {
         let address = format!("10.0.0.1:{}", 1_000 + number);
@@ -249,27 +258,27 @@ fn a_long_answer_lets_others_have_their_turn_after_each_piece() {
     node.slice = 1_000;
     let node = Rc::new(node);
 
-    let seen = Port::of(&node, SESSION).get("/connections/details");
+    let response = TestPort::of(&node, SESSION).get("/connections/details");
 
-    let pieces = seen.body.len() / limits::HTTP_CHUNK_BYTES;
+    let pieces = response.body.len() / limits::HTTP_CHUNK_BYTES;
     assert!(pieces > 5, "{pieces}");
-    assert!(node.rests.get() >= pieces - 1, "{}", node.rests.get());
+    assert!(node.yields.get() >= pieces - 1, "{}", node.yields.get());
 }
 
 #[test]
-fn one_answer_at_a_time_is_held_as_a_whole() {
+fn only_one_large_response_is_held_at_a_time() {
     let node = golden();
-    let port = Port::of(&node, SESSION);
+    let port = TestPort::of(&node, SESSION);
     let path = "/digest/all/getDataInfoIdListGroupByCount";
 
-    let place = node.whole_answer.take();
+    let permit = node.large_response_permit.take();
     assert_eq!(port.get(path).status, StatusCode::SERVICE_UNAVAILABLE);
-    drop(place);
+    drop(permit);
 
     assert_eq!(port.get(path).status, StatusCode::OK);
     assert_eq!(port.get(path).status, StatusCode::OK, "it is given back");
     assert!(
-        Port::of(&empty(), SESSION)
+        TestPort::of(&empty(), SESSION)
             .get(path)
             .is_ok("application/json", "[]")
     );

@@ -120,7 +120,7 @@ pub struct Flags {
 
 impl Flags {
     /// Flags that name only a configuration file.
-    pub fn of_file(config: Option<PathBuf>) -> Self {
+    pub fn from_file(config: Option<PathBuf>) -> Self {
         Self {
             config,
             ..Self::default()
@@ -165,7 +165,7 @@ impl Flags {
             ("--log", "log", "filter", self.log),
             ("--log-format", "log", "format", self.log_format),
         ];
-        let said = |(flag, section, key, value): (_, _, _, Option<String>)| {
+        let given = |(flag, section, key, value): (_, _, _, Option<String>)| {
             value.map(|value| FlagValue {
                 flag,
                 section,
@@ -173,22 +173,22 @@ impl Flags {
                 value,
             })
         };
-        flags.into_iter().filter_map(said).collect()
+        flags.into_iter().filter_map(given).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Command, LowArgs};
+    use crate::cli::args::{Command, CommandLine};
     use crate::config::{Config, environment_variable};
     use clap::{CommandFactory, Parser};
 
     #[test]
     fn serve_is_the_default_and_flags_stand_before_or_after_a_command() {
-        let plain = LowArgs::parse_from(["rollcall", "--cores", "2"]);
-        let before = LowArgs::parse_from(["rollcall", "--cores", "2", "check-config"]);
-        let after = LowArgs::parse_from(["rollcall", "check-config", "--cores", "2"]);
+        let plain = CommandLine::parse_from(["rollcall", "--cores", "2"]);
+        let before = CommandLine::parse_from(["rollcall", "--cores", "2", "check-config"]);
+        let after = CommandLine::parse_from(["rollcall", "check-config", "--cores", "2"]);
 
         assert_eq!(plain.command.unwrap_or_default(), Command::Serve);
         assert_eq!(before.command, after.command);
@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn the_help_of_every_flag_tells_its_variable_and_its_default() {
-        let command = LowArgs::command();
+    fn the_help_of_every_flag_gives_its_variable_and_default() {
+        let command = CommandLine::command();
         let defaults: toml::Table = Config::default()
             .to_string()
             .parse()
             .expect("the effective configuration is TOML");
 
-        for flag in every_flag_said() {
+        for flag in every_flag_set() {
             let id = flag.flag.trim_start_matches("--").replace('-', "_");
             let argument = command
                 .get_arguments()
@@ -256,7 +256,7 @@ mod tests {
             "listen" | "http" => "127.0.0.1:0",
             _ => "some-name",
         };
-        let flags = every_flag_said().into_iter().map(|flag| FlagValue {
+        let flags = every_flag_set().into_iter().map(|flag| FlagValue {
             value: valid(&flag).to_owned(),
             ..flag
         });
@@ -270,8 +270,8 @@ mod tests {
         assert_ne!(config.log, default.log);
     }
 
-    fn every_flag_said() -> Vec<FlagValue> {
-        let command = LowArgs::command();
+    fn every_flag_set() -> Vec<FlagValue> {
+        let command = CommandLine::command();
         let takes_value = |id: &str| !matches!(id, "config" | "help" | "version");
         let flags = command
             .get_arguments()
@@ -286,7 +286,7 @@ mod tests {
             .chain(words)
             .collect();
         let count = line.len() / 2;
-        let values = LowArgs::parse_from(line).flags.values();
+        let values = CommandLine::parse_from(line).flags.values();
         assert_eq!(values.len(), count, "a flag is missing in Flags::values");
         values
     }

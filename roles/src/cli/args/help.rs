@@ -4,7 +4,7 @@
 
 use clap::{Arg, Command, CommandFactory};
 
-use super::LowArgs;
+use super::CommandLine;
 use super::topics::TOPICS;
 
 /// The heading of the flags that configure a node.
@@ -49,7 +49,7 @@ pub const SIGNALS: [(&str, &str); 3] = [
 
 /// What the help of a command shows below its options.
 #[derive(Debug)]
-pub struct Topic {
+pub struct HelpTopic {
     /// The command as typed, such as `rollcall meta add`.
     pub path: &'static str,
     /// What the summary line leaves out; may be empty.
@@ -58,7 +58,7 @@ pub struct Topic {
     pub examples: &'static [&'static str],
 }
 
-impl Topic {
+impl HelpTopic {
     /// The topic of a command, given as typed.
     pub fn of(path: &str) -> Option<&'static Self> {
         TOPICS.iter().find(|topic| topic.path == path)
@@ -101,7 +101,7 @@ pub fn all_commands() -> Vec<Command> {
 }
 
 fn without_topics() -> Command {
-    let root = LowArgs::command().mut_args(|flag| {
+    let root = CommandLine::command().mut_args(|flag| {
         if flag.get_id() == "config" {
             flag
         } else {
@@ -137,7 +137,7 @@ fn with_topics(command: Command, path: &str) -> Command {
         let path = format!("{path} {}", inner.get_name());
         with_topics(inner, &path)
     });
-    match Topic::of(path) {
+    match HelpTopic::of(path) {
         Some(topic) => command.after_help(topic.text()),
         None => command,
     }

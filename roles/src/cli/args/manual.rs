@@ -7,7 +7,7 @@ use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
 
-use super::help::{self, EXIT_CODES, SIGNALS, Topic};
+use super::help::{self, EXIT_CODES, HelpTopic, SIGNALS};
 use crate::cli::error::Error;
 
 /// The page `rollcall(1)`.
@@ -27,7 +27,7 @@ pub fn write_pages(directory: &Path) -> Result<(), Error> {
 
 fn page(command: &Command) -> Result<String, Error> {
     let path = command.get_bin_name().unwrap_or_default();
-    let topic = Topic::of(path);
+    let topic = HelpTopic::of(path);
     let summary = command.get_about().map(ToString::to_string);
     let details = topic.map_or("", |topic| topic.details);
     let description = format!("{}.\n\n{details}", summary.unwrap_or_default());

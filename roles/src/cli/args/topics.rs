@@ -2,11 +2,11 @@
 //!
 //! Help is not wrapped, so details are broken into lines here. They are also valid Markdown, for the command-line reference.
 
-use super::help::Topic;
+use super::help::HelpTopic;
 
 /// One topic per command.
-pub(super) const TOPICS: &[Topic] = &[
-    Topic {
+pub(super) const TOPICS: &[HelpTopic] = &[
+    HelpTopic {
         path: "rollcall",
         details: "Without a command, rollcall runs a node. Settings come from the configuration file, then from\n\
                   `ROLLCALL__SECTION__KEY` environment variables, then from flags; a later source overrides an earlier one.\n\n\
@@ -19,7 +19,7 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall status",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall serve",
         details: "By default the node is standalone and listens on localhost only.",
         examples: &[
@@ -27,19 +27,19 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall serve --cores 2 --data-dir ./data",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall check-config",
         details: "Accepts all options of `rollcall serve`, and masks secrets in the output. Warnings go to standard error.\n\
                   Exits with 64 if the configuration is invalid.",
         examples: &["rollcall check-config --config /etc/rollcall/rollcall.toml"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall journal",
         details: "Prints the segments, record counts, live and dead bytes, and any damage. It only reads, so it is safe\n\
                   while a node uses the directory. A torn tail left by a killed node does not count as damage.",
         examples: &["rollcall journal rollcall.data --verify"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall status",
         details: "Exits with 1 if the cluster is degraded, and lists the reasons on standard error. The runtime and the\n\
                   warnings are those of the queried node; warnings do not change the exit code.\n\n\
@@ -49,43 +49,43 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall status --http 10.0.0.1:9615 --wait 300",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall top",
         details: "Keys: `q` quits, `s` changes the sort order, `/` filters services, `n` selects the next node.",
         examples: &["rollcall top --http 10.0.0.1:9615"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall drain",
         details: "Prints progress until the node holds no slots. The node stays drained, also after a restart, until you\n\
                   run the command with `--cancel`.",
         examples: &["rollcall drain n3", "rollcall drain n3 --cancel"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall copies",
         details: "",
         examples: &["rollcall copies 3"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall meta",
         details: "Meta nodes store the cluster's membership and settings with Raft. Members change without downtime.",
         examples: &["rollcall meta replace n1 n4"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall meta add",
         details: "",
         examples: &["rollcall meta add n4"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall meta remove",
         details: "",
         examples: &["rollcall meta remove n1"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall meta replace",
         details: "",
         examples: &["rollcall meta replace n1 n4"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall meta recover",
         details: "Run it without `--yes` against each surviving meta node, then recover from the one with the highest log\n\
                   index. Settings that this node has not received are lost. The other meta nodes can rejoin only with empty\n\
@@ -95,46 +95,46 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall meta recover --http 10.0.0.1:9615 --yes",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall moves",
         details: "",
         examples: &["rollcall moves pause", "rollcall moves resume"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall center",
         details: "Subscribers with scope `global` also receive the publishers of remote data centers.",
         examples: &["rollcall center add west http://10.1.0.1,http://10.1.0.2"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall center add",
         details: "With `http://`, the listed nodes are asked for the current session servers of that data center. Without\n\
                   it, the addresses are the session servers themselves.",
         examples: &["rollcall center add west http://10.1.0.1,http://10.1.0.2"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall center remove",
         details: "",
         examples: &["rollcall center remove west"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall backup",
         details: "The backup holds switches, the blacklist, configuration values, access keys and disabled clients. It does\n\
                   not hold the registrations of connected clients. If the request fails, nothing is printed.",
         examples: &["rollcall backup > operators.json"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall restore",
         details: "Settings that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.",
         examples: &["rollcall restore operators.json"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall access",
         details: "While no key exists, any client that is allowed to connect may publish and subscribe to any service.",
         examples: &[
             "rollcall access add-key orders --publish 'com.example.Orders*' --subscribe '*'",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall access add-key",
         details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, where `*` matches any text. An existing key keeps\n\
                   its secret. The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
@@ -146,28 +146,28 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall access add-key dashboard --may read",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall access remove-key",
         details: "",
         examples: &["rollcall access remove-key orders"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall access list",
         details: "",
         examples: &["rollcall access list"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall tls",
         details: "Use these commands if you have no certificate authority of your own. They change local files only.",
         examples: &["rollcall tls init --name prod --hosts 10.0.0.1,10.0.0.2,10.0.0.3"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall tls init",
         details: "Creates one authority for nodes and one for clients, valid for ten years, and certificates for the nodes,\n\
                   an operator and a client, valid for one year. Prints the `[tls]` settings for the nodes.",
         examples: &["rollcall tls init --name prod --hosts 10.0.0.1,10.0.0.2,10.0.0.3"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall tls sign",
         details: "The certificate is valid for one year and replaces one of the same name. Nodes reload replaced files.",
         examples: &[
@@ -175,12 +175,12 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall tls sign node --for node --hosts 10.0.0.1,10.0.0.2,10.0.0.3",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall tls revoke",
         details: "Adds the certificate to the revocation list in `clients-ca.pem`. Copy that file to every node.",
         examples: &["rollcall tls revoke orders"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall publish",
         details: "The registration has a lease of 10 seconds and is renewed every 3 seconds. A failed renewal is reported on\n\
                   standard error and retried. SIGTERM or SIGINT deregisters the provider; with `--while`, it first sends\n\
@@ -192,7 +192,7 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall publish web 10.0.0.7:8000 --while 'exec python3 -m http.server 8000'",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall subscribe",
         details: "After the first list, it retries while the node is down or unavailable. It exits with 1 on a refusal.",
         examples: &[
@@ -200,38 +200,38 @@ pub(super) const TOPICS: &[Topic] = &[
             "rollcall subscribe com.example.Echo --once",
         ],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall show",
         details: "",
         examples: &["rollcall show com.example.Echo"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall clients",
         details: "",
         examples: &["rollcall clients --http 10.0.0.1:9603"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall who",
         details: "Only the clients of the queried node are searched.",
         examples: &["rollcall who 10.0.0.7"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall list",
         details: "",
         examples: &["rollcall list"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall demo",
         details: "The nodes use the default ports and a temporary data directory. Providers start, stop and crash while the\n\
                   demo prints what subscribers receive. Press Ctrl-C to stop everything.",
         examples: &["rollcall demo --nodes 3"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall completions",
         details: "The script completes commands and flags, and asks a node for the names of services, nodes and keys.",
         examples: &["source <(rollcall completions bash)"],
     },
-    Topic {
+    HelpTopic {
         path: "rollcall man",
         details: "",
         examples: &["rollcall man | man -l -", "rollcall man --out-dir man1"],

@@ -5,7 +5,7 @@ use std::fmt;
 
 use rollcall_core::data::journal::segment::Tail;
 
-use super::{End, Fault, Segment, Shard, Survey};
+use super::{JournalFault, JournalReport, SegmentEnd, SegmentReport, ShardReport};
 
 const SEGMENTS: [&str; 6] = ["core", "segment", "bytes", "records", "damaged", "state"];
 const CORES: [&str; 7] = [
@@ -18,27 +18,27 @@ const CORES: [&str; 7] = [
     "version limit",
 ];
 
-impl fmt::Display for Survey {
+impl fmt::Display for JournalReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (era, cores) = (self.current.era, self.current.cores);
+        let (generation, cores) = (self.current.generation, self.current.cores);
         let path = self.path.display();
         write!(
             f,
-            "{path}: generation {era}, {cores} {}",
+            "{path}: generation {generation}, {cores} {}",
             plural(cores, "core")
         )?;
         match self.cluster {
             Some(cluster) => writeln!(f, ", cluster id {cluster:016x}\n")?,
             None => writeln!(f, "\n")?,
         }
-        let segments = self.shards.iter().flat_map(Shard::segment_rows);
+        let segments = self.shards.iter().flat_map(ShardReport::segment_rows);
         table(f, SEGMENTS, segments.collect())?;
-        let mut cores: Vec<_> = self.shards.iter().map(Shard::row).collect();
+        let mut cores: Vec<_> = self.shards.iter().map(ShardReport::row).collect();
         if cores.len() > 1 {
             cores.push(total(&self.shards));
         }
         table(f, CORES, cores)?;
-        if self.shards.iter().any(Shard::has_torn_tail) {
+        if self.shards.iter().any(ShardReport::has_torn_tail) {
             writeln!(
                 f,
                 "A torn tail is normal for a node that is running or was killed; it is not damage."
@@ -54,7 +54,7 @@ impl fmt::Display for Survey {
     }
 }
 
-impl Shard {
+impl ShardReport {
     fn segment_rows(&self) -> impl Iterator<Item = [String; 6]> {
         self.segments.iter().map(|segment| {
             [
@@ -69,12 +69,14 @@ impl Shard {
     }
 
     fn row(&self) -> [String; 7] {
-        let ceiling = self.ceiling.map(|ceiling| ceiling.number().to_string());
+        let version_limit = self
+            .version_limit
+            .map(|version_limit| version_limit.number().to_string());
         let core = self.core.to_string();
         row(
             core,
             std::slice::from_ref(self),
-            ceiling.unwrap_or_default(),
+            version_limit.unwrap_or_default(),
         )
     }
 
@@ -83,24 +85,28 @@ impl Shard {
     }
 
     fn has_torn_tail(&self) -> bool {
-        let is_torn = |segment: &Segment| {
+        let is_torn = |segment: &SegmentReport| {
             matches!(
                 segment.end,
-                End::At(Tail::Torn { .. } | Tail::Damaged { .. })
+                SegmentEnd::At(Tail::Torn { .. } | Tail::Damaged { .. })
             )
         };
         self.segments.iter().any(is_torn)
     }
 }
 
-fn total(shards: &[Shard]) -> [String; 7] {
-    let ceiling = shards.iter().filter_map(|shard| shard.ceiling).max();
-    let ceiling = ceiling.map(|ceiling| ceiling.number().to_string());
-    row("total".to_owned(), shards, ceiling.unwrap_or_default())
+fn total(shards: &[ShardReport]) -> [String; 7] {
+    let version_limit = shards.iter().filter_map(|shard| shard.version_limit).max();
+    let version_limit = version_limit.map(|version_limit| version_limit.number().to_string());
+    row(
+        "total".to_owned(),
+        shards,
+        version_limit.unwrap_or_default(),
+    )
 }
 
-fn row(core: String, shards: &[Shard], ceiling: String) -> [String; 7] {
-    let bytes: u64 = shards.iter().map(Shard::bytes).sum();
+fn row(core: String, shards: &[ShardReport], version_limit: String) -> [String; 7] {
+    let bytes: u64 = shards.iter().map(ShardReport::bytes).sum();
     let live: u64 = shards.iter().map(|shard| shard.live_bytes).sum();
     let publishers: usize = shards.iter().map(|shard| shard.publishers).sum();
     let services: usize = shards.iter().map(|shard| shard.services).sum();
@@ -111,7 +117,7 @@ fn row(core: String, shards: &[Shard], ceiling: String) -> [String; 7] {
         bytes.saturating_sub(live).to_string(),
         publishers.to_string(),
         services.to_string(),
-        ceiling,
+        version_limit,
     ]
 }
 
@@ -142,7 +148,7 @@ fn plural(count: impl TryInto<usize>, one: &str) -> String {
     }
 }
 
-impl fmt::Display for End {
+impl fmt::Display for SegmentEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::At(Tail::Whole) => f.write_str("intact"),
@@ -150,7 +156,7 @@ impl fmt::Display for End {
             Self::At(Tail::Torn { offset } | Tail::Damaged { offset, .. }) => {
                 write!(f, "torn at {offset}")
             }
-            Self::NotBegun => f.write_str("not started"),
+            Self::NotCreated => f.write_str("not started"),
             Self::Lost => f.write_str("lost"),
             Self::Stray => f.write_str("orphaned: not in the manifest, skipped"),
             Self::Refused => f.write_str("unreadable"),
@@ -158,10 +164,10 @@ impl fmt::Display for End {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for JournalFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.path.display())?;
-        if let Some((from, to)) = self.place {
+        if let Some((from, to)) = self.range {
             write!(f, "bytes {from} to {to}: ")?;
         }
         f.write_str(&self.why)

@@ -3,10 +3,10 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use rollcall_core::data::journal::record::Entry;
-use rollcall_core::data::journal::segment::{BLOCK_BYTES, Header, SegmentWriter};
+use rollcall_core::data::journal::record::JournalEntry;
+use rollcall_core::data::journal::segment::{BLOCK_BYTES, SegmentHeader, SegmentWriter};
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
-use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use tempfile::TempDir;
 
 use super::*;
@@ -15,28 +15,28 @@ const KEY: u64 = 77;
 
 /// A data directory with one journal generation.
 struct Directory {
-    place: TempDir,
-    era: u64,
+    temp: TempDir,
+    generation: u64,
 }
 
 impl Directory {
-    fn new(era: u64, cores: u16) -> Self {
+    fn new(generation: u64, cores: u16) -> Self {
         let directory = Self {
-            place: tempfile::tempdir().expect("a temporary directory"),
-            era,
+            temp: tempfile::tempdir().expect("a temporary directory"),
+            generation,
         };
         for core in 0..cores {
             fs::create_dir_all(directory.shard(core)).expect("a directory");
         }
         directory.write(
             &directory.journal().join(CURRENT),
-            &Current { era, cores }.encode(),
+            &CurrentGeneration { generation, cores }.encode(),
         );
         directory
     }
 
     fn path(&self) -> &Path {
-        self.place.path()
+        self.temp.path()
     }
 
     fn journal(&self) -> PathBuf {
@@ -45,12 +45,13 @@ impl Directory {
 
     fn shard(&self, core: u16) -> PathBuf {
         self.journal()
-            .join(self.era.to_string())
+            .join(self.generation.to_string())
             .join(core.to_string())
     }
 
     fn segment(&self, core: u16, number: u64) -> PathBuf {
-        self.shard(core).join(File::Segment(number).to_string())
+        self.shard(core)
+            .join(JournalFile::Segment(number).to_string())
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) {
@@ -58,7 +59,7 @@ impl Directory {
     }
 
     fn manifest(&self, core: u16, segments: &[u64]) {
-        let path = self.shard(core).join(File::Manifest.to_string());
+        let path = self.shard(core).join(JournalFile::Manifest.to_string());
         self.write(&path, &manifest(segments).encode());
     }
 
@@ -71,7 +72,7 @@ impl Directory {
         put: std::ops::Range<u64>,
         removed: std::ops::Range<u64>,
     ) {
-        let header = Header {
+        let header = SegmentHeader {
             cluster: 9,
             shard: core,
             segment: number,
@@ -83,17 +84,20 @@ impl Directory {
         for number in put {
             let (service, publisher) = (service(number), publisher(number));
             let version = DatumVersion::new(100 + number);
-            writer.append(&Entry::put(&service, &publisher, version), &mut bytes);
+            writer.append(
+                &JournalEntry::put(&service, &publisher, version),
+                &mut bytes,
+            );
         }
         for number in removed {
             let (service, publisher) = (service(number), publisher(number));
             let version = DatumVersion::new(200 + number);
-            let entry = Entry::removed(&service, &publisher.register_id, version);
+            let entry = JournalEntry::removed(&service, &publisher.register_id, version);
             writer.append(&entry, &mut bytes);
         }
         writer.close(&mut bytes);
         let version = DatumVersion::new(5_000 + number);
-        writer.append(&Entry::Ceiling { version }, &mut bytes);
+        writer.append(&JournalEntry::VersionLimit { version }, &mut bytes);
         writer.close(&mut bytes);
         self.write(&self.segment(core, number), &bytes);
     }
@@ -104,8 +108,8 @@ impl Directory {
         self.write(path, &bytes);
     }
 
-    fn survey(&self) -> Survey {
-        survey(self.path()).expect("a journal")
+    fn inspect(&self) -> JournalReport {
+        inspect(self.path()).expect("a journal")
     }
 }
 
@@ -113,7 +117,7 @@ fn manifest(segments: &[u64]) -> Manifest {
     Manifest {
         key: KEY,
         segments: segments.to_vec(),
-        is_last_to_begin: segments.contains(&7),
+        is_last_pending: segments.contains(&7),
         next_segment: 100,
     }
 }
@@ -125,14 +129,14 @@ fn service(number: u64) -> DataInfoId {
 
 fn publisher(number: u64) -> Publisher {
     // Give each publisher different data.
-    let letter = |place| b'a' + ((number + 1) * (place + 7) % 26) as u8;
+    let letter = |index| b'a' + ((number + 1) * (index + 7) % 26) as u8;
     let text: String = (0_u64..200)
-        .map(|place| char::from(letter(place)))
+        .map(|index| char::from(letter(index)))
         .collect();
     Publisher {
         register_id: RegisterId::new(&format!("publisher {number}")),
-        holder: Holder::NOBODY,
-        order: Order {
+        holder: Holder::RESTORED,
+        precedence: Precedence {
             version: 1,
             stamp: 0,
             timestamp: 1,
@@ -159,7 +163,7 @@ fn usual() -> Directory {
 }
 
 #[test]
-fn a_sound_journal_is_told_in_numbers() {
+fn an_intact_journal_is_summarized() {
     let directory = usual();
     let len = |core, number| {
         fs::metadata(directory.segment(core, number))
@@ -167,26 +171,26 @@ fn a_sound_journal_is_told_in_numbers() {
             .len()
     };
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 0);
-    let [first, second] = &survey.shards[..] else {
-        panic!("{survey:?}");
+    assert_eq!(report.damages(), 0);
+    let [first, second] = &report.shards[..] else {
+        panic!("{report:?}");
     };
     // Two of the six services have lost both publishers.
     assert_eq!((first.publishers, first.services), (8, 4));
     assert_eq!((second.publishers, second.services), (400, 200));
-    assert_eq!(first.ceiling, Some(DatumVersion::new(5_006)));
+    assert_eq!(first.version_limit, Some(DatumVersion::new(5_006)));
     let all = len(0, 4) + len(0, 5) + len(0, 6);
-    assert!(first.live_bytes < len(0, 4), "{survey}");
-    let text = survey.to_string();
+    assert!(first.live_bytes < len(0, 4), "{report}");
+    let text = report.to_string();
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    let told: Vec<_> = text.lines().map(words).collect();
+    let actual: Vec<_> = text.lines().map(words).collect();
     let (live, dead) = (first.live_bytes, all - first.live_bytes);
     for line in [
         &format!(
             "{}: generation 3, 2 cores, cluster id 0000000000000009",
-            survey.path.display()
+            report.path.display()
         ),
         "core segment bytes records damaged state",
         &format!("0 4 {} 15 0 intact", len(0, 4)),
@@ -201,60 +205,63 @@ fn a_sound_journal_is_told_in_numbers() {
         &format!("0 {all} {live} {dead} 8 4 5006"),
         "No damage.",
     ] {
-        assert!(told.iter().any(|told| told == line), "{line}\n\n{text}");
+        assert!(
+            actual.iter().any(|actual| actual == line),
+            "{line}\n\n{text}"
+        );
     }
 }
 
 #[test]
-fn a_torn_tail_is_told_and_is_no_damage() {
+fn a_torn_tail_is_reported_but_is_not_damage() {
     let directory = usual();
     let path = directory.segment(0, 6);
     let whole = fs::metadata(&path).expect("a file").len();
     directory.change(&path, |bytes| bytes.truncate(bytes.len() - 3));
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 0);
+    assert_eq!(report.damages(), 0);
     let torn = format!("torn at {}", whole - 12);
-    assert!(survey.to_string().contains(&torn), "{torn}\n{survey}");
-    assert!(survey.to_string().contains("it is not damage"));
+    assert!(report.to_string().contains(&torn), "{torn}\n{report}");
+    assert!(report.to_string().contains("it is not damage"));
 }
 
 #[test]
-fn damage_is_told_with_file_and_place() {
+fn damage_is_reported_with_file_and_offsets() {
     let directory = usual();
     let path = directory.segment(1, 1);
     directory.change(&path, |bytes| bytes[BLOCK_BYTES + 1_000] ^= 1);
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 1);
-    let [(from, to)] = survey
+    assert_eq!(report.damages(), 1);
+    let [(from, to)] = report
         .faults
         .iter()
-        .filter_map(|fault| fault.place)
+        .filter_map(|fault| fault.range)
         .collect::<Vec<_>>()[..]
     else {
-        panic!("{survey}");
+        panic!("{report}");
     };
     let hit = BLOCK_BYTES as u64 + 1_000;
     assert!(
         from <= hit && hit < to && to - from <= 2 * BLOCK_BYTES as u64,
-        "{survey}"
+        "{report}"
     );
     let line = format!(
         "  {}: bytes {from} to {to}: checksum mismatch",
         path.display()
     );
     assert!(
-        survey
+        report
             .to_string()
             .ends_with(&format!("Damage in 1 region:\n{line}\n")),
-        "{survey}"
+        "{report}"
     );
     assert!(
-        (250..400).contains(&survey.shards[1].publishers),
-        "{survey}"
+        (250..400).contains(&report.shards[1].publishers),
+        "{report}"
     );
 }
 
@@ -263,27 +270,27 @@ fn a_damaged_header_costs_nothing_while_the_manifest_is_sound() {
     let directory = usual();
     directory.change(&directory.segment(0, 4), |bytes| bytes[..56].fill(0));
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 1);
-    assert_eq!(survey.shards[0].publishers, 8);
+    assert_eq!(report.damages(), 1);
+    assert_eq!(report.shards[0].publishers, 8);
 }
 
 #[test]
 fn without_a_sound_manifest_all_segments_are_read() {
     let directory = usual();
-    let path = directory.shard(0).join(File::Manifest.to_string());
+    let path = directory.shard(0).join(JournalFile::Manifest.to_string());
     directory.change(&path, |bytes| bytes[12] ^= 1);
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 1);
-    assert_eq!(survey.shards[0].publishers, 18);
-    assert!(survey.to_string().contains("manifest: damaged"), "{survey}");
+    assert_eq!(report.damages(), 1);
+    assert_eq!(report.shards[0].publishers, 18);
+    assert!(report.to_string().contains("manifest: damaged"), "{report}");
 }
 
 #[test]
-fn without_a_sound_word_on_the_era_the_last_is_read() {
+fn without_a_valid_marker_the_last_generation_is_read() {
     for spoil in [
         |path: &Path| fs::write(path, b"x"),
         |path: &Path| fs::remove_file(path),
@@ -291,71 +298,77 @@ fn without_a_sound_word_on_the_era_the_last_is_read() {
         let directory = usual();
         spoil(&directory.journal().join(CURRENT)).expect("spoilt");
 
-        let survey = directory.survey();
+        let report = directory.inspect();
 
-        assert_eq!(survey.damages(), 1);
-        assert_eq!(survey.current, Current { era: 3, cores: 2 });
-        assert_eq!(survey.shards[1].publishers, 400);
+        assert_eq!(report.damages(), 1);
+        assert_eq!(
+            report.current,
+            CurrentGeneration {
+                generation: 3,
+                cores: 2
+            }
+        );
+        assert_eq!(report.shards[1].publishers, 400);
     }
 }
 
 #[test]
-fn a_segment_that_was_begun_and_is_not_there_is_told() {
+fn a_lost_segment_is_reported() {
     let directory = usual();
     fs::remove_file(directory.segment(0, 4)).expect("it was there");
     directory.change(&directory.segment(1, 1), Vec::clear);
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 2);
-    let said = survey.to_string();
+    assert_eq!(report.damages(), 2);
+    let text = report.to_string();
     assert!(
-        said.contains("0000000004.segment: empty or missing"),
-        "{said}"
+        text.contains("0000000004.segment: empty or missing"),
+        "{text}"
     );
     assert!(
-        said.contains("0000000001.segment: empty or missing"),
-        "{said}"
+        text.contains("0000000001.segment: empty or missing"),
+        "{text}"
     );
 }
 
 #[test]
-fn the_mark_of_a_gap_is_told() {
+fn a_gap_marker_is_reported() {
     let directory = usual();
     directory.write(&directory.shard(1).join("gap"), b"");
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 1);
+    assert_eq!(report.damages(), 1);
     assert!(
-        survey.to_string().contains("gap: the disk failed"),
-        "{survey}"
+        report.to_string().contains("gap: the disk failed"),
+        "{report}"
     );
 }
 
 #[test]
-fn what_is_of_another_cluster_or_place_is_not_read() {
+fn a_copied_segment_is_not_read() {
     let directory = usual();
     fs::copy(directory.segment(1, 1), directory.segment(0, 6)).expect("copied");
 
-    let survey = directory.survey();
+    let report = directory.inspect();
 
-    assert_eq!(survey.damages(), 1);
-    let told = survey.to_string();
+    assert_eq!(report.damages(), 1);
+    let text = report.to_string();
     assert!(
-        told.contains("written as segment 1 of core 1 and has been renamed or copied"),
-        "{told}"
+        text.contains("written as segment 1 of core 1 and has been renamed or copied"),
+        "{text}"
     );
-    assert_eq!(survey.shards[0].publishers, 6);
+    assert_eq!(report.shards[0].publishers, 6);
 }
 
 #[test]
 fn a_directory_without_a_journal_is_refused() {
-    let place = tempfile::tempdir().expect("a temporary directory");
+    let temp = tempfile::tempdir().expect("a temporary directory");
 
-    let refused = survey(place.path()).expect_err("nothing is there");
+    let refused = inspect(temp.path()).expect_err("nothing is there");
 
-    assert!(matches!(refused, JournalError::Nothing(_)));
+    assert!(matches!(refused, JournalError::NotFound(_)));
     assert!(
         refused
             .to_string()

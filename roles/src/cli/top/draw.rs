@@ -9,7 +9,7 @@ use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 
-use super::view::{Order, View};
+use super::view::{SortOrder, TopView};
 use crate::runtime::admin_client::printable;
 
 /// From this height on, blank lines separate the sections.
@@ -29,11 +29,11 @@ const DRAWN_CHARS_MAX: usize = 2_000;
 const TEXT_COLUMNS: u16 = 120;
 
 /// Renders the whole view as text.
-pub(super) fn text(view: &View) -> String {
+pub(super) fn text(view: &TopView) -> String {
     let rows = view.services.len() + view.nodes.len() + view.faults.len();
     let lines = u16::try_from(rows + 40).unwrap_or(u16::MAX);
     let Ok(mut terminal) = Terminal::new(TestBackend::new(TEXT_COLUMNS, lines));
-    let view = View {
+    let view = TopView {
         keys: String::new(),
         ..view.clone()
     };
@@ -48,7 +48,7 @@ pub(super) fn text(view: &View) -> String {
 }
 
 /// Draws the view.
-pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
+pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
     let area = frame.area();
     let gap = u16::from(area.height >= ROOMY_LINES);
     let cores = cores(&view.cores, usize::from(area.width));
@@ -103,7 +103,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     frame.render_widget(Line::from(view.keys.as_str()).dim(), keys);
 }
 
-fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
+fn draw_title(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let bar = Style::new().reversed();
     frame.render_widget(
         Line::from(format!(" Rollcall: {}", clipped(&view.title)))
@@ -123,14 +123,14 @@ fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
     frame.render_widget(about.style(bar), right);
 }
 
-fn health_of(view: &View) -> Text<'_> {
+fn health_of(view: &TopView) -> Text<'_> {
     match &view.faults[..] {
         [] => Text::from("Healthy").green(),
         faults => Text::from_iter(faults.iter().map(|fault| Line::from(clipped(fault)))).red(),
     }
 }
 
-fn draw_counts(frame: &mut Frame<'_>, view: &View, area: Rect) {
+fn draw_counts(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let rows = view.counts.iter();
     let rows =
         rows.map(|[name, count, rate]| Row::new([plain(name), number(count).bold(), plain(rate)]));
@@ -142,11 +142,12 @@ fn draw_counts(frame: &mut Frame<'_>, view: &View, area: Rect) {
     frame.render_widget(Table::new(rows, widths).column_spacing(1), area);
 }
 
-fn draw_latency(frame: &mut Frame<'_>, view: &View, area: Rect) {
-    let until = format!("Latency, {}", view.lately);
+fn draw_latency(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
+    let until = format!("Latency, {}", view.latency_period);
     let head = Row::new([plain(&until), number("p50"), number("p99")]).dim();
     let rows = view.latency.iter();
-    let rows = rows.map(|[name, half, most]| Row::new([plain(name), number(half), number(most)]));
+    let rows =
+        rows.map(|[name, median, high]| Row::new([plain(name), number(median), number(high)]));
     let widths = [
         Constraint::Fill(1),
         Constraint::Length(7),
@@ -160,14 +161,14 @@ fn draw_latency(frame: &mut Frame<'_>, view: &View, area: Rect) {
 fn cores(cores: &[f64], width: usize) -> Vec<Line<'static>> {
     let in_line = (width / CORE_COLUMNS).max(1);
     if cores.len() > in_line * CORE_LINES_MAX {
-        let most = cores.iter().copied().fold(0.0, f64::max);
-        let told = format!("{} cores, busiest at {}", cores.len(), percent(most));
+        let high = cores.iter().copied().fold(0.0, f64::max);
+        let summary = format!("{} cores, busiest at {}", cores.len(), percent(high));
         let levels = cores.chunks(width.max(1)).map(|some| {
             let levels = some.iter();
             levels.map(|part| LEVELS[share(*part, LEVELS.len() - 1)])
         });
         let levels = levels.map(|some| Line::from(some.collect::<String>()).cyan());
-        return std::iter::once(Line::from(told)).chain(levels).collect();
+        return std::iter::once(Line::from(summary)).chain(levels).collect();
     }
     let numbered: Vec<_> = cores.iter().enumerate().collect();
     let lines = numbered.chunks(in_line).map(|some| {
@@ -192,7 +193,7 @@ fn percent(part: f64) -> String {
     format!("{:.0} %", part * 100.0)
 }
 
-fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
+fn draw_nodes(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     let head = [
         "Node",
         "State",
@@ -204,7 +205,7 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
     ];
     let rows = view.nodes.iter().map(|node| {
         let row = in_columns(&node.cells, 2);
-        match (node.is_silent, node.is_shown) {
+        match (node.is_unresponsive, node.is_selected) {
             (true, _) => row.red(),
             (_, true) => row.bold(),
             _ => row,
@@ -220,7 +221,7 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
     );
 }
 
-fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
+fn draw_services(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     const NUMBERS: [u16; 4] = [9, 11, 12, 11];
     let head = [
         "Service",
@@ -230,10 +231,10 @@ fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
         "Changed",
     ];
     let sorted = match view.order {
-        Order::Name => 0,
-        Order::Changes => 1,
-        Order::Publishers => 2,
-        Order::Subscribers => 3,
+        SortOrder::Name => 0,
+        SortOrder::Changes => 1,
+        SortOrder::Publishers => 2,
+        SortOrder::Subscribers => 3,
     };
     let room = area
         .width
@@ -318,11 +319,11 @@ fn end_of(name: &str, columns: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::view::Wish;
+    use super::super::view::TopOptions;
     use super::super::view::tests::facts;
     use super::*;
 
-    fn drawn(width: u16, height: u16, view: &View) -> Vec<String> {
+    fn drawn(width: u16, height: u16, view: &TopView) -> Vec<String> {
         let Ok(mut terminal) = Terminal::new(TestBackend::new(width, height));
         let Ok(drawn) = terminal.draw(|frame| draw(frame, view));
         let cells = drawn.buffer.content().chunks(usize::from(width));
@@ -331,9 +332,9 @@ mod tests {
             .collect()
     }
 
-    fn view() -> View {
+    fn view() -> TopView {
         let (before, now) = (facts(10, 100), facts(12, 300));
-        View::of(Some(&before), &now, &Wish::default(), None)
+        TopView::new(Some(&before), &now, &TopOptions::default(), None)
     }
 
     #[test]
@@ -376,12 +377,12 @@ mod tests {
     fn many_cores_have_a_column_each() {
         let cores = (0..64).map(|core| f64::from(core) / 63.0).collect();
 
-        let lines = drawn(80, 24, &View { cores, ..view() });
+        let lines = drawn(80, 24, &TopView { cores, ..view() });
 
-        let told = lines
+        let summary = lines
             .iter()
             .position(|line| line.starts_with("64 cores, busiest at 100 %"));
-        let levels = &lines[told.expect("a line") + 1];
+        let levels = &lines[summary.expect("a line") + 1];
         assert!(
             levels.starts_with("▁▁") && levels.trim_end().ends_with('█'),
             "{levels}"

@@ -1,33 +1,37 @@
 //! Fetches one sample for `rollcall top`: the cluster status, a node's load and the busiest
 //! services.
 
-use crate::admin::{Busiest, Load};
+use crate::admin::{BusiestServices, NodeLoad};
 use crate::cli::admin_commands::escaped;
-use crate::cli::status::{self, Status, StatusError};
-use crate::runtime::admin_client::Door;
+use crate::cli::status::{self, ClusterStatus, StatusError};
+use crate::runtime::admin_client::AdminClient;
 
-use super::view::Wish;
+use super::view::TopOptions;
 
 /// The data of one refresh.
 #[derive(Debug)]
-pub(super) struct Facts {
-    pub(super) status: Status,
+pub(super) struct TopSample {
+    pub(super) status: ClusterStatus,
     /// The id of the node whose load this is, or `None` for the queried node.
     pub(super) node: Option<String>,
-    pub(super) load: Load,
-    pub(super) busiest: Busiest,
+    pub(super) load: NodeLoad,
+    pub(super) busiest: BusiestServices,
 }
 
-impl Facts {
-    pub(super) fn ask(door: &Door, wish: &Wish) -> Result<Self, StatusError> {
-        let of = wish.node.as_deref();
+impl TopSample {
+    pub(super) fn fetch(client: &AdminClient, options: &TopOptions) -> Result<Self, StatusError> {
+        let of = options.node.as_deref();
         let of = of.map_or(String::new(), |node| format!("?node={}", escaped(node)));
-        let named = escaped(&wish.named);
+        let named = escaped(&options.search);
         Ok(Self {
-            status: status::ask(door)?,
-            node: wish.node.clone(),
-            load: door.told("GET", &format!("/api/load{of}"), "")?,
-            busiest: door.told("GET", &format!("/api/services/busiest?named={named}"), "")?,
+            status: status::fetch(client)?,
+            node: options.node.clone(),
+            load: client.request_json("GET", &format!("/api/load{of}"), "")?,
+            busiest: client.request_json(
+                "GET",
+                &format!("/api/services/busiest?named={named}"),
+                "",
+            )?,
         })
     }
 
@@ -35,9 +39,9 @@ impl Facts {
     /// end.
     pub(super) fn node_after(&self, node: Option<&str>) -> Option<String> {
         let nodes = &self.status.nodes;
-        let shown = node.or(self.status.node.as_deref())?;
-        let place = nodes.iter().position(|it| it.id == shown);
-        let next = place.map_or(0, |place| (place + 1) % nodes.len());
+        let current = node.or(self.status.node.as_deref())?;
+        let index = nodes.iter().position(|it| it.id == current);
+        let next = index.map_or(0, |index| (index + 1) % nodes.len());
         nodes.get(next).map(|node| node.id.clone())
     }
 }

@@ -2,31 +2,31 @@
 //! drawn.
 
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::query::contains;
+use rollcall_core::query::contains_ignoring_case;
 use rollcall_core::stats::Stats;
 
 use crate::admin::console::{STAGES, figures};
 use crate::admin::params::data_info_id;
-use crate::admin::{Busy, Load};
-use crate::cli::status::{Node, Status, StatusError};
+use crate::admin::{BusyService, NodeLoad};
+use crate::cli::status::{ClusterStatus, NodeStatus, StatusError};
 
-use super::facts::Facts;
+use super::facts::TopSample;
 
 /// The options that the user sets with keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wish {
+pub(super) struct TopOptions {
     /// The id of the node whose load is shown, or `None` for the queried node.
     pub(super) node: Option<String>,
     /// Shows only services whose names contain this text.
-    pub(super) named: String,
+    pub(super) search: String,
     /// Whether the user is typing that text.
     pub(super) is_typing: bool,
-    pub(super) order: Order,
+    pub(super) order: SortOrder,
 }
 
 /// The sort order of services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum SortOrder {
     #[default]
     Changes,
     Publishers,
@@ -34,7 +34,7 @@ pub(super) enum Order {
     Name,
 }
 
-impl Order {
+impl SortOrder {
     /// The next order, wrapping around at the end.
     pub(super) fn next(self) -> Self {
         match self {
@@ -45,7 +45,7 @@ impl Order {
         }
     }
 
-    fn sort(self, services: &mut [&Busy]) {
+    fn sort(self, services: &mut [&BusyService]) {
         match self {
             // The node returns them in this order.
             Self::Changes => {}
@@ -58,7 +58,7 @@ impl Order {
 
 /// The content of one screen.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct View {
+pub(super) struct TopView {
     /// The name of the displayed node.
     pub(super) title: String,
     pub(super) about: String,
@@ -69,13 +69,13 @@ pub(super) struct View {
     /// The memory use by purpose, largest first.
     pub(super) memory: String,
     /// The period that the latencies cover.
-    pub(super) lately: String,
+    pub(super) latency_period: String,
     /// The push latencies: stage, median and 99th percentile.
     pub(super) latency: Vec<[String; 3]>,
     /// The utilization of each core, from 0 to 1.
     pub(super) cores: Vec<f64>,
     pub(super) nodes: Vec<NodeRow>,
-    pub(super) order: Order,
+    pub(super) order: SortOrder,
     pub(super) services: Vec<[String; 5]>,
     /// The key help; empty in text output.
     pub(super) keys: String,
@@ -86,54 +86,54 @@ pub(super) struct View {
 pub(super) struct NodeRow {
     pub(super) cells: [String; 7],
     /// Whether this is the node whose load is shown.
-    pub(super) is_shown: bool,
-    pub(super) is_silent: bool,
+    pub(super) is_selected: bool,
+    pub(super) is_unresponsive: bool,
 }
 
-impl View {
+impl TopView {
     /// The view of `now`, with rates since `before`. If `before` is missing, or from another node
     /// or an earlier incarnation, rates cover the time since the node started.
-    pub(super) fn of(
-        before: Option<&Facts>,
-        now: &Facts,
-        wish: &Wish,
-        trouble: Option<&StatusError>,
+    pub(super) fn new(
+        before: Option<&TopSample>,
+        now: &TopSample,
+        options: &TopOptions,
+        last_error: Option<&StatusError>,
     ) -> Self {
-        let is_earlier = |it: &&Facts| it.node == now.node && it.load.up_ms < now.load.up_ms;
+        let is_earlier = |it: &&TopSample| it.node == now.node && it.load.up_ms < now.load.up_ms;
         let before = before.filter(is_earlier).map(|before| &before.load);
-        let between = Between::new(before, &now.load);
+        let interval = StatsInterval::new(before, &now.load);
         let mut faults = now.status.faults();
-        faults.extend(trouble.map(|error| format!("showing stale data: {error}")));
+        faults.extend(last_error.map(|error| format!("showing stale data: {error}")));
         let nodes = &now.status.nodes;
-        let shown = now.node.as_deref().or(now.status.node.as_deref());
+        let selected = now.node.as_deref().or(now.status.node.as_deref());
         Self {
-            title: title(&now.status, shown),
+            title: title(&now.status, selected),
             about: format!("up {}", figures::span(now.load.up_ms)),
             faults,
-            counts: between.counts(now.load.resident_bytes),
-            memory: between.memory(now.load.resident_bytes),
-            lately: match before {
-                Some(_) => format!("last {:.0} s", between.seconds),
+            counts: interval.counts(now.load.resident_bytes),
+            memory: interval.memory(now.load.resident_bytes),
+            latency_period: match before {
+                Some(_) => format!("last {:.0} s", interval.seconds),
                 None => "since start".to_owned(),
             },
-            latency: between.latency(),
-            cores: between.cores(&now.load),
+            latency: interval.latency(),
+            cores: interval.cores(&now.load),
             nodes: match now.status.cluster {
                 Some(_) => nodes
                     .iter()
-                    .map(|it| node(&now.status, it, shown))
+                    .map(|it| node(&now.status, it, selected))
                     .collect(),
                 None => Vec::new(),
             },
-            order: wish.order,
-            services: services(now, wish),
-            keys: keys(wish, nodes.len() > 1),
+            order: options.order,
+            services: services(now, options),
+            keys: keys(options, nodes.len() > 1),
         }
     }
 }
 
 /// The counters of a node at two moments.
-struct Between {
+struct StatsInterval {
     then: Stats,
     now: Stats,
     /// The CPU time of each core at the earlier moment.
@@ -141,11 +141,11 @@ struct Between {
     seconds: f64,
 }
 
-impl Between {
-    fn new(before: Option<&Load>, now: &Load) -> Self {
-        let nothing = Load::default();
+impl StatsInterval {
+    fn new(before: Option<&NodeLoad>, now: &NodeLoad) -> Self {
+        let nothing = NodeLoad::default();
         let before = before.unwrap_or(&nothing);
-        let sum = |load: &Load| {
+        let sum = |load: &NodeLoad| {
             let mut sum = Stats::default();
             load.cores.iter().for_each(|core| sum.add(core));
             sum
@@ -172,7 +172,7 @@ impl Between {
             it.requests_subscribe
                 .saturating_add(it.requests_unsubscribe)
         });
-        let asked = |it: &Stats| it.dns_answered.saturating_add(it.dns_truncated);
+        let dns_queries = |it: &Stats| it.dns_answered.saturating_add(it.dns_truncated);
         let mut counts = vec![
             count("Bolt clients", now.connections_bolt, String::new()),
             count("Nacos clients", now.connections_nacos, String::new()),
@@ -197,9 +197,9 @@ impl Between {
                 format!("{} pushes", self.rate(|it| it.pushes_sent)),
             ),
         ];
-        if asked(now) > 0 {
-            let questions = format!("{} queries", self.rate(asked));
-            counts.push(count("DNS names", now.dns_names, questions));
+        if dns_queries(now) > 0 {
+            let queries = format!("{} queries", self.rate(dns_queries));
+            counts.push(count("DNS names", now.dns_names, queries));
         }
         counts.push([
             "Memory".to_owned(),
@@ -211,17 +211,17 @@ impl Between {
 
     fn memory(&self, resident_bytes: u64) -> String {
         let mut kinds: Vec<_> = self.now.memory().collect();
-        let known = kinds
+        let accounted = kinds
             .iter()
             .map(|(_, bytes)| *bytes)
             .fold(0, u64::saturating_add);
-        kinds.push(("other", resident_bytes.saturating_sub(known)));
+        kinds.push(("other", resident_bytes.saturating_sub(accounted)));
         kinds.retain(|(_, bytes)| *bytes > 0);
         kinds.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
-        let told = kinds
+        let parts = kinds
             .iter()
             .map(|(kind, bytes)| format!("{kind} {}", figures::bytes(*bytes)));
-        told.collect::<Vec<_>>().join(", ")
+        parts.collect::<Vec<_>>().join(", ")
     }
 
     fn latency(&self) -> Vec<[String; 3]> {
@@ -229,7 +229,7 @@ impl Between {
             let times = stage(&self.now).since(stage(&self.then));
             let [half, most] = [0.5, 0.99].map(|part| {
                 times
-                    .within(part)
+                    .quantile(part)
                     .map_or_else(|| "–".to_owned(), figures::latency)
             });
             [(*name).to_owned(), half, most]
@@ -237,7 +237,7 @@ impl Between {
         stages.collect()
     }
 
-    fn cores(&self, now: &Load) -> Vec<f64> {
+    fn cores(&self, now: &NodeLoad) -> Vec<f64> {
         let before = self.cpu_ms.iter().copied().chain(std::iter::repeat(0));
         let worked = now.cores.iter().zip(before).map(|(core, before)| {
             let seconds = core.cpu_ms.saturating_sub(before) as f64 / 1_000.0;
@@ -247,8 +247,8 @@ impl Between {
     }
 }
 
-fn title(status: &Status, shown: Option<&str>) -> String {
-    let node = status.nodes.iter().find(|it| Some(&*it.id) == shown);
+fn title(status: &ClusterStatus, selected: Option<&str>) -> String {
+    let node = status.nodes.iter().find(|it| Some(&*it.id) == selected);
     match (&status.cluster, node) {
         (Some(cluster), Some(node)) => format!("{} in cluster {cluster}", node.label()),
         (Some(cluster), None) => cluster.clone(),
@@ -256,7 +256,7 @@ fn title(status: &Status, shown: Option<&str>) -> String {
     }
 }
 
-fn node(status: &Status, node: &Node, shown: Option<&str>) -> NodeRow {
+fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> NodeRow {
     let held = node.slots.as_ref();
     let counts = node.counts.as_ref();
     let count = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), figures::count);
@@ -264,7 +264,7 @@ fn node(status: &Status, node: &Node, shown: Option<&str>) -> NodeRow {
         (None, _) => "no reply",
         (_, Some(held)) if held.leaving && held.total() > 0 => "draining",
         (_, Some(held)) if held.leaving => "drained",
-        _ => status.part_in_raft(node),
+        _ => status.raft_role(node),
     };
     NodeRow {
         cells: [
@@ -276,18 +276,18 @@ fn node(status: &Status, node: &Node, shown: Option<&str>) -> NodeRow {
             count(counts.map(|counts| counts.publishers)),
             count(counts.map(|counts| counts.subscribers)),
         ],
-        is_shown: Some(&*node.id) == shown,
-        is_silent: counts.is_none(),
+        is_selected: Some(&*node.id) == selected,
+        is_unresponsive: counts.is_none(),
     }
 }
 
-fn services(now: &Facts, wish: &Wish) -> Vec<[String; 5]> {
+fn services(now: &TopSample, options: &TopOptions) -> Vec<[String; 5]> {
     let all = now.busiest.services.iter();
-    let mut meant: Vec<_> = all
-        .filter(|it| contains(&name_of(&it.data_info_id), &wish.named))
+    let mut matching: Vec<_> = all
+        .filter(|it| contains_ignoring_case(&name_of(&it.data_info_id), &options.search))
         .collect();
-    wish.order.sort(&mut meant);
-    let rows = meant.into_iter().map(|it| {
+    options.order.sort(&mut matching);
+    let rows = matching.into_iter().map(|it| {
         [
             name_of(&it.data_info_id),
             figures::rate(it.changes_per_second),
@@ -316,21 +316,21 @@ fn name_of(id: &str) -> String {
     name
 }
 
-fn keys(wish: &Wish, has_others: bool) -> String {
-    if wish.is_typing {
+fn keys(options: &TopOptions, has_others: bool) -> String {
+    if options.is_typing {
         return format!(
             "Search services: “{}”   Enter: apply   Esc: clear",
-            wish.named
+            options.search
         );
     }
-    let by = match wish.order.next() {
-        Order::Changes => "changes",
-        Order::Publishers => "publishers",
-        Order::Subscribers => "subscribers",
-        Order::Name => "name",
+    let by = match options.order.next() {
+        SortOrder::Changes => "changes",
+        SortOrder::Publishers => "publishers",
+        SortOrder::Subscribers => "subscribers",
+        SortOrder::Name => "name",
     };
     let next = if has_others { "   n: next node" } else { "" };
-    let named = match &*wish.named {
+    let named = match &*options.search {
         "" => "/: search".to_owned(),
         named => format!("/: search (“{named}”)"),
     };
@@ -342,11 +342,11 @@ pub(super) mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::admin::Busiest;
+    use crate::admin::BusiestServices;
 
     /// A sample from a two-node cluster after `seconds` of uptime, in which only the second core
     /// has counted anything.
-    pub(in crate::cli::top) fn facts(seconds: u64, counted: u64) -> Facts {
+    pub(in crate::cli::top) fn facts(seconds: u64, counted: u64) -> TopSample {
         let counts = json!({"clients": 3, "publishers": 2, "subscribers": 1});
         let status = json!({"cluster": "prod", "node": "01", "inStep": true, "troubles": [], "leader": "02",
             "raft": {"term": 1, "voters": ["01", "02"]}, "nodes": [
@@ -362,22 +362,22 @@ pub(super) mod tests {
             ..Stats::default()
         };
         (0..counted).for_each(|_| busy.push_total.record(900_000));
-        let service = |name: &str, changes_per_second, publishers| Busy {
+        let service = |name: &str, changes_per_second, publishers| BusyService {
             data_info_id: format!("{name}#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP"),
             changes_per_second,
             changed_ms_ago: 2_500,
             publishers,
             subscribers: 7,
         };
-        Facts {
+        TopSample {
             status: serde_json::from_value(status).expect("as a node tells it"),
             node: None,
-            load: Load {
+            load: NodeLoad {
                 up_ms: seconds * 1_000,
                 resident_bytes: 20 << 20,
                 cores: vec![Stats::default(), busy],
             },
-            busiest: Busiest {
+            busiest: BusiestServices {
                 services: vec![
                     service("com.example.Orders", 12.5, 3),
                     service("com.example.Search", 0.0, 40),
@@ -393,10 +393,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_happened_between_two_looks_is_told_for_a_second() {
+    fn rates_cover_the_time_between_two_samples() {
         let (before, now) = (facts(10, 100), facts(12, 300));
 
-        let view = View::of(Some(&before), &now, &Wish::default(), None);
+        let view = TopView::new(Some(&before), &now, &TopOptions::default(), None);
 
         assert_eq!(
             row(&view.counts, "Publishers")[1..],
@@ -406,7 +406,7 @@ pub(super) mod tests {
         assert_eq!(row(&view.latency, STAGES[2].0)[1..], ["–", "–"]);
         assert_eq!(view.cores, [0.0, 0.5]);
         assert_eq!(
-            (&*view.title, &*view.lately),
+            (&*view.title, &*view.latency_period),
             ("n1 (a:1) in cluster prod", "last 2 s")
         );
     }
@@ -415,10 +415,10 @@ pub(super) mod tests {
     fn after_a_restart_all_since_the_start_counts() {
         let (before, now) = (facts(60, 5_000), facts(10, 100));
 
-        let view = View::of(Some(&before), &now, &Wish::default(), None);
+        let view = TopView::new(Some(&before), &now, &TopOptions::default(), None);
 
         assert_eq!(row(&view.counts, "Publishers")[2], "10/s registrations");
-        assert_eq!(view.lately, "since start");
+        assert_eq!(view.latency_period, "since start");
     }
 
     #[test]
@@ -426,12 +426,12 @@ pub(super) mod tests {
         let now = facts(10, 1);
         let names = |order, named: &str| {
             let named = named.to_owned();
-            let wish = Wish {
+            let options = TopOptions {
                 order,
-                named,
-                ..Wish::default()
+                search: named,
+                ..TopOptions::default()
             };
-            let view = View::of(None, &now, &wish, None);
+            let view = TopView::new(None, &now, &options, None);
             view.services
                 .into_iter()
                 .map(|row| row[0].clone())
@@ -439,18 +439,18 @@ pub(super) mod tests {
         };
 
         let [orders, search] = ["com.example.Orders", "com.example.Search"];
-        assert_eq!(names(Order::Changes, ""), [orders, search]);
-        assert_eq!(names(Order::Publishers, ""), [search, orders]);
-        assert_eq!(names(Order::Name, "order"), [orders]);
+        assert_eq!(names(SortOrder::Changes, ""), [orders, search]);
+        assert_eq!(names(SortOrder::Publishers, ""), [search, orders]);
+        assert_eq!(names(SortOrder::Name, "order"), [orders]);
     }
 
     #[test]
-    fn a_silent_node_is_a_fault_and_the_next_node_comes_after_this_one() {
+    fn an_unresponsive_node_is_marked_and_node_selection_wraps() {
         let now = facts(10, 1);
 
-        let view = View::of(None, &now, &Wish::default(), None);
+        let view = TopView::new(None, &now, &TopOptions::default(), None);
 
-        assert!(view.nodes[0].is_shown && view.nodes[1].is_silent);
+        assert!(view.nodes[0].is_selected && view.nodes[1].is_unresponsive);
         let second = now.node_after(None);
         assert_eq!(second.as_deref(), Some("02"));
         assert_eq!(now.node_after(second.as_deref()).as_deref(), Some("01"));

@@ -6,14 +6,14 @@ use std::time::Duration;
 use rollcall_core::data::journal::manifest::{Manifest, ManifestError};
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
-    Expected, Header, HeaderError, Scanned, Scanner, Tail,
+    ExpectedSegment, HeaderError, Scanned, Scanner, SegmentHeader, Tail,
 };
-use rollcall_core::data::journal::{File, Former};
+use rollcall_core::data::journal::{ExistingLog, JournalFile};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Interner};
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
-use rollcall_io::file::{DiskError, Folder};
+use rollcall_io::file::{DiskError, JournalFolder};
 use rollcall_io::host;
 
 use super::{CLUSTER, RecoveryError};
@@ -22,13 +22,13 @@ use super::{CLUSTER, RecoveryError};
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// One core's replay of its own shard, or of all shards.
-pub(super) struct Reading<'a> {
+pub(super) struct ShardReplayer<'a> {
     core: CoreId,
     replay: Replay,
     names: &'a mut Interner,
     is_mine: &'a dyn Fn(u64) -> bool,
-    began: Instant,
-    reported: Instant,
+    started_at: Instant,
+    reported_at: Instant,
     bytes: u64,
     /// The id of the current boot.
     boot_id: [u8; 16],
@@ -38,43 +38,43 @@ pub(super) struct Reading<'a> {
 
 /// Options for reading a shard.
 #[derive(Clone, Copy)]
-pub(super) struct Reader {
+pub(super) struct ShardReadOptions {
     /// The shard will be written again, so torn tails are truncated and unreferenced files are
     /// removed.
     pub(super) cleans: bool,
     /// A previous run finished its startup, so the shard must exist.
-    pub(super) was_begun: bool,
+    pub(super) was_initialized: bool,
 }
 
 /// How the last segment of a shard ends.
 #[derive(Clone, Copy)]
-pub(super) struct End {
+pub(super) struct ShardEnd {
     pub(super) boot_id: Option<[u8; 16]>,
     pub(super) is_sealed: bool,
 }
 
 /// The segments of a shard.
-struct Known {
+struct ShardSegments {
     manifest: Manifest,
     /// The manifest is intact and all its segments exist.
-    is_sound: bool,
+    is_intact: bool,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ShardReplayer<'a> {
     pub(super) fn new(
         core: CoreId,
         seed: Seed,
         names: &'a mut Interner,
         is_mine: &'a dyn Fn(u64) -> bool,
     ) -> Self {
-        let began = Clock::monotonic();
+        let started_at = Clock::monotonic();
         Self {
             core,
             replay: Replay::new(seed),
             names,
             is_mine,
-            began,
-            reported: began,
+            started_at,
+            reported_at: started_at,
             bytes: 0,
             boot_id: host::boot_id(),
             damages: 0,
@@ -86,98 +86,110 @@ impl<'a> Reading<'a> {
     pub(super) fn read_shard(
         &mut self,
         shard: CoreId,
-        folder: &Folder,
-        reader: Reader,
-    ) -> Result<(Option<Former>, Option<End>), RecoveryError> {
+        folder: &JournalFolder,
+        options: ShardReadOptions,
+    ) -> Result<(Option<ExistingLog>, Option<ShardEnd>), RecoveryError> {
         let damages = self.damages;
-        let Some(Known { manifest, is_sound }) = self.known(folder, reader)? else {
+        let Some(ShardSegments {
+            manifest,
+            is_intact,
+        }) = self.list_segments(folder, options)?
+        else {
             return Ok((None, None));
         };
         let mut segments = Vec::new();
         let mut end = None;
         for &segment in &manifest.segments {
-            let file = File::Segment(segment);
+            let file = JournalFile::Segment(segment);
             // A segment that was never started need not be kept, and cannot be synced.
             if folder.len(file).map_err(RecoveryError::Disk)? == 0 {
                 continue;
             }
-            let salt = is_sound.then(|| manifest.salt(segment));
-            if let Some(read) = self.read_segment(shard, folder, segment, salt, reader)? {
+            let salt = is_intact.then(|| manifest.salt(segment));
+            if let Some(read) = self.read_segment(shard, folder, segment, salt, options)? {
                 end = Some(read);
                 let len = folder.len(file).map_err(RecoveryError::Disk)?;
                 segments.push((segment, len));
             }
         }
         let has_mark = folder.list().map_err(RecoveryError::Disk)?;
-        let has_mark = has_mark.contains(&File::Gap);
+        let has_mark = has_mark.contains(&JournalFile::Gap);
         if has_mark {
             let folder = folder.path().display();
             tracing::warn!(target: "rollcall::recovery::shard", %folder, "a disk write failed in the previous run, so the journal may be stale; withholding pushes until publishers have had time to reconnect");
         }
-        if reader.cleans {
+        if options.cleans {
             clean(folder, &segments).map_err(RecoveryError::Disk)?;
         }
         let is_damaged = self.damages > damages;
-        let former = Former {
+        let previous_run = ExistingLog {
             segments,
             next_segment: manifest.next_segment,
             key: manifest.key,
-            needs_snapshot: !is_sound || is_damaged,
+            needs_snapshot: !is_intact || is_damaged,
             has_gap: has_mark || is_damaged,
-            ..Former::default()
+            ..ExistingLog::default()
         };
-        Ok((Some(former), end))
+        Ok((Some(previous_run), end))
     }
 
     /// Lists the segments. Falls back to all segment files if the manifest is unreadable or names a
     /// missing one.
-    fn known(&mut self, folder: &Folder, reader: Reader) -> Result<Option<Known>, RecoveryError> {
+    fn list_segments(
+        &mut self,
+        folder: &JournalFolder,
+        options: ShardReadOptions,
+    ) -> Result<Option<ShardSegments>, RecoveryError> {
         let bytes = folder
-            .read_whole(File::Manifest)
+            .read_whole(JournalFile::Manifest)
             .map_err(RecoveryError::Disk)?;
-        let there = segments_in(folder)?;
-        let path = folder.path().join(File::Manifest.to_string());
+        let on_disk = segments_in(folder)?;
+        let path = folder.path().join(JournalFile::Manifest.to_string());
         let decoded = match bytes.as_deref().map(Manifest::decode) {
             Some(Err(error @ ManifestError::Newer { .. })) => {
                 return Err(RecoveryError::Manifest(path, error));
             }
-            None if there.is_empty() && !reader.was_begun => return Ok(None),
+            None if on_disk.is_empty() && !options.was_initialized => return Ok(None),
             None => Err("missing".to_owned()),
             Some(decoded) => decoded.map_err(|error| error.to_string()),
         };
         let is_readable = decoded.is_ok();
         match decoded {
             Ok(manifest) => {
-                let lost = self.lost(folder, &manifest)?;
+                let lost = self.has_missing_segment(folder, &manifest)?;
                 if !lost {
-                    return Ok(Some(Known {
+                    return Ok(Some(ShardSegments {
                         manifest,
-                        is_sound: true,
+                        is_intact: true,
                     }));
                 }
             }
             Err(error) => {
                 self.damages += 1;
-                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), error, segments = there.len(), "cannot read the journal manifest; replaying all segments found");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), error, segments = on_disk.len(), "cannot read the journal manifest; replaying all segments found");
             }
         }
-        if reader.cleans && bytes.is_some() && !is_readable {
-            keep(folder, File::Manifest)?;
+        if options.cleans && bytes.is_some() && !is_readable {
+            move_aside(folder, JournalFile::Manifest)?;
         }
-        let header = there.iter().find_map(|&segment| header(folder, segment));
-        Ok(Some(Known {
-            manifest: Manifest::made_up(there, header.as_ref(), host::random()),
-            is_sound: false,
+        let header = on_disk.iter().find_map(|&segment| header(folder, segment));
+        Ok(Some(ShardSegments {
+            manifest: Manifest::reconstruct(on_disk, header.as_ref(), host::random()),
+            is_intact: false,
         }))
     }
 
     /// Whether a segment that was started is missing or empty.
-    fn lost(&mut self, folder: &Folder, manifest: &Manifest) -> Result<bool, RecoveryError> {
+    fn has_missing_segment(
+        &mut self,
+        folder: &JournalFolder,
+        manifest: &Manifest,
+    ) -> Result<bool, RecoveryError> {
         let mut lost = false;
         for &segment in &manifest.segments {
-            let file = File::Segment(segment);
+            let file = JournalFile::Segment(segment);
             let is_last = manifest.segments.last() == Some(&segment);
-            let may_begin = is_last && manifest.is_last_to_begin;
+            let may_begin = is_last && manifest.is_last_pending;
             if !may_begin && folder.len(file).map_err(RecoveryError::Disk)? == 0 {
                 lost = true;
                 self.damages += 1;
@@ -191,13 +203,13 @@ impl<'a> Reading<'a> {
     fn read_segment(
         &mut self,
         shard: CoreId,
-        folder: &Folder,
+        folder: &JournalFolder,
         segment: u64,
         salt: Option<u64>,
-        reader: Reader,
-    ) -> Result<Option<End>, RecoveryError> {
-        let file = File::Segment(segment);
-        let mut scanner = Scanner::new(Expected {
+        options: ShardReadOptions,
+    ) -> Result<Option<ShardEnd>, RecoveryError> {
+        let file = JournalFile::Segment(segment);
+        let mut scanner = Scanner::new(ExpectedSegment {
             cluster: Some(CLUSTER),
             shard: shard.0,
             segment,
@@ -212,11 +224,11 @@ impl<'a> Reading<'a> {
             }
             let found = |scanned: Scanned<'_>| match scanned {
                 Scanned::Record { record, .. } => {
-                    self.replay.take(&record, self.names, self.is_mine);
+                    self.replay.add(&record, self.names, self.is_mine);
                 }
-                Scanned::Damage { from, to, why } => {
+                Scanned::Damage { from, to, kind } => {
                     self.damages += 1;
-                    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from, to, %why, "journal damaged; keeping the intact records");
+                    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from, to, why = %kind, "journal damaged; keeping the intact records");
                 }
             };
             refused = scanner.scan(chunk, found).err();
@@ -228,8 +240,8 @@ impl<'a> Reading<'a> {
             Some(error @ (HeaderError::Damaged | HeaderError::NotASegment)) => {
                 self.damages += 1;
                 tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), %error, "cannot read a journal segment");
-                if reader.cleans {
-                    keep(folder, file)?;
+                if options.cleans {
+                    move_aside(folder, file)?;
                 }
                 return Ok(None);
             }
@@ -237,7 +249,7 @@ impl<'a> Reading<'a> {
             None => {}
         }
         let (end, len) = self.end_of(&path, scanner, len);
-        if reader.cleans {
+        if options.cleans {
             // Truncating also releases the space that was preallocated after the end.
             folder.truncate(file, len).map_err(RecoveryError::Disk)?;
         }
@@ -245,15 +257,15 @@ impl<'a> Reading<'a> {
     }
 
     /// Returns how a fully scanned segment ends, and its valid length.
-    fn end_of(&mut self, path: &Path, scanner: Scanner, len: u64) -> (End, u64) {
+    fn end_of(&mut self, path: &Path, scanner: Scanner, len: u64) -> (ShardEnd, u64) {
         let boot_id = scanner.header().map(|header| header.boot_id);
         let tail = scanner.finish();
-        let is_of_this_start = boot_id == Some(self.boot_id);
-        let counts = match tail {
+        let is_same_boot = boot_id == Some(self.boot_id);
+        let valid_len = match tail {
             // The host has not rebooted, so the kernel lost no write. A bad tail is real damage.
-            Tail::Damaged { offset, why } if is_of_this_start => {
+            Tail::Damaged { offset, kind } if is_same_boot => {
                 self.damages += 1;
-                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from = offset, to = len, %why, "journal damaged; keeping the intact records");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from = offset, to = len, why = %kind, "journal damaged; keeping the intact records");
                 offset
             }
             Tail::Torn { offset } | Tail::Damaged { offset, .. } => {
@@ -262,26 +274,26 @@ impl<'a> Reading<'a> {
             }
             _ => len,
         };
-        let end = End {
+        let end = ShardEnd {
             boot_id,
             is_sealed: tail == Tail::Sealed,
         };
-        (end, counts)
+        (end, valid_len)
     }
 
     fn report_progress(&mut self, path: &Path, bytes: usize) {
         self.bytes += bytes as u64;
         let now = Clock::monotonic();
-        if now.since(self.reported) >= PROGRESS_EVERY {
-            self.reported = now;
-            let seconds = now.since(self.began).as_secs();
+        if now.since(self.reported_at) >= PROGRESS_EVERY {
+            self.reported_at = now;
+            let seconds = now.since(self.started_at).as_secs();
             tracing::info!(target: "rollcall::recovery::shard", core = self.core.0, file = %path.display(), bytes = self.bytes, seconds, "replaying the journal");
         }
     }
 
     pub(super) fn finish(self) -> Replayed {
         let replayed = self.replay.finish();
-        let took = Clock::monotonic().since(self.began);
+        let took = Clock::monotonic().since(self.started_at);
         let services = replayed.services.iter();
         let publishers: usize = services.map(|service| service.publishers.len()).sum();
         if replayed.records == 0 {
@@ -302,12 +314,12 @@ impl<'a> Reading<'a> {
 }
 
 /// Removes the files that are not referenced.
-fn clean(folder: &Folder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
-    let is_kept = |file: &File| match *file {
-        File::Manifest | File::Gap => true,
-        File::Segment(number) => segments.iter().any(|&(kept, _)| kept == number),
+fn clean(folder: &JournalFolder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
+    let is_kept = |file: &JournalFile| match *file {
+        JournalFile::Manifest | JournalFile::Gap => true,
+        JournalFile::Segment(number) => segments.iter().any(|&(kept, _)| kept == number),
     };
-    folder.make()?;
+    folder.create()?;
     let mut files = folder.list()?;
     files.retain(|file| !is_kept(file));
     // A killed node may have replaced the manifest without a sync. The new manifest must be durable
@@ -316,28 +328,30 @@ fn clean(folder: &Folder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
     folder.remove(&files)
 }
 
-fn segments_in(folder: &Folder) -> Result<Vec<u64>, RecoveryError> {
+fn segments_in(folder: &JournalFolder) -> Result<Vec<u64>, RecoveryError> {
     let files = folder.list().map_err(RecoveryError::Disk)?;
     let segments = files.into_iter().filter_map(|file| match file {
-        File::Segment(segment) => Some(segment),
-        File::Manifest | File::Gap => None,
+        JournalFile::Segment(segment) => Some(segment),
+        JournalFile::Manifest | JournalFile::Gap => None,
     });
     Ok(segments.collect())
 }
 
 /// The header of a segment, if it is valid.
-fn header(folder: &Folder, segment: u64) -> Option<Header> {
+fn header(folder: &JournalFolder, segment: u64) -> Option<SegmentHeader> {
     let mut header = None;
-    let mut look = |chunk: &[u8]| {
-        header = header.take().or_else(|| Header::decode(chunk).ok());
+    let mut on_chunk = |chunk: &[u8]| {
+        header = header.take().or_else(|| SegmentHeader::decode(chunk).ok());
         false
     };
-    folder.read_while(File::Segment(segment), &mut look).ok()?;
+    folder
+        .read_while(JournalFile::Segment(segment), &mut on_chunk)
+        .ok()?;
     header
 }
 
 /// Moves an unreadable file aside and logs its new path.
-fn keep(folder: &Folder, file: File) -> Result<(), RecoveryError> {
+fn move_aside(folder: &JournalFolder, file: JournalFile) -> Result<(), RecoveryError> {
     let kept = folder.set_aside(file).map_err(RecoveryError::Disk)?;
     let path = folder.path().join(file.to_string());
     tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), kept = %kept.display(), "moved an unreadable journal file aside");

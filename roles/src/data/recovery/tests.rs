@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::data::journal::File;
+use rollcall_core::data::journal::JournalFile;
 use rollcall_core::data::journal::manifest::Manifest;
-use rollcall_core::data::journal::record::Entry;
-use rollcall_core::data::journal::segment::{Header, SegmentWriter};
+use rollcall_core::data::journal::record::JournalEntry;
+use rollcall_core::data::journal::segment::{SegmentHeader, SegmentWriter};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
@@ -32,9 +32,13 @@ fn write(directory: &TempDir, file: &str, bytes: &[u8]) {
 }
 
 /// Writes the `current` and mapping files as this build does.
-fn say(directory: &TempDir, era: u64, cores: u16) {
-    write(directory, CURRENT, &Current { era, cores }.encode());
-    write(directory, RULE, rule().as_bytes());
+fn write_current(directory: &TempDir, generation: u64, cores: u16) {
+    write(
+        directory,
+        CURRENT,
+        &CurrentGeneration { generation, cores }.encode(),
+    );
+    write(directory, MAPPING_FILE, mapping_text().as_bytes());
 }
 
 fn find(directory: &TempDir, cores: u16) -> Result<Journals, RecoveryError> {
@@ -42,65 +46,75 @@ fn find(directory: &TempDir, cores: u16) -> Result<Journals, RecoveryError> {
 }
 
 /// The generations that remain after the migration target is cleared.
-fn eras_with_room(directory: &TempDir, cores: u16) -> Vec<u64> {
+fn generations_after_clearing(directory: &TempDir, cores: u16) -> Vec<u64> {
     let journals = find(directory, cores).expect("it can be taken over");
-    journals.make_room().expect("room");
-    eras(&directory.path().join(JOURNAL)).expect("readable")
+    journals.clear_migration_target().expect("room");
+    generations(&directory.path().join(JOURNAL)).expect("readable")
 }
 
-fn recover(directory: &TempDir) -> Result<Recovered, RecoveryError> {
+fn recover(directory: &TempDir) -> Result<RecoveredShard, RecoveryError> {
     let seed = Seed(1);
     let journals = find(directory, 1)?;
     journals.recover(CoreId(0), seed, &mut Interner::new(seed), &|_| true)
 }
 
 /// Asserts that an error names the problem, the file and the remedy.
-fn assert_helps(error: &RecoveryError, directory: &TempDir, file: &str, why: &str) {
+fn assert_explains(error: &RecoveryError, directory: &TempDir, file: &str, why: &str) {
     let journal = directory.path().join(JOURNAL);
-    let said = error.to_string();
-    for wanted in [
+    let text = error.to_string();
+    for expected in [
         format!("{}: {why}", journal.join(file).display()),
         "restore the file from a copy".to_owned(),
         format!("move {} away", journal.display()),
         "see only publishers that have reconnected".to_owned(),
         format!("`rollcall journal {}`", directory.path().display()),
     ] {
-        assert!(said.contains(&wanted), "{wanted:?} is not in {said:?}");
+        assert!(text.contains(&expected), "{expected:?} is not in {text:?}");
     }
-    assert!(!said.contains('\n'), "{said:?}");
+    assert!(!text.contains('\n'), "{text:?}");
 }
 
 #[test]
-fn a_move_to_another_number_of_cores_begins_where_nothing_is() {
+fn a_migration_starts_with_an_empty_directory() {
     let directory = directory(&["3/0/manifest", "4/0/0000000007.segment", "4/5/manifest"]);
-    say(&directory, 3, 1);
+    write_current(&directory, 3, 1);
 
-    assert_eq!(eras_with_room(&directory, 2), [3]);
+    assert_eq!(generations_after_clearing(&directory, 2), [3]);
     assert!(directory.path().join("journal/3/0/manifest").exists());
-    assert_eq!(eras_with_room(&directory, 2), [3], "nothing to remove");
+    assert_eq!(
+        generations_after_clearing(&directory, 2),
+        [3],
+        "nothing to remove"
+    );
 }
 
 #[test]
-fn without_a_move_nothing_is_removed_before_all_cores_are_ready() {
+fn without_a_migration_nothing_is_removed_before_all_cores_are_ready() {
     let directory = directory(&["3/0/manifest", "4/0/manifest"]);
-    say(&directory, 3, 1);
+    write_current(&directory, 3, 1);
 
-    assert_eq!(eras_with_room(&directory, 1), [3, 4]);
+    assert_eq!(generations_after_clearing(&directory, 1), [3, 4]);
     let journals = find(&directory, 1).expect("it can be taken over");
-    journals.begin_era().expect("begun");
+    journals.commit_generation().expect("begun");
 
-    assert_eq!(eras_with_room(&directory, 1), [3]);
+    assert_eq!(generations_after_clearing(&directory, 1), [3]);
 }
 
 #[test]
-fn a_first_start_that_was_killed_is_gone_on_with_on_any_number_of_cores() {
+fn a_killed_first_start_is_recovered_on_any_number_of_cores() {
     let directory = directory(&["0/0/manifest", "0/1/manifest"]);
 
     for cores in [2, 3] {
         let journals = find(&directory, cores).expect("it can be taken over");
 
         // The mapping is unknown, so both shards are read whatever they contain.
-        assert_eq!(journals.before, Some(Current { era: 0, cores: 2 }));
+        assert_eq!(
+            journals.migrate_from,
+            Some(CurrentGeneration {
+                generation: 0,
+                cores: 2
+            })
+        );
         assert_eq!(
             journals.path_of(CoreId(0)),
             directory.path().join("journal/1/0")
@@ -117,10 +131,10 @@ fn damage(directory: &TempDir) {
 }
 
 #[test]
-fn where_there_is_one_era_a_lost_or_damaged_word_on_it_is_made_up_for() {
+fn a_single_generation_is_inferred_without_the_current_file() {
     for is_damaged in [false, true] {
         let directory = directory(&["3/0/manifest", "3/1/manifest"]);
-        say(&directory, 3, 2);
+        write_current(&directory, 3, 2);
         if is_damaged {
             damage(&directory)
         } else {
@@ -128,31 +142,43 @@ fn where_there_is_one_era_a_lost_or_damaged_word_on_it_is_made_up_for() {
         }
 
         let other = find(&directory, 1).expect("it can be taken over");
-        assert_eq!(other.before, Some(Current { era: 3, cores: 2 }));
+        assert_eq!(
+            other.migrate_from,
+            Some(CurrentGeneration {
+                generation: 3,
+                cores: 2
+            })
+        );
         let same = find(&directory, 2).expect("it can be taken over");
-        assert!(!same.must_move());
-        same.begin_era().expect("begun");
+        assert!(!same.needs_migration());
+        same.commit_generation().expect("begun");
 
-        let said = said(&directory.path().join(JOURNAL)).expect("readable");
-        assert_eq!(said, Ok(Current { era: 3, cores: 2 }));
+        let text = read_current(&directory.path().join(JOURNAL)).expect("readable");
+        assert_eq!(
+            text,
+            Ok(CurrentGeneration {
+                generation: 3,
+                cores: 2
+            })
+        );
     }
 }
 
 #[test]
-fn a_lost_or_damaged_word_on_one_of_several_eras_is_refused_with_what_to_do() {
+fn several_generations_without_the_current_file_are_refused() {
     let directory = directory(&["3/0/manifest", "4/0/manifest"]);
     let missing = find(&directory, 1).expect_err("which era counts is not known");
-    assert_helps(
+    assert_explains(
         &missing,
         &directory,
         CURRENT,
         "missing, and several journal generations",
     );
 
-    say(&directory, 3, 1);
+    write_current(&directory, 3, 1);
     damage(&directory);
     let damaged = find(&directory, 1).expect_err("which era counts is not known");
-    assert_helps(
+    assert_explains(
         &damaged,
         &directory,
         CURRENT,
@@ -160,16 +186,16 @@ fn a_lost_or_damaged_word_on_one_of_several_eras_is_refused_with_what_to_do() {
     );
 
     assert_eq!(
-        eras(&directory.path().join(JOURNAL)).expect("readable"),
+        generations(&directory.path().join(JOURNAL)).expect("readable"),
         [3, 4]
     );
 }
 
 #[test]
-fn where_no_era_is_left_a_damaged_word_on_it_is_refused() {
+fn a_damaged_current_file_without_a_generation_is_refused() {
     let empty = directory(&["3/nothing"]);
     let missing = find(&empty, 1).expect_err("an era was there");
-    assert_helps(
+    assert_explains(
         &missing,
         &empty,
         CURRENT,
@@ -177,10 +203,10 @@ fn where_no_era_is_left_a_damaged_word_on_it_is_refused() {
     );
 
     let none = directory(&[]);
-    say(&none, 3, 1);
+    write_current(&none, 3, 1);
     damage(&none);
     let damaged = find(&none, 1).expect_err("an era was there");
-    assert_helps(
+    assert_explains(
         &damaged,
         &none,
         CURRENT,
@@ -191,7 +217,7 @@ fn where_no_era_is_left_a_damaged_word_on_it_is_refused() {
 /// A shard with one service in each segment. The last segment is the active one.
 fn journal(segments: &[u64]) -> TempDir {
     let directory = directory(&[]);
-    say(&directory, 0, 1);
+    write_current(&directory, 0, 1);
     let record = |segment: &u64| {
         let service = DataInfoId::new(&format!("service {segment}"), "", "");
         (service, DatumVersion::new(segment + 2))
@@ -211,7 +237,7 @@ fn write_shard(
     let manifest = Manifest {
         key: 77,
         segments: segments.to_vec(),
-        is_last_to_begin: false,
+        is_last_pending: false,
         next_segment: 100,
     };
     write(
@@ -221,29 +247,29 @@ fn write_shard(
     );
     let each = records.len().div_ceil(segments.len());
     for (&segment, records) in segments.iter().zip(records.chunks(each)) {
-        let header = Header {
+        let header = SegmentHeader {
             shard,
             segment,
             salt: manifest.salt(segment),
             boot_id: host::boot_id(),
-            ..Header::default()
+            ..SegmentHeader::default()
         };
         let mut bytes = Vec::new();
         let mut writer = SegmentWriter::new(&header, &mut bytes);
         for (service, version) in records {
-            writer.append(&Entry::empty(service, *version), &mut bytes);
+            writer.append(&JournalEntry::empty(service, *version), &mut bytes);
         }
         writer.close(&mut bytes);
         write(
             directory,
-            &format!("0/{shard}/{}", File::Segment(segment)),
+            &format!("0/{shard}/{}", JournalFile::Segment(segment)),
             &bytes,
         );
     }
 }
 
 fn segment_name(segment: u64) -> String {
-    format!("0/0/{}", File::Segment(segment))
+    format!("0/0/{}", JournalFile::Segment(segment))
 }
 
 fn path(directory: &TempDir, file: &str) -> PathBuf {
@@ -252,9 +278,9 @@ fn path(directory: &TempDir, file: &str) -> PathBuf {
 
 /// Returns the number of replayed services, the number of damaged regions, and whether a gap is
 /// flagged.
-fn found(directory: &TempDir) -> (usize, u64, bool) {
+fn recovery_summary(directory: &TempDir) -> (usize, u64, bool) {
     let recovered = recover(directory).expect("it is read");
-    let Former { has_gap, .. } = recovered.former;
+    let ExistingLog { has_gap, .. } = recovered.previous_run;
     (
         recovered.replayed.services.len(),
         recovered.damages,
@@ -264,17 +290,17 @@ fn found(directory: &TempDir) -> (usize, u64, bool) {
 
 #[test]
 fn a_whole_journal_has_no_gap() {
-    assert_eq!(found(&journal(&[3, 4])), (2, 0, false));
+    assert_eq!(recovery_summary(&journal(&[3, 4])), (2, 0, false));
     let nothing = directory(&[]);
-    assert_eq!(found(&nothing), (0, 0, false));
+    assert_eq!(recovery_summary(&nothing), (0, 0, false));
 }
 
 #[test]
-fn what_the_disk_failed_to_take_is_a_gap() {
+fn a_failed_write_is_a_gap() {
     let directory = journal(&[3]);
     write(&directory, "0/0/gap", b"");
 
-    assert_eq!(found(&directory), (1, 0, true));
+    assert_eq!(recovery_summary(&directory), (1, 0, true));
     assert!(
         path(&directory, "0/0/gap").exists(),
         "nothing is made up for yet"
@@ -296,20 +322,20 @@ fn without_a_manifest_every_segment_is_read_and_none_written_over() {
             None => fs::remove_file(&manifest).expect("it was there"),
         }
 
-        let Recovered {
-            former,
+        let RecoveredShard {
+            previous_run,
             replayed,
             damages,
         } = recover(&directory).expect("it is read");
 
         assert_eq!(replayed.services.len(), 2, "{how}");
         assert_eq!(
-            (damages, former.has_gap, former.needs_snapshot),
+            (damages, previous_run.has_gap, previous_run.needs_snapshot),
             (1, true, true),
             "{how}"
         );
-        assert_eq!(former.next_segment, 5, "{how}");
-        assert_eq!(former.key, 77, "{how}: headers tell it");
+        assert_eq!(previous_run.next_segment, 5, "{how}");
+        assert_eq!(previous_run.key, 77, "{how}: headers tell it");
         let kept = path(&directory, "0/0/manifest.damaged");
         assert_eq!(kept.exists(), bytes.is_some(), "{how}");
     }
@@ -327,60 +353,64 @@ fn a_segment_that_is_missing_or_empty_is_a_gap_and_the_others_are_read() {
                 fs::remove_file(file).expect("it was there")
             }
 
-            assert_eq!(found(&directory), (1, 1, true), "{lost}, empty: {is_empty}");
+            assert_eq!(
+                recovery_summary(&directory),
+                (1, 1, true),
+                "{lost}, empty: {is_empty}"
+            );
         }
     }
 }
 
 #[test]
-fn a_segment_that_was_to_be_begun_is_none_that_is_lost() {
+fn a_segment_that_was_never_started_is_not_a_gap() {
     let directory = journal(&[3]);
     let manifest = Manifest {
         key: 77,
         segments: vec![3, 4],
-        is_last_to_begin: true,
+        is_last_pending: true,
         next_segment: 5,
     };
     write(&directory, "0/0/manifest", &manifest.encode());
 
-    assert_eq!(found(&directory), (1, 0, false));
+    assert_eq!(recovery_summary(&directory), (1, 0, false));
 }
 
 #[test]
 fn a_folder_that_is_gone_is_a_gap() {
     let directory = journal(&[3]);
     fs::remove_dir_all(path(&directory, "0/0")).expect("it was there");
-    assert_eq!(found(&directory), (0, 1, true));
+    assert_eq!(recovery_summary(&directory), (0, 1, true));
 
     fs::remove_dir_all(path(&directory, "0")).expect("it was there");
-    assert_eq!(found(&directory), (0, 1, true));
+    assert_eq!(recovery_summary(&directory), (0, 1, true));
 }
 
 #[test]
-fn a_journal_that_is_gone_as_a_whole_is_a_gap_and_none_that_never_was() {
+fn a_missing_journal_is_a_gap_only_if_it_existed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    assert_eq!(found(&directory), (0, 0, false));
+    assert_eq!(recovery_summary(&directory), (0, 0, false));
     let begin = |durability| {
         fs::create_dir_all(directory.path().join(JOURNAL)).expect("a directory");
         let journals = Journals::find(directory.path(), 1, durability);
         let journals = journals.expect("it can be taken over");
-        journals.begin_era().expect("begun");
+        journals.commit_generation().expect("begun");
     };
 
     begin(Durability::Always);
     fs::remove_dir_all(directory.path().join(JOURNAL)).expect("just begun");
-    assert_eq!(found(&directory), (0, 1, true));
+    assert_eq!(recovery_summary(&directory), (0, 1, true));
 
     begin(Durability::Off);
-    assert_eq!(found(&directory), (0, 0, false));
+    assert_eq!(recovery_summary(&directory), (0, 0, false));
 }
 
 #[test]
-fn a_lost_word_on_the_era_is_a_gap() {
+fn a_missing_current_file_is_a_gap() {
     let directory = journal(&[3]);
     fs::remove_file(path(&directory, CURRENT)).expect("it was there");
 
-    assert_eq!(found(&directory), (1, 1, true));
+    assert_eq!(recovery_summary(&directory), (1, 1, true));
 }
 
 #[test]
@@ -391,11 +421,11 @@ fn damage_in_a_segment_is_a_gap() {
     bytes[12] ^= 1;
     fs::write(&file, bytes).expect("written");
 
-    assert_eq!(found(&directory), (1, 1, true));
+    assert_eq!(recovery_summary(&directory), (1, 1, true));
 }
 
 #[test]
-fn an_end_that_is_damaged_is_a_gap_and_one_that_is_cut_short_is_none() {
+fn a_damaged_tail_is_a_gap_and_a_torn_tail_is_not() {
     let ends: [(&[u8], bool); 2] = [
         (&[0x5a; 100], true),
         (&[0, 0, 0, 0, 200, 0, 1, 9, 9], false),
@@ -407,24 +437,24 @@ fn an_end_that_is_damaged_is_a_gap_and_one_that_is_cut_short_is_none() {
         bytes.extend(end);
         fs::write(&file, bytes).expect("written");
 
-        assert_eq!(found(&directory), (1, u64::from(is_gap), is_gap));
+        assert_eq!(recovery_summary(&directory), (1, u64::from(is_gap), is_gap));
     }
 }
 
 #[test]
-fn a_segment_that_nothing_tells_how_to_read_is_set_aside() {
+fn an_unreadable_segment_is_moved_aside() {
     let directory = journal(&[2, 3]);
     write(&directory, "0/0/manifest", b"something");
     write(&directory, &segment_name(2), &[1; 1_000]);
 
-    assert_eq!(found(&directory), (1, 2, true));
+    assert_eq!(recovery_summary(&directory), (1, 2, true));
 
     let kept = path(&directory, &format!("{}.damaged", segment_name(2)));
     assert_eq!(fs::read(kept).expect("kept"), [1; 1_000]);
 }
 
 #[test]
-fn an_era_that_could_not_be_read_whole_is_set_aside_by_the_next() {
+fn a_damaged_generation_is_moved_aside_after_a_migration() {
     let directory = journal(&[3, 4]);
     fs::remove_file(path(&directory, &segment_name(3))).expect("it was there");
     let seed = Seed(1);
@@ -432,42 +462,50 @@ fn an_era_that_could_not_be_read_whole_is_set_aside_by_the_next() {
     for core in [CoreId(0), CoreId(1)] {
         let is_mine = |_| core == CoreId(0);
         let recovered = journals.recover(core, seed, &mut Interner::new(seed), &is_mine);
-        assert!(recovered.expect("it is read").former.has_gap);
+        assert!(recovered.expect("it is read").previous_run.has_gap);
     }
 
-    journals.begin_era().expect("begun");
+    journals.commit_generation().expect("begun");
 
-    let kept = path(&directory, "0.damaged/0").join(File::Segment(4).to_string());
+    let kept = path(&directory, "0.damaged/0").join(JournalFile::Segment(4).to_string());
     assert!(kept.exists());
     assert!(!path(&directory, "0").exists());
 }
 
 #[test]
-fn another_rule_of_the_ring_moves_everything_once() {
+fn another_mapping_causes_one_migration() {
     let directory = journal(&[3, 4]);
-    assert!(!find(&directory, 1).expect("taken over").must_move());
-    fs::remove_file(path(&directory, RULE)).expect("just written");
+    assert!(!find(&directory, 1).expect("taken over").needs_migration());
+    fs::remove_file(path(&directory, MAPPING_FILE)).expect("just written");
     assert!(
-        find(&directory, 1).expect("taken over").must_move(),
+        find(&directory, 1).expect("taken over").needs_migration(),
         "no rule is said"
     );
-    write(&directory, RULE, b"0123456789abcdef\n");
+    write(&directory, MAPPING_FILE, b"0123456789abcdef\n");
 
     let journals = find(&directory, 1).expect("it can be taken over");
 
-    assert!(journals.must_move());
+    assert!(journals.needs_migration());
     let seed = Seed(1);
     let recovered = journals.recover(CoreId(0), seed, &mut Interner::new(seed), &|_| true);
     assert_eq!(recovered.expect("it is read").replayed.services.len(), 2);
-    journals.begin_era().expect("begun");
-    assert!(!find(&directory, 1).expect("taken over").must_move());
+    journals.commit_generation().expect("begun");
+    assert!(!find(&directory, 1).expect("taken over").needs_migration());
 }
 
 /// Shards written with another mapping of services to cores, which looks arbitrary to this build.
-fn written_by_another_rule(cores: u16, services: &[DataInfoId]) -> TempDir {
+fn written_with_another_mapping(cores: u16, services: &[DataInfoId]) -> TempDir {
     let directory = directory(&[]);
-    write(&directory, CURRENT, &Current { era: 0, cores }.encode());
-    write(&directory, RULE, b"489f2cbc314aa293\n");
+    write(
+        &directory,
+        CURRENT,
+        &CurrentGeneration {
+            generation: 0,
+            cores,
+        }
+        .encode(),
+    );
+    write(&directory, MAPPING_FILE, b"489f2cbc314aa293\n");
     for shard in 0..cores {
         let versions = (2..).map(DatumVersion::new);
         let records = services.iter().cloned().zip(versions).enumerate();
@@ -480,7 +518,7 @@ fn written_by_another_rule(cores: u16, services: &[DataInfoId]) -> TempDir {
 }
 
 #[test]
-fn what_another_rule_gave_to_cores_goes_to_those_that_have_it_by_slot() {
+fn a_migration_assigns_services_to_cores_by_slot() {
     let services: Vec<_> = (0..100)
         .map(|number| DataInfoId::new(&format!("service {number}"), "", ""))
         .collect();
@@ -496,7 +534,7 @@ fn what_another_rule_gave_to_cores_goes_to_those_that_have_it_by_slot() {
         (3, 3),
         (3, 4),
     ] {
-        let directory = written_by_another_rule(before, &services);
+        let directory = written_with_another_mapping(before, &services);
         let journals = find(&directory, cores).expect("it can be taken over");
 
         let mut versions = BTreeMap::new();
@@ -505,9 +543,12 @@ fn what_another_rule_gave_to_cores_goes_to_those_that_have_it_by_slot() {
             let seed = Seed(1);
             let recovered = journals.recover(core, seed, &mut Interner::new(seed), &is_mine);
             let recovered = recovered.expect("it is read");
-            assert_eq!((recovered.damages, recovered.former.has_gap), (0, false));
+            assert_eq!(
+                (recovered.damages, recovered.previous_run.has_gap),
+                (0, false)
+            );
             assert!(
-                recovered.former.needs_snapshot,
+                recovered.previous_run.needs_snapshot,
                 "before the former era goes"
             );
             assert_eq!(recovered.replayed.highest, DatumVersion::new(101));
@@ -522,7 +563,7 @@ fn what_another_rule_gave_to_cores_goes_to_those_that_have_it_by_slot() {
 }
 
 #[test]
-fn services_that_another_core_has_are_told() {
+fn services_of_another_core_count_as_damage() {
     let directory = journal(&[3, 4]);
     let seed = Seed(1);
     let journals = find(&directory, 1).expect("it can be taken over");
@@ -533,7 +574,7 @@ fn services_that_another_core_has_are_told() {
 }
 
 #[test]
-fn what_is_no_regular_file_is_refused_and_not_waited_for() {
+fn a_special_file_is_refused_without_blocking() {
     for file in [
         CURRENT.to_owned(),
         "0/0/manifest".to_owned(),
@@ -547,10 +588,10 @@ fn what_is_no_regular_file_is_refused_and_not_waited_for() {
 
         let refused = recover(&directory).err().expect("a pipe");
 
-        let said = refused.to_string();
+        let text = refused.to_string();
         assert!(
-            said.contains("not a regular file") && said.contains(&file),
-            "{said}"
+            text.contains("not a regular file") && text.contains(&file),
+            "{text}"
         );
     }
 }
@@ -561,6 +602,6 @@ fn the_generation_after_the_highest_number_is_zero() {
 
     let journals = find(&directory, 2).expect("one generation");
 
-    assert!(journals.must_move());
-    assert_eq!(journals.era, 0);
+    assert!(journals.needs_migration());
+    assert_eq!(journals.generation, 0);
 }

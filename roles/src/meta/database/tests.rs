@@ -7,28 +7,28 @@ use std::process::Command;
 use redb::{Database, StorageBackend, WriteTransaction};
 use tempfile::TempDir;
 
-use super::Kind;
+use super::DatabaseSpec;
 
-impl Kind {
+impl DatabaseSpec {
     /// Opens a database on simulated storage. `prepare` fills a new one.
-    pub(crate) fn on(
+    pub(crate) fn open_on(
         &self,
-        medium: impl StorageBackend,
+        storage: impl StorageBackend,
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<Database, redb::Error> {
-        let is_new = medium.len()? == 0;
-        let database = self.builder().create_with_backend(medium)?;
+        let is_new = storage.len()? == 0;
+        let database = self.builder().create_with_backend(storage)?;
         if is_new {
-            self.fill(&database, prepare)?;
+            self.initialize(&database, prepare)?;
         }
         Ok(database)
     }
 }
 
 /// A file system of 4 MiB that a test can fill up.
-pub(crate) struct Full(TempDir);
+pub(crate) struct SmallFileSystem(TempDir);
 
-impl Full {
+impl SmallFileSystem {
     /// Needs the privilege to mount.
     pub(crate) fn mount() -> Self {
         let full = Self(tempfile::tempdir().expect("a temporary directory"));
@@ -59,7 +59,7 @@ impl Full {
     }
 }
 
-impl Drop for Full {
+impl Drop for SmallFileSystem {
     fn drop(&mut self) {
         let mut umount = Command::new("umount");
         // Lazily, because a failing test may still have the file open.

@@ -6,31 +6,31 @@ use openraft::raft::SnapshotResponse;
 use openraft::{AnyError, ErrorSubject, ErrorVerb, StorageIOError};
 use rollcall_core::limits;
 
-use super::peers::{Arrived, Piece};
+use super::peers::{ChunkResponse, RaftSnapshotChunk};
 use super::types::{Snapshot, StorageError, TypeConfig, Vote};
 
 /// The received part of one snapshot from one leader. Another snapshot replaces it.
 #[derive(Debug, Default)]
-pub(crate) struct Arriving {
+pub(crate) struct IncomingSnapshot {
     from: Option<(Vote, String)>,
     bytes: Vec<u8>,
 }
 
-impl Arriving {
+impl IncomingSnapshot {
     /// Adds a chunk, and passes the snapshot to Raft when it is complete.
-    pub(crate) async fn take(
-        arriving: &RefCell<Self>,
+    pub(crate) async fn receive_chunk(
+        incoming: &RefCell<Self>,
         raft: &openraft::Raft<TypeConfig>,
-        piece: Piece,
-    ) -> Arrived {
+        chunk: RaftSnapshotChunk,
+    ) -> ChunkResponse {
         let vote = raft.metrics().borrow().vote;
-        if vote > piece.vote {
+        if vote > chunk.vote {
             // The sender is a deposed leader.
-            return Arrived::Done(Box::new(Ok(SnapshotResponse::new(vote))));
+            return ChunkResponse::Done(Box::new(Ok(SnapshotResponse::new(vote))));
         }
-        let Piece {
+        let RaftSnapshotChunk {
             vote, meta, total, ..
-        } = &piece;
+        } = &chunk;
         let (vote, meta, total) = (*vote, meta.clone(), *total);
         if total > limits::RAFT_SNAPSHOT_BYTES_MAX as u64 {
             let error = StorageIOError::new(
@@ -41,32 +41,32 @@ impl Arriving {
                     limits::RAFT_SNAPSHOT_BYTES_MAX
                 )),
             );
-            return Arrived::Done(Box::new(Err(StorageError::from(error).into())));
+            return ChunkResponse::Done(Box::new(Err(StorageError::from(error).into())));
         }
-        if !arriving.borrow_mut().add(piece) {
-            return Arrived::Again;
+        if !incoming.borrow_mut().add(chunk) {
+            return ChunkResponse::Restart;
         }
-        if (arriving.borrow().bytes.len() as u64) < total {
-            return Arrived::Next;
+        if (incoming.borrow().bytes.len() as u64) < total {
+            return ChunkResponse::Next;
         }
-        let whole = arriving.take();
+        let whole = incoming.take();
         let snapshot = Snapshot {
             meta,
             snapshot: Box::new(whole.bytes.into()),
         };
-        Arrived::Done(Box::new(raft.install_full_snapshot(vote, snapshot).await))
+        ChunkResponse::Done(Box::new(raft.install_full_snapshot(vote, snapshot).await))
     }
 
     /// Appends the chunk if it is the next one, and returns whether it was.
-    fn add(&mut self, piece: Piece) -> bool {
-        let from = Some((piece.vote, piece.meta.snapshot_id));
-        if piece.at == 0 {
+    fn add(&mut self, chunk: RaftSnapshotChunk) -> bool {
+        let from = Some((chunk.vote, chunk.meta.snapshot_id));
+        if chunk.offset == 0 {
             self.from = from;
             self.bytes.clear();
-        } else if self.from != from || piece.at != self.bytes.len() as u64 {
+        } else if self.from != from || chunk.offset != self.bytes.len() as u64 {
             return false;
         }
-        self.bytes.extend(piece.bytes);
+        self.bytes.extend(chunk.bytes);
         true
     }
 }

@@ -8,54 +8,54 @@ use std::time::Duration;
 use openraft::error::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, BasicNode};
 use rollcall_core::cluster::slots::SlotCount;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, Founding};
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterParameters};
 use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::meta::founding::{Charter, Introduction, Step, next_step};
+use rollcall_core::meta::founding::{BootstrapConfig, BootstrapStatus, BootstrapStep, next_step};
 use rollcall_core::model::names::{Name, NodeId};
 use rollcall_io::host;
 
 use super::node::RaftNode;
-use super::peers::{RaftPeers, Reply, Request, ask_all};
+use super::peers::{RaftPeers, RaftRequest, RaftResponse, send_to_all};
 use super::types::Runtime;
 
 /// How often the other nodes are polled.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<P: RaftPeers> RaftNode<P> {
     /// Forms or joins the configured cluster as the member at `address`. Returns when this node is
     /// a voter, or Raft has stopped.
-    pub async fn boot(&self, address: &str) {
-        let (mut metrics, mut told) = (self.raft.metrics(), None);
-        while !self.has_ended.get() && !self.votes() {
+    pub async fn bootstrap(&self, address: &str) {
+        let (mut metrics, mut logged) = (self.raft.metrics(), None);
+        while !self.is_stopped.get() && !self.is_voter() {
             let listed = &self.charter.listed;
             let step = next_step(&self.introduction(), &self.introductions(listed).await);
             match &step {
-                Step::Found(ids) => self.found(ids).await,
-                Step::Join(via) => drop(self.join(*via, address).await),
-                Step::Wait(why) if told.as_ref() != Some(&step) => {
+                BootstrapStep::Create(ids) => self.initialize_cluster(ids).await,
+                BootstrapStep::Join(via) => drop(self.join(*via, address).await),
+                BootstrapStep::Wait(why) if logged.as_ref() != Some(&step) => {
                     tracing::info!(target: "rollcall::meta::boot", %why, "waiting to form or join the Raft group");
                 }
-                Step::Wait(_) => {}
+                BootstrapStep::Wait(_) => {}
             }
-            told = Some(step);
-            if let Ok(Err(_)) = Runtime::timeout(ASK_EVERY, metrics.changed()).await {
+            logged = Some(step);
+            if let Ok(Err(_)) = Runtime::timeout(POLL_INTERVAL, metrics.changed()).await {
                 // Raft has stopped; `fatal_error` has the reason.
                 return;
             }
         }
-        self.compare_with_list();
+        self.warn_if_members_differ();
     }
 
     /// Warns if the configured meta nodes differ from the Raft members, which take precedence.
-    fn compare_with_list(&self) {
+    fn warn_if_members_differ(&self) {
         let (metrics, _) = &*self.metrics.borrow();
-        let held = metrics.membership_config.nodes();
-        let held: BTreeSet<_> = held.map(|(_, node)| node.addr.as_str()).collect();
+        let members = metrics.membership_config.nodes();
+        let members: BTreeSet<_> = members.map(|(_, node)| node.addr.as_str()).collect();
         let listed: BTreeSet<_> = self.charter.listed.iter().map(|it| &**it).collect();
-        if held != listed {
+        if members != listed {
             tracing::warn!(
                 target: "rollcall::meta::boot",
-                held = Vec::from_iter(held).join(", "),
+                held = Vec::from_iter(members).join(", "),
                 listed = Vec::from_iter(listed).join(", "),
                 "the Raft members differ from [cluster] meta; using the Raft members"
             );
@@ -63,11 +63,11 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// This node's description for other bootstrapping nodes.
-    pub(super) fn introduction(&self) -> Introduction {
-        Introduction {
+    pub(super) fn introduction(&self) -> BootstrapStatus {
+        BootstrapStatus {
             id: NodeId(self.me),
-            charter: Charter::clone(&self.charter),
-            belongs: !self.is_empty(),
+            config: BootstrapConfig::clone(&self.charter),
+            is_member: !self.is_empty(),
         }
     }
 
@@ -78,12 +78,12 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// The cluster's founding record and generation, once the cluster has an id.
-    pub fn standing(&self) -> Option<(Founding, u32)> {
-        self.feed.borrow().standing()
+    pub fn founding(&self) -> Option<(ClusterParameters, u32)> {
+        self.events.borrow().founding()
     }
 
     /// The addresses of the other meta nodes.
-    pub fn others(&self) -> Vec<String> {
+    pub fn peer_addresses(&self) -> Vec<String> {
         let (metrics, _) = &*self.metrics.borrow();
         let nodes = metrics.membership_config.nodes();
         let others = nodes.filter(|(id, _)| **id != self.me);
@@ -91,11 +91,11 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Whether this node was stopped.
-    pub fn has_ended(&self) -> bool {
-        self.has_ended.get()
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped.get()
     }
 
-    fn votes(&self) -> bool {
+    fn is_voter(&self) -> bool {
         let (metrics, _) = &*self.metrics.borrow();
         metrics
             .membership_config
@@ -104,31 +104,31 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// The introduction of the node at each address, if it responds.
-    async fn introductions(&self, listed: &[Name]) -> Vec<Option<Introduction>> {
-        let there: Vec<_> = listed
+    async fn introductions(&self, listed: &[Name]) -> Vec<Option<BootstrapStatus>> {
+        let nodes: Vec<_> = listed
             .iter()
-            .map(|address| self.peers.at(address))
+            .map(|address| self.peers.node_at(address))
             .collect();
-        let others = there
+        let others = nodes
             .iter()
             .flatten()
             .map(|id| id.0)
             .filter(|id| *id != self.me);
-        let replies = ask_all(&self.peers, others, Request::Introduce, ASK_EVERY).await;
+        let replies = send_to_all(&self.peers, others, RaftRequest::Introduce, POLL_INTERVAL).await;
         let mut known = BTreeMap::from([(self.me, self.introduction())]);
         for (id, reply) in replies {
             // Ignore a node whose id differs from the one that was addressed.
-            if let Reply::Introduce(said) = reply
-                && said.id.0 == id
+            if let RaftResponse::Introduce(introduction) = reply
+                && introduction.id.0 == id
             {
-                known.insert(id, said);
+                known.insert(id, introduction);
             }
         }
         let known = |id: Option<NodeId>| known.get(&id?.0).cloned();
-        there.into_iter().map(known).collect()
+        nodes.into_iter().map(known).collect()
     }
 
-    async fn found(&self, ids: &[NodeId]) {
+    async fn initialize_cluster(&self, ids: &[NodeId]) {
         let addresses = self.charter.listed.iter();
         let members = ids.iter().zip(addresses);
         let members = members.map(|(id, address)| (id.0, BasicNode::new(address)));
@@ -150,20 +150,20 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Proposes a random cluster id if this node leads a cluster that has none.
-    pub(super) fn draw(self: &Rc<Self>, leadership: Leadership) {
-        let leads = matches!(leadership, Leadership::Leads { .. });
-        if !leads || self.standing().is_some() || self.is_drawing.replace(true) {
+    pub(super) fn propose_cluster_id(self: &Rc<Self>, leadership: Leadership) {
+        let leads = matches!(leadership, Leadership::Leader { .. });
+        if !leads || self.founding().is_some() || self.is_proposing_cluster_id.replace(true) {
             return;
         }
         let node = Rc::clone(self);
         Runtime::spawn(async move {
-            let drawn = ClusterCommand::Founded {
+            let command = ClusterCommand::Bootstrap {
                 cluster: ClusterId(host::random()),
                 slots: slots_of_new_cluster(),
             };
             // If this fails, the next leader proposes another id.
-            let _ = node.place(drawn).await;
-            node.is_drawing.set(false);
+            let _ = node.commit_as_leader(command).await;
+            node.is_proposing_cluster_id.set(false);
         });
     }
 }

@@ -10,42 +10,42 @@ use std::time::Instant;
 use futures_channel::oneshot;
 use rollcall_core::limits;
 
-use super::file::{FileError, RaftFile};
-use super::health::Times;
+use super::file::{RaftFile, RaftFileError};
+use super::health::LatencyTotals;
 
-type Work = Box<dyn FnOnce(&RaftFile) + Send>;
+type DiskJob = Box<dyn FnOnce(&RaftFile) + Send>;
 
 /// A command for the disk thread.
-pub(crate) enum Order {
-    Do(Work),
+pub(crate) enum RaftDiskCommand {
+    Run(DiskJob),
     /// Close the file, then notify the sender.
     Close(oneshot::Sender<()>),
 }
 
 /// A handle to the thread that owns the Raft file. Jobs run in the order of submission.
 #[derive(Clone, Debug)]
-pub(crate) struct Disk {
+pub(crate) struct RaftDisk {
     path: PathBuf,
-    orders: SyncSender<Order>,
-    times: Arc<Mutex<Times>>,
+    commands: SyncSender<RaftDiskCommand>,
+    latency: Arc<Mutex<LatencyTotals>>,
 }
 
-impl Disk {
+impl RaftDisk {
     /// Moves the file to a new thread, which exits on `close` or when the last handle is dropped.
     pub(crate) fn start(file: RaftFile) -> io::Result<Self> {
-        let (disk, given) = Self::new(file.path().to_owned());
-        let told = Arc::clone(&disk.times);
+        let (disk, receiver) = Self::new(file.path().to_owned());
+        let latency = Arc::clone(&disk.latency);
         let thread = thread::Builder::new().name("raft-disk".to_owned());
         thread.spawn(move || {
-            for order in given {
-                match order {
-                    Order::Do(work) => {
-                        let begun = Instant::now();
+            for command in receiver {
+                match command {
+                    RaftDiskCommand::Run(work) => {
+                        let started_at = Instant::now();
                         work(&file);
-                        let mut times = told.lock().unwrap_or_else(PoisonError::into_inner);
-                        times.add(begun.elapsed());
+                        let mut times = latency.lock().unwrap_or_else(PoisonError::into_inner);
+                        times.add(started_at.elapsed());
                     }
-                    Order::Close(closed) => {
+                    RaftDiskCommand::Close(closed) => {
                         drop(file);
                         let _ = closed.send(());
                         return;
@@ -57,28 +57,28 @@ impl Disk {
     }
 
     /// Creates a handle without a thread. The caller runs the received commands in order.
-    pub(crate) fn new(path: PathBuf) -> (Self, Receiver<Order>) {
-        let (orders, given) = sync_channel(limits::RAFT_DISK_WORK_MAX);
-        let times = Arc::default();
+    pub(crate) fn new(path: PathBuf) -> (Self, Receiver<RaftDiskCommand>) {
+        let (commands, receiver) = sync_channel(limits::RAFT_DISK_QUEUE_MAX);
+        let latency = Arc::default();
         let disk = Self {
             path,
-            orders,
-            times,
+            commands,
+            latency,
         };
-        (disk, given)
+        (disk, receiver)
     }
 
     /// Runs a job on the file and waits for its result. A submitted job runs even if the caller is
     /// cancelled.
     pub(crate) async fn run<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&RaftFile) -> Result<R, FileError> + Send + 'static,
-    ) -> Result<R, FileError> {
+        work: impl FnOnce(&RaftFile) -> Result<R, RaftFileError> + Send + 'static,
+    ) -> Result<R, RaftFileError> {
         let (done, result) = oneshot::channel();
-        let work: Work = Box::new(move |file| drop(done.send(work(file))));
-        match self.orders.try_send(Order::Do(work)) {
+        let work: DiskJob = Box::new(move |file| drop(done.send(work(file))));
+        match self.commands.try_send(RaftDiskCommand::Run(work)) {
             Ok(()) => result.await.unwrap_or_else(|_| Err(self.closed())),
-            Err(TrySendError::Full(_)) => Err(FileError {
+            Err(TrySendError::Full(_)) => Err(RaftFileError {
                 path: self.path.clone(),
                 what: "the disk is too slow: its queue is full".to_owned(),
             }),
@@ -87,21 +87,25 @@ impl Disk {
     }
 
     /// The latency of the jobs so far.
-    pub(crate) fn times(&self) -> Times {
-        *self.times.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn latency(&self) -> LatencyTotals {
+        *self.latency.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes the file after the submitted jobs.
     pub(crate) async fn close(&self) {
         let (closed, is_closed) = oneshot::channel();
-        if self.orders.try_send(Order::Close(closed)).is_ok() {
+        if self
+            .commands
+            .try_send(RaftDiskCommand::Close(closed))
+            .is_ok()
+        {
             // There is no reply if the thread panicked, which also closed the file.
             let _ = is_closed.await;
         }
     }
 
-    fn closed(&self) -> FileError {
-        FileError {
+    fn closed(&self) -> RaftFileError {
+        RaftFileError {
             path: self.path.clone(),
             what: "closed, or its writer thread panicked".to_owned(),
         }

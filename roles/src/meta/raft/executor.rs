@@ -12,36 +12,36 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::link::{Peer, Purpose, Topic};
+use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer};
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::consensus::{Consensus, Proposal, Told};
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, ProposalId};
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
-use rollcall_io::executor::{self, Mailbox, Ringer, RunningCore, rt};
-use rollcall_io::links::{Links, Local, Reply, Service};
+use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
+use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 
 use super::file::RaftFile;
-use super::generation::Resumed;
-use super::health::Health;
-use super::node::{JOIN_PATIENCE, RaftNode};
+use super::generation::RecoveryPoint;
+use super::health::RaftStatus;
+use super::node::{JOIN_TIMEOUT, RaftNode};
 use super::peers::{RaftPeers, Unreachable};
 use super::proposals::RaftConsensus;
 
 /// The link topic of all requests between meta nodes.
-const RAFT: Topic = Topic(1);
+const RAFT: LinkTopic = LinkTopic(1);
 /// How often the Raft status is published.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The retry interval while the event mailbox is full.
-const ROOM_EVERY: Duration = Duration::from_millis(10);
+const MAILBOX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The configuration of the Raft thread.
 #[derive(Clone)]
-pub(crate) struct RaftPlan {
-    pub(crate) local: Arc<Local>,
+pub(crate) struct RaftOptions {
+    pub(crate) local: Arc<LinkEndpoint>,
     /// The directory of the Raft file.
     pub(crate) directory: PathBuf,
-    pub(crate) charter: Charter,
+    pub(crate) charter: BootstrapConfig,
     /// This node's address in the list of meta nodes.
     pub(crate) address: String,
     /// The addresses of the other meta nodes.
@@ -50,12 +50,12 @@ pub(crate) struct RaftPlan {
     pub(crate) cpu: Option<usize>,
 }
 
-impl RaftPlan {
+impl RaftOptions {
     /// The options for joining `others` as an additional meta node.
-    pub(crate) fn among(&self, others: Vec<String>) -> Self {
+    pub(crate) fn joining(&self, others: Vec<String>) -> Self {
         let all = others.iter().chain([&self.address]);
         Self {
-            charter: Charter::new(&self.charter.name, all),
+            charter: BootstrapConfig::new(&self.charter.name, all),
             others,
             ..self.clone()
         }
@@ -63,115 +63,116 @@ impl RaftPlan {
 }
 
 /// A command for the Raft thread.
-enum Order {
-    Propose(Proposal, ClusterCommand),
+enum RaftCommand {
+    Propose(ProposalId, ClusterCommand),
     /// Remove a node from the voters. If it is this node, the thread exits.
-    Dismiss(NodeId, oneshot::Sender<Result<(), String>>),
+    RemoveVoter(NodeId, oneshot::Sender<Result<(), String>>),
     /// Recover the cluster from this node's state alone.
-    BeginAnew(oneshot::Sender<Result<Resumed, String>>),
+    Recover(oneshot::Sender<Result<RecoveryPoint, String>>),
     /// Hand over leadership and exit.
     Stop,
 }
 
 /// A handle to the Raft thread for other executors. Clones refer to the same thread.
 #[derive(Clone)]
-pub(crate) struct RaftPort {
-    orders: Mailbox<Order>,
-    told: Mailbox<Told>,
-    health: Arc<Mutex<Option<Health>>>,
+pub(crate) struct RaftHandle {
+    commands: Mailbox<RaftCommand>,
+    events: Mailbox<ConsensusEvent>,
+    health: Arc<Mutex<Option<RaftStatus>>>,
 }
 
-impl RaftPort {
+impl RaftHandle {
     /// Starts the thread. `ready` receives the result of opening the Raft file.
     pub(crate) fn start(
-        plan: RaftPlan,
+        options: RaftOptions,
         ready: SyncSender<Result<(), String>>,
     ) -> io::Result<(Self, RunningCore)> {
-        let port = Self {
-            orders: Mailbox::new(limits::PROPOSALS_UNDER_WAY_MAX + 1)?,
-            told: Mailbox::new(limits::CONSENSUS_TOLD_MAX)?,
+        let handle = Self {
+            commands: Mailbox::new(limits::PROPOSALS_IN_FLIGHT_MAX + 1)?,
+            events: Mailbox::new(limits::CONSENSUS_EVENTS_MAX)?,
             health: Arc::default(),
         };
-        let (ringer, cpu, inner) = (Ringer::new()?, plan.cpu, port.clone());
-        let main = move |_| run(plan, inner, ready);
-        let core = executor::start_beside("raft", cpu, &ringer, main);
-        Ok((port, core.map_err(io::Error::other)?))
+        let (wake_handle, cpu, inner) = (WakeHandle::new()?, options.cpu, handle.clone());
+        let main = move |_| run(options, inner, ready);
+        let core = executor::start_auxiliary("raft", cpu, &wake_handle, main);
+        Ok((handle, core.map_err(io::Error::other)?))
     }
 
     /// Proposes a command. Returns the proposal as an error if too many are pending.
     pub(crate) fn propose(
         &self,
-        proposal: Proposal,
+        proposal: ProposalId,
         command: ClusterCommand,
-    ) -> Result<(), Proposal> {
-        let order = Order::Propose(proposal, command);
-        self.orders.put(order).map_err(|_| proposal)
+    ) -> Result<(), ProposalId> {
+        let raft_command = RaftCommand::Propose(proposal, command);
+        self.commands.put(raft_command).map_err(|_| proposal)
     }
 
     /// Waits for the next events, in order. Only one task may call this.
-    pub(crate) async fn next(&self) -> impl Iterator<Item = Told> {
-        self.told.next().await.into_iter()
+    pub(crate) async fn next(&self) -> impl Iterator<Item = ConsensusEvent> {
+        self.events.next().await.into_iter()
     }
 
     /// The most recently published status.
-    pub(crate) fn health(&self) -> Option<Health> {
+    pub(crate) fn health(&self) -> Option<RaftStatus> {
         let health = self.health.lock();
         health.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Removes a node from the voters. If it is this node, the thread exits and the Raft file is
     /// deleted.
-    pub(crate) async fn dismiss(&self, node: NodeId) -> Result<(), String> {
-        self.order(|answer| Order::Dismiss(node, answer)).await
+    pub(crate) async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
+        self.request(|answer| RaftCommand::RemoveVoter(node, answer))
+            .await
     }
 
     /// Recovers the cluster from this node's state, after a majority of the meta nodes is
     /// permanently lost.
-    pub(crate) async fn begin_anew(&self) -> Result<Resumed, String> {
-        self.order(Order::BeginAnew).await
+    pub(crate) async fn recover(&self) -> Result<RecoveryPoint, String> {
+        self.request(RaftCommand::Recover).await
     }
 
-    async fn order<T>(
+    async fn request<T>(
         &self,
-        order: impl FnOnce(oneshot::Sender<Result<T, String>>) -> Order,
+        raft_command: impl FnOnce(oneshot::Sender<Result<T, String>>) -> RaftCommand,
     ) -> Result<T, String> {
-        let (answer, answered) = oneshot::channel();
-        let put = self.orders.put(order(answer));
+        let (answer, response) = oneshot::channel();
+        let put = self.commands.put(raft_command(answer));
         put.map_err(|_| "too many Raft requests are pending; retry".to_owned())?;
         let ended = |_| Err("Raft has stopped on this node".to_owned());
-        answered.await.unwrap_or_else(ended)
+        response.await.unwrap_or_else(ended)
     }
 
     /// Whether both handles refer to the same thread.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.health, &other.health)
     }
 
     /// Requests a graceful stop.
     pub(crate) fn stop(&self) {
         // The mailbox has one more slot than there can be proposals.
-        let _ = self.orders.put(Order::Stop);
+        let _ = self.commands.put(RaftCommand::Stop);
     }
 
-    fn report(&self, health: Health) {
+    fn publish_status(&self, health: RaftStatus) {
         let held = self.health.lock();
         *held.unwrap_or_else(PoisonError::into_inner) = Some(health);
     }
 }
 
-type Node = RaftNode<LinkPeers>;
+type LinkedRaftNode = RaftNode<LinkPeers>;
 
 /// The state of the Raft thread that outlives a restart of its Raft node.
-struct Core {
-    plan: RaftPlan,
-    port: RaftPort,
-    door: Rc<Door>,
+struct RaftThread {
+    options: RaftOptions,
+    handle: RaftHandle,
+    service: Rc<RaftService>,
     links: Links,
 }
 
-async fn run(plan: RaftPlan, port: RaftPort, ready: SyncSender<Result<(), String>>) {
+async fn run(options: RaftOptions, handle: RaftHandle, ready: SyncSender<Result<(), String>>) {
     let started = async {
-        let core = Core::new(plan, port)?;
+        let core = RaftThread::new(options, handle)?;
         let node = core.start().await?;
         Ok((core, node))
     };
@@ -185,88 +186,93 @@ async fn run(plan: RaftPlan, port: RaftPort, ready: SyncSender<Result<(), String
     }
 }
 
-impl Core {
-    fn new(plan: RaftPlan, port: RaftPort) -> Result<Self, String> {
-        let door = Rc::new(Door::default());
-        let service = Rc::clone(&door) as Rc<dyn Service>;
-        let links = Links::start(&plan.local, Purpose::RAFT, service, Vec::new());
+impl RaftThread {
+    fn new(options: RaftOptions, handle: RaftHandle) -> Result<Self, String> {
+        let raft_service = Rc::new(RaftService::default());
+        let service = Rc::clone(&raft_service) as Rc<dyn LinkService>;
+        let links = Links::start(&options.local, LinkPurpose::RAFT, service, Vec::new());
         let links =
             links.map_err(|error| format!("cannot start the links between meta nodes: {error}"))?;
         Ok(Self {
-            plan,
-            port,
-            door,
+            options,
+            handle,
+            service: raft_service,
             links,
         })
     }
 
     /// Starts a Raft node from the file's state.
-    async fn start(&self) -> Result<Rc<Node>, String> {
-        let plan = &self.plan;
-        let me = plan.local.identity().node;
+    async fn start(&self) -> Result<Rc<LinkedRaftNode>, String> {
+        let options = &self.options;
+        let me = options.local.identity().node;
         let peers = LinkPeers {
             me,
-            local: Arc::clone(&plan.local),
-            address: plan.address.clone(),
+            local: Arc::clone(&options.local),
+            address: options.address.clone(),
             links: self.links.clone(),
         };
-        let node = RaftNode::start(&plan.directory, me, plan.charter.clone(), peers).await;
+        let node = RaftNode::start(&options.directory, me, options.charter.clone(), peers).await;
         let node = node.map_err(|error| error.to_string())?;
-        if let Some((founding, generation)) = node.standing() {
+        if let Some((founding, generation)) = node.founding() {
             // Set before any link opens, because peers refuse a node of an earlier generation.
             let cluster = founding.cluster.0;
-            plan.local.belongs_to(cluster, u64::from(generation));
+            options.local.set_cluster(cluster, u64::from(generation));
         }
-        plan.others.iter().for_each(|other| self.links.keep(other));
-        self.door.0.replace(Some(Rc::clone(&node)));
-        let (booting, address) = (Rc::clone(&node), plan.address.clone());
-        rt::spawn(async move { booting.boot(&address).await });
-        rt::spawn(tell(Rc::clone(&node), self.port.clone()));
-        rt::spawn(report(
+        options
+            .others
+            .iter()
+            .for_each(|other| self.links.maintain(other));
+        self.service.0.replace(Some(Rc::clone(&node)));
+        let (booting, address) = (Rc::clone(&node), options.address.clone());
+        rt::spawn(async move { booting.bootstrap(&address).await });
+        rt::spawn(forward_events(Rc::clone(&node), self.handle.clone()));
+        rt::spawn(report_status(
             Rc::clone(&node),
-            self.port.clone(),
+            self.handle.clone(),
             self.links.clone(),
         ));
         Ok(node)
     }
 
-    async fn serve(self, node: Rc<Node>) {
+    async fn serve(self, node: Rc<LinkedRaftNode>) {
         let mut consensus = RaftConsensus(node);
         loop {
-            for order in self.port.orders.next().await {
+            for raft_command in self.handle.commands.next().await {
                 let node = &consensus.0;
-                match order {
-                    Order::Propose(proposal, command) => consensus.propose(proposal, command),
-                    Order::Dismiss(id, answer) if id == self.plan.local.identity().node => {
-                        let dismissed = node.dismiss(id).await;
-                        let is_out = dismissed.is_ok();
+                match raft_command {
+                    RaftCommand::Propose(proposal, command) => consensus.propose(proposal, command),
+                    RaftCommand::RemoveVoter(id, answer)
+                        if id == self.options.local.identity().node =>
+                    {
+                        let removed = node.remove_voter(id).await;
+                        let is_out = removed.is_ok();
                         if is_out {
                             node.stop().await;
-                            self.forget();
+                            self.delete_state();
                         }
-                        let _ = answer.send(dismissed.map_err(|why| why.to_string()));
+                        let _ = answer.send(removed.map_err(|why| why.to_string()));
                         if is_out {
                             return;
                         }
                     }
-                    Order::Dismiss(id, answer) => {
+                    RaftCommand::RemoveVoter(id, answer) => {
                         let node = Rc::clone(node);
                         rt::spawn(async move {
-                            let dismissed = node.dismiss(id).await;
-                            let _ = answer.send(dismissed.map_err(|why| why.to_string()));
+                            let removed = node.remove_voter(id).await;
+                            let _ = answer.send(removed.map_err(|why| why.to_string()));
                         });
                     }
-                    Order::BeginAnew(answer) => {
-                        let mut resumed = node.begin_anew(&self.plan.address).await;
+                    RaftCommand::Recover(answer) => {
+                        let mut recovered = node.recover(&self.options.address).await;
                         match self.start().await {
                             Ok(next) => consensus = RaftConsensus(next),
-                            Err(why) => resumed = Err(format!("cannot restart Raft: {why}")),
+                            Err(why) => recovered = Err(format!("cannot restart Raft: {why}")),
                         }
                         // Reconnecting refuses the peers of earlier generations.
-                        self.links.cut_all();
-                        let _ = answer.send(resumed);
+                        self.links.reset_all();
+                        let _ = answer.send(recovered);
                     }
-                    Order::Stop => {
+                    RaftCommand::Stop => {
                         node.step_down().await;
                         return node.stop().await;
                     }
@@ -275,9 +281,9 @@ impl Core {
         }
     }
 
-    fn forget(&self) {
-        if let Err(error) = RaftFile::remove(&self.plan.directory) {
-            let directory = self.plan.directory.display();
+    fn delete_state(&self) {
+        if let Err(error) = RaftFile::remove(&self.options.directory) {
+            let directory = self.options.directory.display();
             tracing::warn!(target: "rollcall::meta::raft_core", %directory, %error, "cannot delete the Raft state; remove raft.redb and raft-owner manually");
         }
     }
@@ -285,36 +291,36 @@ impl Core {
 
 /// Forwards events to the control executor. While its mailbox is full, events wait in the node's
 /// queue, which collapses into one state when it reaches its bound.
-async fn tell(node: Rc<Node>, port: RaftPort) {
+async fn forward_events(node: Rc<LinkedRaftNode>, handle: RaftHandle) {
     let mut consensus = RaftConsensus(node);
     loop {
-        consensus.0.told().await;
-        while let Some(mut told) = consensus.next() {
-            while let Err(back) = port.told.put(told) {
-                told = back;
-                rt::sleep(ROOM_EVERY).await;
+        consensus.0.wait_for_event().await;
+        while let Some(mut event) = consensus.next() {
+            while let Err(back) = handle.events.put(event) {
+                event = back;
+                rt::sleep(MAILBOX_RETRY_INTERVAL).await;
             }
         }
     }
 }
 
 /// Publishes the node's status periodically and keeps links to all members.
-async fn report(node: Rc<Node>, port: RaftPort, links: Links) {
-    while !node.has_ended() {
-        port.report(node.health());
-        for address in node.others() {
-            links.keep(&address);
+async fn report_status(node: Rc<LinkedRaftNode>, handle: RaftHandle, links: Links) {
+    while !node.is_stopped() {
+        handle.publish_status(node.status());
+        for address in node.peer_addresses() {
+            links.maintain(&address);
         }
-        rt::beat(REPORT_EVERY).await;
+        rt::sleep_aligned(REPORT_EVERY).await;
     }
 }
 
 /// Serves the requests of other meta nodes.
 #[derive(Default)]
-struct Door(RefCell<Option<Rc<Node>>>);
+struct RaftService(RefCell<Option<Rc<LinkedRaftNode>>>);
 
-impl Service for Door {
-    fn answer(&self, _: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply {
+impl LinkService for RaftService {
+    fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         let node = self.0.borrow().clone();
         Box::pin(async move {
             let node = node.filter(|_| topic == RAFT)?;
@@ -322,33 +328,33 @@ impl Service for Door {
         })
     }
 
-    fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
+    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 }
 
 /// The Raft transport over peer links.
 struct LinkPeers {
     me: NodeId,
-    local: Arc<Local>,
+    local: Arc<LinkEndpoint>,
     address: String,
     links: Links,
 }
 
 impl RaftPeers for LinkPeers {
     async fn call(&self, to: NodeId, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        let answer = self.links.ask(to, RAFT, &request, JOIN_PATIENCE);
+        let answer = self.links.request(to, RAFT, &request, JOIN_TIMEOUT);
         answer.await.map_err(|_| Unreachable)
     }
 
-    fn at(&self, address: &str) -> Option<NodeId> {
+    fn node_at(&self, address: &str) -> Option<NodeId> {
         if address == self.address {
             Some(self.me)
         } else {
-            self.links.at(address)
+            self.links.node_at(address)
         }
     }
 
     fn name_of(&self, node: NodeId) -> Option<String> {
-        let linked = self.local.register().links().into_iter();
+        let linked = self.local.link_table().links().into_iter();
         let mut known = linked
             .map(|link| link.hello.identity)
             .chain([self.local.identity()]);

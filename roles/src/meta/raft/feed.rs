@@ -5,73 +5,83 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Founding, Outcome};
-use rollcall_core::meta::consensus::{Leadership, NotCommitted, Place, Proposal, Told};
+use rollcall_core::meta::cluster::{
+    ClusterCommand, ClusterParameters, ClusterState, CommandResult,
+};
+use rollcall_core::meta::consensus::{
+    ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
 
 /// The events that the consumer has not taken yet.
 #[derive(Debug, Default)]
-pub(crate) struct Feed {
-    waiting: VecDeque<Told>,
+pub(crate) struct ConsensusEventQueue {
+    events: VecDeque<ConsensusEvent>,
     /// The highest log index that has been queued.
-    place: u64,
+    last_index: u64,
     /// Results that wait for their command: the leader may reply before the entry reaches this
     /// node.
-    early: BTreeMap<u64, Vec<(Proposal, Outcome)>>,
+    early_results: BTreeMap<u64, Vec<(ProposalId, CommandResult)>>,
     leadership: Leadership,
-    standing: Option<(Founding, u32)>,
+    founding: Option<(ClusterParameters, u32)>,
     waker: Option<Waker>,
 }
 
-impl Feed {
+impl ConsensusEventQueue {
     /// Queues a committed command. `after` is the state with the command applied.
     pub(crate) fn commit(&mut self, index: u64, command: ClusterCommand, after: &ClusterState) {
-        if self.waiting.len() >= limits::CONSENSUS_TOLD_MAX {
-            return self.jump(index, after);
+        if self.events.len() >= limits::CONSENSUS_EVENTS_MAX {
+            return self.replace_state(index, after);
         }
-        self.waiting
-            .push_back(Told::Committed(Place(index), command));
-        self.reach(index, after);
+        self.events
+            .push_back(ConsensusEvent::Committed(LogIndex(index), command));
+        self.advance(index, after);
     }
 
     /// Queues a whole state, which replaces the queued commands.
-    pub(crate) fn jump(&mut self, index: u64, state: &ClusterState) {
-        let is_kept = |told: &Told| matches!(told, Told::Leadership(_) | Told::Answered(..));
-        self.waiting.retain(is_kept);
-        let jumped = Told::Jumped(Place(index), Box::new(state.clone()));
+    pub(crate) fn replace_state(&mut self, index: u64, state: &ClusterState) {
+        let is_kept = |event: &ConsensusEvent| {
+            matches!(
+                event,
+                ConsensusEvent::Leadership(_) | ConsensusEvent::ProposalResult(..)
+            )
+        };
+        self.events.retain(is_kept);
+        let jumped = ConsensusEvent::Snapshot(LogIndex(index), Box::new(state.clone()));
         // Bounded by one, because earlier states were just removed. It goes first because it
         // includes the commands of the queued results.
-        self.waiting.push_front(jumped);
-        self.reach(index, state);
+        self.events.push_front(jumped);
+        self.advance(index, state);
     }
 
     /// Queues a change of leadership. Returns whether it is a change.
-    pub(crate) fn lead(&mut self, leadership: Leadership) -> bool {
+    pub(crate) fn set_leadership(&mut self, leadership: Leadership) -> bool {
         if self.leadership == leadership {
             return false;
         }
         self.leadership = leadership;
-        let is_word = |told: &Told| matches!(told, Told::Leadership(_));
-        let first = self.waiting.iter().position(is_word);
-        let last = self.waiting.iter().rposition(is_word);
+        let is_leadership = |event: &ConsensusEvent| matches!(event, ConsensusEvent::Leadership(_));
+        let first = self.events.iter().position(is_leadership);
+        let last = self.events.iter().rposition(is_leadership);
         if let (Some(first), Some(last)) = (first, last)
             && first < last
         {
-            self.waiting.remove(last);
-            if self.waiting[first] == Told::Leadership(leadership) {
+            self.events.remove(last);
+            if self.events[first] == ConsensusEvent::Leadership(leadership) {
                 return true;
             }
         }
         // Bounded by two: the first unread change, which may be a loss of leadership, and the
         // latest.
-        self.waiting.push_back(Told::Leadership(leadership));
+        self.events
+            .push_back(ConsensusEvent::Leadership(leadership));
         self.wake();
         true
     }
 
     /// Queues the outcome of a proposal that was committed at `index`.
-    pub(crate) fn answer(&mut self, index: u64, proposal: Proposal, outcome: Outcome) {
+    pub(crate) fn complete(&mut self, index: u64, proposal: ProposalId, outcome: CommandResult) {
         // Bounded by the pending proposals.
-        self.early
+        self.early_results
             .entry(index)
             .or_default()
             .push((proposal, outcome));
@@ -79,28 +89,29 @@ impl Feed {
     }
 
     /// Queues the failure of a proposal that is not known to be committed.
-    pub(crate) fn refuse(&mut self, proposal: Proposal, why: NotCommitted) {
+    pub(crate) fn refuse(&mut self, proposal: ProposalId, why: NotCommitted) {
         // Bounded by the pending proposals.
-        self.waiting.push_back(Told::Answered(proposal, Err(why)));
+        self.events
+            .push_back(ConsensusEvent::ProposalResult(proposal, Err(why)));
         self.wake();
     }
 
     /// Records that commands up to `index` are queued, and releases their results.
-    fn reach(&mut self, index: u64, after: &ClusterState) {
-        let standing = |founding| (founding, after.generation());
-        self.standing = after.founding().map(standing);
-        self.place = self.place.max(index);
+    fn advance(&mut self, index: u64, after: &ClusterState) {
+        let with_generation = |founding| (founding, after.generation());
+        self.founding = after.parameters().map(with_generation);
+        self.last_index = self.last_index.max(index);
         self.release();
     }
 
     /// Takes the next event.
-    pub(crate) fn next(&mut self) -> Option<Told> {
-        self.waiting.pop_front()
+    pub(crate) fn next(&mut self) -> Option<ConsensusEvent> {
+        self.events.pop_front()
     }
 
     /// Ready when the queue is not empty.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if !self.waiting.is_empty() {
+        if !self.events.is_empty() {
             return Poll::Ready(());
         }
         self.waker = Some(cx.waker().clone());
@@ -108,18 +119,18 @@ impl Feed {
     }
 
     /// The cluster's founding record and generation, once it is founded.
-    pub(crate) fn standing(&self) -> Option<(Founding, u32)> {
-        self.standing
+    pub(crate) fn founding(&self) -> Option<(ClusterParameters, u32)> {
+        self.founding
     }
 
     fn release(&mut self) {
-        while let Some(first) = self.early.first_entry()
-            && *first.key() <= self.place
+        while let Some(first) = self.early_results.first_entry()
+            && *first.key() <= self.last_index
         {
             for (proposal, outcome) in first.remove() {
                 // Bounded by the pending proposals.
-                self.waiting
-                    .push_back(Told::Answered(proposal, Ok(outcome)));
+                self.events
+                    .push_back(ConsensusEvent::ProposalResult(proposal, Ok(outcome)));
             }
         }
         self.wake();
@@ -141,66 +152,72 @@ mod tests {
     use super::*;
 
     fn command(index: u64) -> ClusterCommand {
-        ClusterCommand::Founded {
+        ClusterCommand::Bootstrap {
             cluster: ClusterId(index),
             slots: SlotCount::new(16),
         }
     }
 
-    fn commit(feed: &mut Feed, index: u64) {
-        feed.commit(index, command(index), &ClusterState::default());
+    fn commit(queue: &mut ConsensusEventQueue, index: u64) {
+        queue.commit(index, command(index), &ClusterState::default());
     }
 
-    fn all(feed: &mut Feed) -> Vec<Told> {
-        std::iter::from_fn(|| feed.next()).collect()
+    fn all(queue: &mut ConsensusEventQueue) -> Vec<ConsensusEvent> {
+        std::iter::from_fn(|| queue.next()).collect()
     }
 
     #[test]
-    fn an_answer_waits_for_its_command() {
-        let mut feed = Feed::default();
+    fn a_result_waits_for_its_command() {
+        let mut queue = ConsensusEventQueue::default();
         let outcome = ClusterState::default().apply(command(1));
 
-        feed.answer(2, Proposal(7), outcome.clone());
-        commit(&mut feed, 1);
-        assert_eq!(all(&mut feed), [Told::Committed(Place(1), command(1))]);
-        commit(&mut feed, 2);
+        queue.complete(2, ProposalId(7), outcome.clone());
+        commit(&mut queue, 1);
+        assert_eq!(
+            all(&mut queue),
+            [ConsensusEvent::Committed(LogIndex(1), command(1))]
+        );
+        commit(&mut queue, 2);
 
-        let told = [
-            Told::Committed(Place(2), command(2)),
-            Told::Answered(Proposal(7), Ok(outcome)),
+        let event = [
+            ConsensusEvent::Committed(LogIndex(2), command(2)),
+            ConsensusEvent::ProposalResult(ProposalId(7), Ok(outcome)),
         ];
-        assert_eq!(all(&mut feed), told);
+        assert_eq!(all(&mut queue), event);
     }
 
     #[test]
-    fn who_does_not_listen_jumps_and_keeps_the_answers() {
-        let mut feed = Feed::default();
-        feed.refuse(Proposal(1), NotCommitted::Busy);
-        for index in 1..=limits::CONSENSUS_TOLD_MAX as u64 {
-            commit(&mut feed, index);
+    fn a_slow_consumer_gets_the_whole_state_and_all_results() {
+        let mut queue = ConsensusEventQueue::default();
+        queue.refuse(ProposalId(1), NotCommitted::Busy);
+        for index in 1..=limits::CONSENSUS_EVENTS_MAX as u64 {
+            commit(&mut queue, index);
         }
 
-        let told = all(&mut feed);
+        let event = all(&mut queue);
 
-        let last = Place(limits::CONSENSUS_TOLD_MAX as u64);
-        let jumped = Told::Jumped(last, Box::default());
-        let refused = Told::Answered(Proposal(1), Err(NotCommitted::Busy));
-        assert_eq!(told, [jumped, refused]);
+        let last = LogIndex(limits::CONSENSUS_EVENTS_MAX as u64);
+        let jumped = ConsensusEvent::Snapshot(last, Box::default());
+        let refused = ConsensusEvent::ProposalResult(ProposalId(1), Err(NotCommitted::Busy));
+        assert_eq!(event, [jumped, refused]);
     }
 
     #[test]
-    fn a_loss_of_leadership_is_told_however_short_it_was() {
-        let (mut feed, leads) = (Feed::default(), Leadership::Leads { term: 3 });
-        feed.lead(leads);
-        assert_eq!(all(&mut feed), [Told::Leadership(leads)]);
+    fn even_a_short_loss_of_leadership_is_reported() {
+        let (mut queue, leads) = (
+            ConsensusEventQueue::default(),
+            Leadership::Leader { term: 3 },
+        );
+        queue.set_leadership(leads);
+        assert_eq!(all(&mut queue), [ConsensusEvent::Leadership(leads)]);
 
         for _ in 0..3 {
-            feed.lead(Leadership::Nobody);
-            feed.lead(Leadership::Follows(NodeId(1)));
-            feed.lead(leads);
+            queue.set_leadership(Leadership::NoLeader);
+            queue.set_leadership(Leadership::Follower(NodeId(1)));
+            queue.set_leadership(leads);
         }
 
-        let told = [Leadership::Nobody, leads].map(Told::Leadership);
-        assert_eq!(all(&mut feed), told);
+        let event = [Leadership::NoLeader, leads].map(ConsensusEvent::Leadership);
+        assert_eq!(all(&mut queue), event);
     }
 }

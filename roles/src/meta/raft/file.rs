@@ -11,16 +11,18 @@ use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rollcall_io::file::{read_if_there, replace};
+use rollcall_io::file::{read_if_exists, replace};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::record::{Flaw, seal, unseal};
-use super::types::{LogEntry, LogId, Meta, Vote};
-use crate::meta::database::{ABOUT, Kind, OpenError, about, begin, decode, encode};
+use super::record::{RaftRecordError, decode_record, encode_record};
+use super::types::{LogEntry, LogId, RaftSnapshotMeta, Vote};
+use crate::meta::database::{
+    DatabaseSpec, METADATA, OpenError, begin_write, decode, encode, read_metadata,
+};
 
 /// The name and format of the Raft file.
-pub(crate) const KIND: Kind = Kind {
+pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     file: "raft.redb",
     // Increase this whenever the encoding of an entry, a vote or the cluster state changes.
     format: 1,
@@ -35,22 +37,22 @@ const OWNER_FILE: &str = "raft-owner";
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot");
 /// The snapshot bytes per record.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// A single value: its key in the metadata table, and the index in its record header.
 #[derive(Clone, Copy, Debug)]
-struct Single(&'static str, u64);
+struct RaftValueKey(&'static str, u64);
 
-const NODE: Single = Single("node", 1);
-const VOTE: Single = Single("vote", 2);
-const COMMITTED: Single = Single("committed", 3);
-const PURGED: Single = Single("purged", 4);
-const SNAPSHOT_META: Single = Single("snapshot", 5);
+const NODE: RaftValueKey = RaftValueKey("node", 1);
+const VOTE: RaftValueKey = RaftValueKey("vote", 2);
+const COMMITTED: RaftValueKey = RaftValueKey("committed", 3);
+const PURGED: RaftValueKey = RaftValueKey("purged", 4);
+const SNAPSHOT_META: RaftValueKey = RaftValueKey("snapshot", 5);
 
 /// The metadata and length of the stored snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Described {
-    meta: Meta,
+struct StoredSnapshotInfo {
+    meta: RaftSnapshotMeta,
     bytes: u64,
 }
 
@@ -64,28 +66,28 @@ pub(crate) struct RaftFile {
 /// A failed read or write, with the file's path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {what}")]
-pub(crate) struct FileError {
+pub(crate) struct RaftFileError {
     pub(crate) path: PathBuf,
     pub(crate) what: String,
 }
 
 /// A failure before the file's path is attached.
 #[derive(Debug, thiserror::Error)]
-enum Fault {
+enum RaftStorageFault {
     #[error("{0}")]
     Store(redb::Error),
     #[error("{0}")]
     Record(String),
 }
 
-impl<E: Into<redb::Error>> From<E> for Fault {
+impl<E: Into<redb::Error>> From<E> for RaftStorageFault {
     fn from(error: E) -> Self {
         Self::Store(error.into())
     }
 }
 
-fn flawed(what: impl fmt::Display) -> impl FnOnce(Flaw) -> Fault {
-    move |flaw| Fault::Record(format!("{what} {flaw}"))
+fn invalid_record(what: impl fmt::Display) -> impl FnOnce(RaftRecordError) -> RaftStorageFault {
+    move |flaw| RaftStorageFault::Record(format!("{what} {flaw}"))
 }
 
 impl RaftFile {
@@ -94,17 +96,17 @@ impl RaftFile {
         let owner = directory.join(OWNER_FILE);
         let failed = |error: io::Error| OpenError::File(owner.clone(), error.into());
         let mark = format!("{node:016x}\n");
-        let is_marked = read_if_there(&owner).map_err(failed)? == Some(mark.clone().into_bytes());
-        let path = directory.join(KIND.file);
+        let is_marked = read_if_exists(&owner).map_err(failed)? == Some(mark.clone().into_bytes());
+        let path = directory.join(SPEC.file);
         if is_marked && !path.exists() {
-            return Err(KIND.damaged(
+            return Err(SPEC.damaged(
                 &path,
                 format_args!(
                     "the file is missing, but this node (id {node:016x}) has voted with it"
                 ),
             ));
         }
-        let opened = KIND.open(directory, |write| prepare(write, node))?;
+        let opened = SPEC.open(directory, |write| prepare(write, node))?;
         let file = Self {
             path: opened.path,
             database: opened.database,
@@ -114,8 +116,8 @@ impl RaftFile {
             Ok(()) => replace(&owner, mark.as_bytes())
                 .map(|()| file)
                 .map_err(|error| failed(io::Error::other(error.to_string()))),
-            Err(Fault::Store(error)) => Err(KIND.told(&file.path, error)),
-            Err(Fault::Record(what)) => Err(KIND.damaged(&file.path, what)),
+            Err(RaftStorageFault::Store(error)) => Err(SPEC.classify_error(&file.path, error)),
+            Err(RaftStorageFault::Record(what)) => Err(SPEC.damaged(&file.path, what)),
         }
     }
 
@@ -125,26 +127,28 @@ impl RaftFile {
     }
 
     /// Reads everything, so that damage is found before the node takes part in Raft.
-    fn check(&self, node: u64) -> Result<(), Fault> {
-        match self.single::<u64>(NODE)? {
+    fn check(&self, node: u64) -> Result<(), RaftStorageFault> {
+        match self.read_value::<u64>(NODE)? {
             Some(owner) if owner == node => {}
             owner => {
                 let owner = owner.unwrap_or_default();
                 let what = format!(
                     "the file belongs to node id {owner:016x}, but this node's id is {node:016x}"
                 );
-                return Err(Fault::Record(what));
+                return Err(RaftStorageFault::Record(what));
             }
         }
-        self.single::<Vote>(VOTE)?;
-        self.single::<LogId>(COMMITTED)?;
-        let purged = self.single::<LogId>(PURGED)?;
+        self.read_value::<Vote>(VOTE)?;
+        self.read_value::<LogId>(COMMITTED)?;
+        let purged = self.read_value::<LogId>(PURGED)?;
         let first = purged.map_or(0, |purged| purged.index + 1);
         let log = self.database.begin_read()?.open_table(LOG)?;
         for (expected, record) in (first..).zip(log.iter()?) {
             let (index, bytes) = record?;
             if index.value() != expected {
-                return Err(Fault::Record(format!("log entry {expected} is missing")));
+                return Err(RaftStorageFault::Record(format!(
+                    "log entry {expected} is missing"
+                )));
             }
             entry(expected, bytes.value())?;
         }
@@ -152,26 +156,26 @@ impl RaftFile {
     }
 
     /// The last vote.
-    pub(crate) fn vote(&self) -> Result<Option<Vote>, FileError> {
-        self.done(self.single(VOTE))
+    pub(crate) fn vote(&self) -> Result<Option<Vote>, RaftFileError> {
+        self.with_path(self.read_value(VOTE))
     }
 
     /// The commit index as of the last append.
-    pub(crate) fn committed(&self) -> Result<Option<LogId>, FileError> {
-        self.done(self.single(COMMITTED))
+    pub(crate) fn committed(&self) -> Result<Option<LogId>, RaftFileError> {
+        self.with_path(self.read_value(COMMITTED))
     }
 
     /// The last purged entry.
-    pub(crate) fn purged(&self) -> Result<Option<LogId>, FileError> {
-        self.done(self.single(PURGED))
+    pub(crate) fn purged(&self) -> Result<Option<LogId>, RaftFileError> {
+        self.with_path(self.read_value(PURGED))
     }
 
     /// The last entry of the log.
-    pub(crate) fn last(&self) -> Result<Option<LogId>, FileError> {
-        self.done(self.read_last())
+    pub(crate) fn last(&self) -> Result<Option<LogId>, RaftFileError> {
+        self.with_path(self.read_last())
     }
 
-    fn read_last(&self) -> Result<Option<LogId>, Fault> {
+    fn read_last(&self) -> Result<Option<LogId>, RaftStorageFault> {
         let log = self.database.begin_read()?.open_table(LOG)?;
         let last = log.last()?;
         let last = last.map(|(index, bytes)| entry(index.value(), bytes.value()));
@@ -184,15 +188,15 @@ impl RaftFile {
         &self,
         range: impl RangeBounds<u64>,
         bytes_max: usize,
-    ) -> Result<Vec<LogEntry>, FileError> {
-        self.done(self.read_entries(range, bytes_max))
+    ) -> Result<Vec<LogEntry>, RaftFileError> {
+        self.with_path(self.read_entries(range, bytes_max))
     }
 
     fn read_entries(
         &self,
         range: impl RangeBounds<u64>,
         bytes_max: usize,
-    ) -> Result<Vec<LogEntry>, Fault> {
+    ) -> Result<Vec<LogEntry>, RaftStorageFault> {
         let (mut entries, mut bytes_read) = (Vec::new(), 0);
         let log = self.database.begin_read()?.open_table(LOG)?;
         for record in
@@ -209,8 +213,8 @@ impl RaftFile {
     }
 
     /// Writes a vote.
-    pub(crate) fn save_vote(&self, vote: &Vote) -> Result<(), FileError> {
-        self.change(|write| Ok(put(write, VOTE, vote)?))
+    pub(crate) fn save_vote(&self, vote: &Vote) -> Result<(), RaftFileError> {
+        self.transact(|write| Ok(put(write, VOTE, vote)?))
     }
 
     /// Appends entries and saves the commit index in the same transaction.
@@ -218,25 +222,25 @@ impl RaftFile {
         &self,
         entries: &[LogEntry],
         committed: Option<LogId>,
-    ) -> Result<(), FileError> {
-        self.change(|write| {
+    ) -> Result<(), RaftFileError> {
+        self.transact(|write| {
             let mut log = write.open_table(LOG)?;
             for entry in entries {
                 let index = entry.log_id.index;
-                log.insert(index, &*seal(index, &encode(entry)))?;
+                log.insert(index, &*encode_record(index, &encode(entry)))?;
             }
             committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
         })
     }
 
     /// Removes the entries from this index on.
-    pub(crate) fn truncate(&self, from: u64) -> Result<(), FileError> {
-        self.change(|write| Ok(write.open_table(LOG)?.retain_in(from.., |_, _| false)?))
+    pub(crate) fn truncate(&self, from: u64) -> Result<(), RaftFileError> {
+        self.transact(|write| Ok(write.open_table(LOG)?.retain_in(from.., |_, _| false)?))
     }
 
     /// Removes the entries up to and including this one.
-    pub(crate) fn purge(&self, to: LogId) -> Result<(), FileError> {
-        self.change(|write| {
+    pub(crate) fn purge(&self, to: LogId) -> Result<(), RaftFileError> {
+        self.transact(|write| {
             write
                 .open_table(LOG)?
                 .retain_in(..=to.index, |_, _| false)?;
@@ -245,34 +249,38 @@ impl RaftFile {
     }
 
     /// The latest snapshot.
-    pub(crate) fn snapshot(&self) -> Result<Option<(Meta, Vec<u8>)>, FileError> {
-        self.done(self.read_snapshot())
+    pub(crate) fn snapshot(&self) -> Result<Option<(RaftSnapshotMeta, Vec<u8>)>, RaftFileError> {
+        self.with_path(self.read_snapshot())
     }
 
-    fn read_snapshot(&self) -> Result<Option<(Meta, Vec<u8>)>, Fault> {
-        let Some(described) = self.single::<Described>(SNAPSHOT_META)? else {
+    fn read_snapshot(&self) -> Result<Option<(RaftSnapshotMeta, Vec<u8>)>, RaftStorageFault> {
+        let Some(info) = self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META)? else {
             return Ok(None);
         };
         let mut data = Vec::new();
         for record in self.database.begin_read()?.open_table(SNAPSHOT)?.iter()? {
             let (number, bytes) = record?;
             let number = number.value();
-            let piece = unseal(number, bytes.value());
-            data.extend(piece.map_err(flawed(format_args!("snapshot piece {number}")))?);
+            let chunk = decode_record(number, bytes.value());
+            data.extend(chunk.map_err(invalid_record(format_args!("snapshot piece {number}")))?);
         }
-        if data.len() as u64 != described.bytes {
-            let (found, written) = (data.len(), described.bytes);
+        if data.len() as u64 != info.bytes {
+            let (found, written) = (data.len(), info.bytes);
             let what = format!("snapshot has {found} bytes, expected {written}");
-            return Err(Fault::Record(what));
+            return Err(RaftStorageFault::Record(what));
         }
-        Ok(Some((described.meta, data)))
+        Ok(Some((info.meta, data)))
     }
 
     /// Saves a snapshot, unless a newer one is stored.
-    pub(crate) fn save_snapshot(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
-        self.change(|write| {
-            let held = self.single::<Described>(SNAPSHOT_META)?;
-            if held.is_some_and(|held| held.meta.last_log_id > meta.last_log_id) {
+    pub(crate) fn save_snapshot(
+        &self,
+        meta: &RaftSnapshotMeta,
+        data: &[u8],
+    ) -> Result<(), RaftFileError> {
+        self.transact(|write| {
+            let stored = self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META)?;
+            if stored.is_some_and(|stored| stored.meta.last_log_id > meta.last_log_id) {
                 return Ok(());
             }
             put_snapshot(write, meta, data)
@@ -280,8 +288,12 @@ impl RaftFile {
     }
 
     /// Replaces the snapshot and clears the log, which then continues after the snapshot.
-    pub(crate) fn begin_with(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
-        self.change(|write| {
+    pub(crate) fn reset_to_snapshot(
+        &self,
+        meta: &RaftSnapshotMeta,
+        data: &[u8],
+    ) -> Result<(), RaftFileError> {
+        self.transact(|write| {
             put_snapshot(write, meta, data)?;
             write.open_table(LOG)?.retain(|_, _| false)?;
             if let Some(last) = meta.last_log_id {
@@ -295,61 +307,68 @@ impl RaftFile {
     /// Deletes the Raft state of a node that has stopped being a voter.
     pub(crate) fn remove(directory: &Path) -> io::Result<()> {
         // The owner file goes first. Without it, a missing Raft file is not an error.
-        [OWNER_FILE, KIND.file]
+        [OWNER_FILE, SPEC.file]
             .into_iter()
             .try_for_each(|name| fs::remove_file(directory.join(name)))
     }
 
     /// Whether the directory belongs to a meta node.
-    pub(crate) fn is_in(directory: &Path) -> bool {
+    pub(crate) fn exists_in(directory: &Path) -> bool {
         directory.join(OWNER_FILE).exists()
     }
 
-    fn single<T: DeserializeOwned>(&self, single: Single) -> Result<Option<T>, Fault> {
-        let Single(key, place) = single;
-        let Some(bytes) = about(&self.database, key)? else {
+    fn read_value<T: DeserializeOwned>(
+        &self,
+        metadata_key: RaftValueKey,
+    ) -> Result<Option<T>, RaftStorageFault> {
+        let RaftValueKey(key, index) = metadata_key;
+        let Some(bytes) = read_metadata(&self.database, key)? else {
             return Ok(None);
         };
-        let body = unseal(place, &bytes).map_err(flawed(key))?;
+        let body = decode_record(index, &bytes).map_err(invalid_record(key))?;
         decode(body)
             .map(Some)
-            .ok_or(Flaw::Content)
-            .map_err(flawed(key))
+            .ok_or(RaftRecordError::Undecodable)
+            .map_err(invalid_record(key))
     }
 
     /// Runs one atomic write transaction.
-    fn change(
+    fn transact(
         &self,
-        change: impl FnOnce(&WriteTransaction) -> Result<(), Fault>,
-    ) -> Result<(), FileError> {
-        let written = begin(&self.database)
-            .map_err(Fault::from)
+        change: impl FnOnce(&WriteTransaction) -> Result<(), RaftStorageFault>,
+    ) -> Result<(), RaftFileError> {
+        let written = begin_write(&self.database)
+            .map_err(RaftStorageFault::from)
             .and_then(|write| {
                 change(&write)?;
                 Ok(write.commit()?)
             });
-        self.done(written)
+        self.with_path(written)
     }
 
-    fn done<T>(&self, result: Result<T, Fault>) -> Result<T, FileError> {
-        result.map_err(|fault| FileError {
+    fn with_path<T>(&self, result: Result<T, RaftStorageFault>) -> Result<T, RaftFileError> {
+        result.map_err(|fault| RaftFileError {
             path: self.path.clone(),
             what: fault.to_string(),
         })
     }
 }
 
-fn put_snapshot(write: &WriteTransaction, meta: &Meta, data: &[u8]) -> Result<(), Fault> {
+fn put_snapshot(
+    write: &WriteTransaction,
+    meta: &RaftSnapshotMeta,
+    data: &[u8],
+) -> Result<(), RaftStorageFault> {
     write.delete_table(SNAPSHOT)?;
-    let mut pieces = write.open_table(SNAPSHOT)?;
-    for (number, piece) in (0..).zip(data.chunks(PIECE_BYTES)) {
-        pieces.insert(number, &*seal(number, piece))?;
+    let mut chunks = write.open_table(SNAPSHOT)?;
+    for (number, chunk) in (0..).zip(data.chunks(CHUNK_BYTES)) {
+        chunks.insert(number, &*encode_record(number, chunk))?;
     }
-    let described = Described {
+    let info = StoredSnapshotInfo {
         meta: meta.clone(),
         bytes: data.len() as u64,
     };
-    Ok(put(write, SNAPSHOT_META, &described)?)
+    Ok(put(write, SNAPSHOT_META, &info)?)
 }
 
 /// Writes the initial content of a new file.
@@ -361,21 +380,23 @@ fn prepare(write: &WriteTransaction, node: u64) -> Result<(), redb::Error> {
 
 fn put(
     write: &WriteTransaction,
-    single: Single,
+    metadata_key: RaftValueKey,
     value: &impl Serialize,
 ) -> Result<(), redb::Error> {
-    let Single(key, place) = single;
-    let mut about = write.open_table(ABOUT)?;
-    about.insert(key, &*seal(place, &encode(value)))?;
+    let RaftValueKey(key, index) = metadata_key;
+    let mut metadata = write.open_table(METADATA)?;
+    metadata.insert(key, &*encode_record(index, &encode(value)))?;
     Ok(())
 }
 
 /// Decodes a log record.
-fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, Fault> {
+fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, RaftStorageFault> {
     let what = format_args!("log entry {index}");
-    let body = unseal(index, bytes).map_err(flawed(what))?;
-    let held = decode::<LogEntry>(body).filter(|entry| entry.log_id.index == index);
-    held.ok_or(Flaw::Content).map_err(flawed(what))
+    let body = decode_record(index, bytes).map_err(invalid_record(what))?;
+    let stored = decode::<LogEntry>(body).filter(|entry| entry.log_id.index == index);
+    stored
+        .ok_or(RaftRecordError::Undecodable)
+        .map_err(invalid_record(what))
 }
 
 #[cfg(test)]

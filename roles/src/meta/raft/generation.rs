@@ -8,59 +8,66 @@ use std::collections::BTreeMap;
 use openraft::{BasicNode, LogId, Membership, StoredMembership};
 use rollcall_core::meta::cluster::next_generation;
 
-use super::file::{FileError, RaftFile};
+use super::file::{RaftFile, RaftFileError};
 use super::node::RaftNode;
 use super::peers::RaftPeers;
-use super::replica::Applied;
+use super::replica::AppliedState;
 use crate::meta::database::encode;
 
 /// The point from which a recovered cluster continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Resumed {
+pub struct RecoveryPoint {
     /// How often the cluster has been recovered.
     pub generation: u32,
     /// The last kept log index of the previous generation. Later commits of the lost nodes are
     /// lost.
-    pub place: u64,
+    pub last_index: u64,
     /// How many of the last entries were kept although they are not known to be committed.
-    pub unsure: u64,
+    pub unconfirmed: u64,
 }
 
 impl<P: RaftPeers> RaftNode<P> {
     /// Stops this node and rewrites its file, so that it restarts as the only voter, at `address`.
-    pub async fn begin_anew(&self, address: &str) -> Result<Resumed, String> {
-        self.end_raft().await;
+    pub async fn recover(&self, address: &str) -> Result<RecoveryPoint, String> {
+        self.shut_down_raft().await;
         let (me, node) = (self.me, BasicNode::new(address));
-        let begun = self.disk.run(move |file| resume(file, me, node)).await;
+        let recovered = self
+            .disk
+            .run(move |file| start_generation(file, me, node))
+            .await;
         self.disk.close().await;
-        begun.map_err(|error| error.to_string())
+        recovered.map_err(|error| error.to_string())
     }
 }
 
 /// Turns the file's whole content into the start of a new generation with this node as the only
 /// voter.
-fn resume(file: &RaftFile, me: u64, node: BasicNode) -> Result<Resumed, FileError> {
-    let mut applied = Applied::of(file)?.unwrap_or_default();
+fn start_generation(
+    file: &RaftFile,
+    me: u64,
+    node: BasicNode,
+) -> Result<RecoveryPoint, RaftFileError> {
+    let mut applied = AppliedState::load(file)?.unwrap_or_default();
     let next = applied.last.map_or(0, |last| last.index + 1);
     for entry in file.entries(next.., usize::MAX)? {
-        applied.take(&entry);
+        applied.apply(&entry);
     }
     let Some(last) = applied.last else {
         let what =
             "the Raft log is empty, so the cluster cannot be recovered from this node".to_owned();
         let path = file.path().to_owned();
-        return Err(FileError { path, what });
+        return Err(RaftFileError { path, what });
     };
-    let agreed = file.committed()?.map_or(0, |agreed| agreed.index);
+    let committed = file.committed()?.map_or(0, |committed| committed.index);
     let first = LogId::new(last.leader_id, next_generation(last.index));
     let voters = Membership::new(vec![[me].into()], BTreeMap::from([(me, node)]));
     applied.last = Some(first);
     applied.membership = StoredMembership::new(Some(first), voters);
-    applied.state.begin_anew();
-    file.begin_with(&applied.meta(), &encode(&applied.state))?;
-    Ok(Resumed {
+    applied.state.start_generation();
+    file.reset_to_snapshot(&applied.meta(), &encode(&applied.state))?;
+    Ok(RecoveryPoint {
         generation: applied.state.generation(),
-        place: last.index,
-        unsure: last.index.saturating_sub(agreed),
+        last_index: last.index,
+        unconfirmed: last.index.saturating_sub(committed),
     })
 }

@@ -9,22 +9,22 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, ErrorSubject, ErrorVerb, LogState, RaftLogReader, StorageIOError};
 use rollcall_core::limits;
 
-use super::disk::Disk;
-use super::file::FileError;
+use super::disk::RaftDisk;
+use super::file::RaftFileError;
 use super::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
 
 /// The Raft log of one node.
 #[derive(Clone, Debug)]
-pub(crate) struct Log {
-    disk: Disk,
+pub(crate) struct RaftLog {
+    disk: RaftDisk,
     /// Saved with the next entries. Nothing waits for it, because the leader resends a lost commit
     /// index.
     committed: Rc<Cell<Option<LogId>>>,
 }
 
-impl Log {
+impl RaftLog {
     /// The log in the file of `disk`.
-    pub(crate) fn new(disk: Disk) -> Self {
+    pub(crate) fn new(disk: RaftDisk) -> Self {
         Self {
             disk,
             committed: Rc::default(),
@@ -32,7 +32,7 @@ impl Log {
     }
 
     /// The id of the last entry, even if it was purged.
-    pub(crate) async fn last(&self) -> Result<Option<LogId>, FileError> {
+    pub(crate) async fn last(&self) -> Result<Option<LogId>, RaftFileError> {
         let ends = self.disk.run(|file| Ok((file.purged()?, file.last()?)));
         ends.await.map(|(purged, last)| last.or(purged))
     }
@@ -51,7 +51,7 @@ impl Log {
             .disk
             .run(move |file| file.entries(range, bytes_max))
             .await;
-        entries.map_err(told(ErrorSubject::Logs, ErrorVerb::Read))
+        entries.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))
     }
 }
 
@@ -69,14 +69,14 @@ fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
 }
 
 /// Converts a file error for openraft, which then stops and leaves the node not ready.
-pub(crate) fn told(
+pub(crate) fn storage_error(
     subject: ErrorSubject<u64>,
     verb: ErrorVerb,
-) -> impl FnOnce(FileError) -> StorageError {
+) -> impl FnOnce(RaftFileError) -> StorageError {
     move |error| StorageIOError::new(subject, verb, AnyError::new(&error)).into()
 }
 
-impl RaftLogReader<TypeConfig> for Log {
+impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug>(
         &mut self,
         range: R,
@@ -93,7 +93,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Log {
+impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
@@ -101,7 +101,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             .disk
             .run(|file| Ok((file.purged()?, file.last()?)))
             .await;
-        let (purged, last) = ends.map_err(told(ErrorSubject::Logs, ErrorVerb::Read))?;
+        let (purged, last) = ends.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))?;
         Ok(LogState {
             last_purged_log_id: purged,
             last_log_id: last.or(purged),
@@ -115,12 +115,12 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
         let saved = self.disk.run(move |file| file.save_vote(&vote)).await;
-        saved.map_err(told(ErrorSubject::Vote, ErrorVerb::Write))
+        saved.map_err(storage_error(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
         let vote = self.disk.run(|file| file.vote()).await;
-        vote.map_err(told(ErrorSubject::Vote, ErrorVerb::Read))
+        vote.map_err(storage_error(ErrorSubject::Vote, ErrorVerb::Read))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
@@ -130,7 +130,7 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
         let written = self.disk.run(|file| file.committed()).await;
-        let written = written.map_err(told(ErrorSubject::Logs, ErrorVerb::Read))?;
+        let written = written.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Read))?;
         Ok(written.max(self.committed.get()))
     }
 
@@ -148,18 +148,18 @@ impl RaftLogStorage<TypeConfig> for Log {
             .disk
             .run(move |file| file.append(&entries, committed))
             .await;
-        written.map_err(told(ErrorSubject::Logs, ErrorVerb::Write))?;
+        written.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Write))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
         let done = self.disk.run(move |file| file.truncate(from.index)).await;
-        done.map_err(told(ErrorSubject::Log(from), ErrorVerb::Delete))
+        done.map_err(storage_error(ErrorSubject::Log(from), ErrorVerb::Delete))
     }
 
     async fn purge(&mut self, to: LogId) -> Result<(), StorageError> {
         let done = self.disk.run(move |file| file.purge(to)).await;
-        done.map_err(told(ErrorSubject::Log(to), ErrorVerb::Delete))
+        done.map_err(storage_error(ErrorSubject::Log(to), ErrorVerb::Delete))
     }
 }

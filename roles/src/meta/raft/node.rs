@@ -17,17 +17,20 @@ use std::time::Duration;
 use openraft::raft::AppendEntriesResponse;
 use openraft::{AsyncRuntime, BasicNode, Config, RaftMetrics, ServerState, SnapshotPolicy};
 use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 
-use super::arriving::Arriving;
-use super::disk::Disk;
-use super::feed::Feed;
+use super::arriving::IncomingSnapshot;
+use super::disk::RaftDisk;
+use super::feed::ConsensusEventQueue;
 use super::file::RaftFile;
-use super::log::Log;
-use super::peers::{Arrived, Malformed, RaftPeers, Reply, Request, Ways, ask};
-use super::replica::Replica;
+use super::log::RaftLog;
+use super::peers::{
+    ChunkResponse, InvalidRaftMessage, RaftClientFactory, RaftPeers, RaftRequest, RaftResponse,
+    send_request,
+};
+use super::replica::ClusterStateMachine;
 use super::types::{Instant, LogId, Runtime, TypeConfig};
 use super::validation::Recipient;
 use crate::meta::database::{decode, encode};
@@ -41,11 +44,11 @@ pub(super) const ELECTION_MAX: Duration = Duration::from_millis(700);
 pub(super) const ELECTION_MIN: Duration = Duration::from_millis(500);
 /// A leader without a majority's acknowledgement for this long stops leading, because the others
 /// may elect a new one after [`ELECTION_MAX`].
-const LEADS_FOR: Duration = Duration::from_millis(600);
+const LEADER_LEASE: Duration = Duration::from_millis(600);
 /// How long a membership change may take, including a snapshot for the new member.
-pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for one snapshot chunk.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commands between two snapshots. As many are kept in the log for lagging nodes.
 const SNAPSHOT_EVERY: u64 = 4_096;
 
@@ -55,34 +58,34 @@ type Metrics = RaftMetrics<u64, BasicNode>;
 /// Why a meta node cannot start.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct StartError(String);
+pub struct RaftStartError(String);
 
 /// One meta node. It runs until [`Self::stop`].
 pub struct RaftNode<P> {
     pub(super) me: u64,
-    pub(super) charter: Charter,
+    pub(super) charter: BootstrapConfig,
     pub(super) raft: Raft,
-    pub(super) disk: Disk,
-    pub(super) log: Log,
+    pub(super) disk: RaftDisk,
+    pub(super) log: RaftLog,
     pub(super) peers: Rc<P>,
-    pub(super) feed: Rc<RefCell<Feed>>,
-    arriving: RefCell<Arriving>,
+    pub(super) events: Rc<RefCell<ConsensusEventQueue>>,
+    incoming_snapshot: RefCell<IncomingSnapshot>,
     /// The last contact with a leader, or the start of this node.
-    pub(super) heard: Cell<Instant>,
+    pub(super) leader_contact_at: Cell<Instant>,
     /// The start of the last election that this node knows of.
-    pub(super) elected_at: Cell<Option<Instant>>,
+    pub(super) election_started_at: Cell<Option<Instant>>,
     /// openraft's latest metrics, and the earliest time at which they can have been taken.
     pub(super) metrics: RefCell<(Metrics, Instant)>,
     /// The end of the log at startup. A restarted leader must apply up to here before its state
     /// includes all that it acknowledged.
-    began_at: Option<LogId>,
+    last_log_at_start: Option<LogId>,
     pub(super) proposals: Cell<usize>,
-    pub(super) is_changing: Cell<bool>,
-    pub(super) is_drawing: Cell<bool>,
-    is_in_trouble: Cell<bool>,
+    pub(super) is_changing_voters: Cell<bool>,
+    pub(super) is_proposing_cluster_id: Cell<bool>,
+    has_logged_fatal_error: Cell<bool>,
     /// The node has stepped down and does not campaign again.
     pub(super) is_leaving: Cell<bool>,
-    pub(super) has_ended: Cell<bool>,
+    pub(super) is_stopped: Cell<bool>,
 }
 
 fn config() -> Config {
@@ -92,7 +95,7 @@ fn config() -> Config {
         heartbeat_interval: milliseconds(HEARTBEAT),
         election_timeout_min: milliseconds(ELECTION_MIN),
         election_timeout_max: milliseconds(ELECTION_MAX),
-        install_snapshot_timeout: milliseconds(SNAPSHOT_PATIENCE),
+        install_snapshot_timeout: milliseconds(SNAPSHOT_CHUNK_TIMEOUT),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         // Above the snapshot policy, so that the log kept after a snapshot can be sent as entries.
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
@@ -108,33 +111,34 @@ impl<P: RaftPeers> RaftNode<P> {
     pub async fn start(
         directory: &Path,
         me: NodeId,
-        charter: Charter,
+        charter: BootstrapConfig,
         peers: P,
-    ) -> Result<Rc<Self>, StartError> {
-        let failed = |error: &dyn fmt::Display| StartError(error.to_string());
+    ) -> Result<Rc<Self>, RaftStartError> {
+        let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
         let directory = directory.to_owned();
         let opened = rt::spawn_blocking(move || RaftFile::open(&directory, me.0)).await;
-        let opened = opened
-            .map_err(|_| StartError("the thread that opens the Raft log panicked".to_owned()))?;
+        let opened = opened.map_err(|_| {
+            RaftStartError("the thread that opens the Raft log panicked".to_owned())
+        })?;
         let file = opened.map_err(|error| failed(&error))?;
-        let disk = Disk::start(file).map_err(|error| failed(&error))?;
-        Self::go_on(disk, me, charter, peers).await
+        let disk = RaftDisk::start(file).map_err(|error| failed(&error))?;
+        Self::start_on(disk, me, charter, peers).await
     }
 
     /// Starts from an open Raft file.
-    pub(super) async fn go_on(
-        disk: Disk,
+    pub(super) async fn start_on(
+        disk: RaftDisk,
         me: NodeId,
-        charter: Charter,
+        charter: BootstrapConfig,
         peers: P,
-    ) -> Result<Rc<Self>, StartError> {
-        let failed = |error: &dyn fmt::Display| StartError(error.to_string());
-        let (log, feed, peers) = (Log::new(disk.clone()), Rc::default(), Rc::new(peers));
-        let replica = Replica::load(disk.clone(), Rc::clone(&feed)).await;
+    ) -> Result<Rc<Self>, RaftStartError> {
+        let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
+        let (log, events, peers) = (RaftLog::new(disk.clone()), Rc::default(), Rc::new(peers));
+        let replica = ClusterStateMachine::load(disk.clone(), Rc::clone(&events)).await;
         let replica = replica.map_err(|error| failed(&error))?;
-        let began_at = log.last().await.map_err(|error| failed(&error))?;
-        let ways = Ways(Rc::clone(&peers));
-        let raft = Raft::new(me.0, Arc::new(config()), ways, log.clone(), replica).await;
+        let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
+        let network = RaftClientFactory(Rc::clone(&peers));
+        let raft = Raft::new(me.0, Arc::new(config()), network, log.clone(), replica).await;
         let raft = raft.map_err(|error| failed(&error))?;
         let metrics = raft.metrics().borrow().clone();
         let node = Rc::new(Self {
@@ -144,32 +148,32 @@ impl<P: RaftPeers> RaftNode<P> {
             disk,
             log,
             peers,
-            feed,
-            arriving: RefCell::default(),
-            heard: Cell::new(Instant::now()),
-            elected_at: Cell::default(),
+            events,
+            incoming_snapshot: RefCell::default(),
+            leader_contact_at: Cell::new(Instant::now()),
+            election_started_at: Cell::default(),
             metrics: RefCell::new((metrics, Instant::now())),
-            began_at,
+            last_log_at_start,
             proposals: Cell::new(0),
-            is_changing: Cell::new(false),
-            is_drawing: Cell::new(false),
-            is_in_trouble: Cell::new(false),
+            is_changing_voters: Cell::new(false),
+            is_proposing_cluster_id: Cell::new(false),
+            has_logged_fatal_error: Cell::new(false),
             is_leaving: Cell::new(false),
-            has_ended: Cell::new(false),
+            is_stopped: Cell::new(false),
         });
         Runtime::spawn(Self::watch(Rc::downgrade(&node)));
-        Runtime::spawn(Self::stand(Rc::downgrade(&node)));
+        Runtime::spawn(Self::run_election_timer(Rc::downgrade(&node)));
         Ok(node)
     }
 
     /// Stops Raft and closes the file. Everything acknowledged is already fsynced.
     pub async fn stop(&self) {
-        self.end_raft().await;
+        self.shut_down_raft().await;
         self.disk.close().await;
     }
 
-    pub(super) async fn end_raft(&self) {
-        self.has_ended.set(true);
+    pub(super) async fn shut_down_raft(&self) {
+        self.is_stopped.set(true);
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(target: "rollcall::meta::raft", %error, "Raft did not shut down cleanly");
         }
@@ -177,53 +181,59 @@ impl<P: RaftPeers> RaftNode<P> {
 
     /// The leader, as far as this node knows.
     pub fn leadership(&self) -> Leadership {
-        self.judge()
+        self.current_leadership()
     }
 
     /// The error that stopped Raft on this node, with the affected file. The node is then not
     /// ready.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn fatal_error(&self) -> Option<String> {
         // Read the newest metrics, because the caller may run before `watch` has seen them. Once
         // Raft has stopped, there is nothing to wait for.
         let newest = self.raft.metrics();
         let newest = newest.borrow();
-        let is_wanted = !self.has_ended.get();
-        let trouble = newest.running_state.as_ref().err();
-        trouble.filter(|_| is_wanted).map(ToString::to_string)
+        let is_running = !self.is_stopped.get();
+        let fatal_error = newest.running_state.as_ref().err();
+        fatal_error.filter(|_| is_running).map(ToString::to_string)
     }
 
     /// Serves a request from another meta node.
-    pub async fn serve(self: &Rc<Self>, request: &[u8]) -> Result<Vec<u8>, Malformed> {
+    pub async fn serve(self: &Rc<Self>, request: &[u8]) -> Result<Vec<u8>, InvalidRaftMessage> {
         let request = decode(request).filter(|request| self.recipient().accepts(request));
-        let reply = match request.ok_or(Malformed)? {
-            Request::Introduce => Reply::Introduce(self.introduction()),
-            Request::Append(request) => {
+        let reply = match request.ok_or(InvalidRaftMessage)? {
+            RaftRequest::Introduce => RaftResponse::Introduce(self.introduction()),
+            RaftRequest::Append(request) => {
                 // Record the contact on arrival, because the write may be slow, and again after it.
                 if request.vote >= self.raft.metrics().borrow().vote {
-                    self.heard.set(Instant::now());
+                    self.leader_contact_at.set(Instant::now());
                 }
                 let answer = self.raft.append_entries(request).await;
                 if !matches!(answer, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
-                    self.heard.set(Instant::now());
+                    self.leader_contact_at.set(Instant::now());
                 }
-                Reply::Append(answer)
+                RaftResponse::Append(answer)
             }
-            Request::Vote(request) => Reply::Vote(self.raft.vote(request).await),
-            Request::Canvass(last) => Reply::Canvass(self.would_vote_for(last).await),
-            Request::Piece(piece) => {
-                let arrived = Arriving::take(&self.arriving, &self.raft, piece).await;
-                if matches!(arrived, Arrived::Next) {
-                    self.heard.set(Instant::now());
+            RaftRequest::Vote(request) => RaftResponse::Vote(self.raft.vote(request).await),
+            RaftRequest::PreVote(last) => RaftResponse::PreVote(self.on_pre_vote(last).await),
+            RaftRequest::SnapshotChunk(chunk) => {
+                let arrived =
+                    IncomingSnapshot::receive_chunk(&self.incoming_snapshot, &self.raft, chunk)
+                        .await;
+                if matches!(arrived, ChunkResponse::Next) {
+                    self.leader_contact_at.set(Instant::now());
                 }
-                Reply::Piece(arrived)
+                RaftResponse::SnapshotChunk(arrived)
             }
-            Request::Propose(command) => Reply::Propose(self.place(command).await),
-            Request::TakeOver => {
+            RaftRequest::Propose(command) => {
+                RaftResponse::Propose(self.commit_as_leader(command).await)
+            }
+            RaftRequest::TakeOver => {
                 Runtime::spawn(Self::take_over(Rc::clone(self)));
-                Reply::TakeOver
+                RaftResponse::TakeOver
             }
-            Request::Join(id, node) => Reply::Join(self.admit(id, node).await),
-            Request::Dismiss(id) => Reply::Dismiss(self.expel(id).await),
+            RaftRequest::Join(id, node) => RaftResponse::Join(self.on_join(id, node).await),
+            RaftRequest::RemoveVoter(id) => {
+                RaftResponse::RemoveVoter(self.on_remove_voter(id).await)
+            }
         };
         Ok(encode(&reply))
     }
@@ -246,7 +256,7 @@ impl<P: RaftPeers> RaftNode<P> {
             return;
         };
         self.raft.runtime_config().heartbeat(false);
-        let _ = ask(&*self.peers, best, &Request::TakeOver, ELECTION_MAX).await;
+        let _ = send_request(&*self.peers, best, &RaftRequest::TakeOver, ELECTION_MAX).await;
         let mut metrics = self.raft.metrics();
         let led = metrics.wait_for(|metrics| metrics.current_leader != Some(self.me));
         let _ = Runtime::timeout(3 * ELECTION_MAX, led).await;
@@ -265,8 +275,8 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Waits until an event is queued.
-    pub async fn told(&self) {
-        poll_fn(|cx| self.feed.borrow_mut().poll(cx)).await;
+    pub async fn wait_for_event(&self) {
+        poll_fn(|cx| self.events.borrow_mut().poll(cx)).await;
     }
 
     /// Tracks openraft's metrics.
@@ -274,11 +284,11 @@ impl<P: RaftPeers> RaftNode<P> {
         let Some(mut metrics) = node.upgrade().map(|node| node.raft.metrics()) else {
             return;
         };
-        let mut looked_at = Instant::now();
-        let mut holds_for = HEARTBEAT;
+        let mut checked_at = Instant::now();
+        let mut valid_for = HEARTBEAT;
         loop {
-            let changed = Runtime::timeout(holds_for, metrics.changed()).await;
-            let Some(node) = node.upgrade().filter(|node| !node.has_ended.get()) else {
+            let changed = Runtime::timeout(valid_for, metrics.changed()).await;
+            let Some(node) = node.upgrade().filter(|node| !node.is_stopped.get()) else {
                 return;
             };
             if changed.is_ok() {
@@ -286,11 +296,11 @@ impl<P: RaftPeers> RaftNode<P> {
                 let newest = metrics.borrow_and_update().clone();
                 // Use the time of the previous check. The metrics may be that old if this node was
                 // frozen since.
-                node.metrics.replace((newest, looked_at));
+                node.metrics.replace((newest, checked_at));
             }
-            looked_at = Instant::now();
-            node.follow();
-            holds_for = node.holds_for();
+            checked_at = Instant::now();
+            node.on_metrics();
+            valid_for = node.leadership_valid_for();
             if matches!(changed, Ok(Err(_))) {
                 return;
             }
@@ -298,20 +308,20 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Acts on the current leadership and logs changes and fatal errors.
-    fn follow(self: &Rc<Self>) {
-        let leadership = self.judge();
-        let has_changed = self.feed.borrow_mut().lead(leadership);
+    fn on_metrics(self: &Rc<Self>) {
+        let leadership = self.current_leadership();
+        let has_changed = self.events.borrow_mut().set_leadership(leadership);
         if has_changed {
             self.log_leadership(leadership);
         }
         self.finish_change(leadership);
-        self.draw(leadership);
-        if let Some(trouble) = self.trouble()
-            && !self.is_in_trouble.replace(true)
+        self.propose_cluster_id(leadership);
+        if let Some(fatal_error) = self.fatal_error()
+            && !self.has_logged_fatal_error.replace(true)
         {
             tracing::error!(
                 target: "rollcall::meta::raft",
-                trouble,
+                trouble = fatal_error,
                 "Raft stopped on this node; fix the cause and restart the node"
             );
         }
@@ -320,9 +330,9 @@ impl<P: RaftPeers> RaftNode<P> {
     fn log_leadership(&self, leadership: Leadership) {
         let term = self.metrics.borrow().0.current_term;
         let (leadership, leader) = match leadership {
-            Leadership::Leads { .. } => ("leader", self.me),
-            Leadership::Follows(NodeId(leader)) => ("follower", leader),
-            Leadership::Nobody => {
+            Leadership::Leader { .. } => ("leader", self.me),
+            Leadership::Follower(NodeId(leader)) => ("follower", leader),
+            Leadership::NoLeader => {
                 return tracing::info!(target: "rollcall::meta::raft", leadership = "none", term, "Raft leader lost");
             }
         };
@@ -357,37 +367,39 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// How long the current view of the leadership stays valid without further messages.
-    fn holds_for(&self) -> Duration {
-        let (metrics, said_at) = &*self.metrics.borrow();
+    fn leadership_valid_for(&self) -> Duration {
+        let (metrics, sampled_at) = &*self.metrics.borrow();
         let rest = match metrics.millis_since_quorum_ack {
-            Some(age) => LEADS_FOR.checked_sub(Duration::from_millis(age) + said_at.elapsed()),
-            None => ELECTION_MAX.checked_sub(self.heard.get().elapsed()),
+            Some(age) => {
+                LEADER_LEASE.checked_sub(Duration::from_millis(age) + sampled_at.elapsed())
+            }
+            None => ELECTION_MAX.checked_sub(self.leader_contact_at.get().elapsed()),
         };
         // After expiry, poll: openraft does not signal that the same leader is back in contact.
         rest.filter(|rest| !rest.is_zero()).unwrap_or(HEARTBEAT)
     }
 
-    fn judge(&self) -> Leadership {
-        let (metrics, said_at) = &*self.metrics.borrow();
+    fn current_leadership(&self) -> Leadership {
+        let (metrics, sampled_at) = &*self.metrics.borrow();
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
             let leader = metrics.current_leader.filter(|leader| *leader != self.me);
-            let is_heard = self.heard.get().elapsed() < ELECTION_MAX;
+            let has_contact = self.leader_contact_at.get().elapsed() < ELECTION_MAX;
             return leader
-                .filter(|_| is_heard)
-                .map_or(Leadership::Nobody, |leader| {
-                    Leadership::Follows(NodeId(leader))
+                .filter(|_| has_contact)
+                .map_or(Leadership::NoLeader, |leader| {
+                    Leadership::Follower(NodeId(leader))
                 });
         }
         let acknowledged = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-        let is_heard = acknowledged.is_some_and(|age| age + said_at.elapsed() < LEADS_FOR);
+        let has_contact = acknowledged.is_some_and(|age| age + sampled_at.elapsed() < LEADER_LEASE);
         let term = metrics.current_term;
-        let is_level = metrics.last_applied.is_some_and(|applied| {
-            applied.leader_id.term == term && Some(applied) >= self.began_at
+        let is_caught_up = metrics.last_applied.is_some_and(|applied| {
+            applied.leader_id.term == term && Some(applied) >= self.last_log_at_start
         });
-        if is_heard && is_level {
-            Leadership::Leads { term }
+        if has_contact && is_caught_up {
+            Leadership::Leader { term }
         } else {
-            Leadership::Nobody
+            Leadership::NoLeader
         }
     }
 }

@@ -17,12 +17,12 @@ use openraft::raft::{
 };
 use openraft::{AsyncRuntime, BasicNode};
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, Outcome};
-use rollcall_core::meta::founding::Introduction;
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::meta::founding::BootstrapStatus;
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::types::{LogId, Meta, Runtime, Snapshot, TypeConfig, Vote};
+use super::types::{LogId, RaftSnapshotMeta, Runtime, Snapshot, TypeConfig, Vote};
 use super::validation::{decode_reply, variant_of};
 use crate::meta::database::encode;
 
@@ -41,7 +41,7 @@ pub trait RaftPeers: 'static {
     ) -> impl Future<Output = Result<Vec<u8>, Unreachable>>;
 
     /// The node at a configured address, if it is reachable. It may be this node.
-    fn at(&self, address: &str) -> Option<NodeId>;
+    fn node_at(&self, address: &str) -> Option<NodeId>;
 
     /// The name of a node for log messages, if it is known. It may be this node.
     fn name_of(&self, _node: NodeId) -> Option<String> {
@@ -57,18 +57,18 @@ pub struct Unreachable;
 /// The bytes are not a valid Raft message, or not the response to the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid Raft message")]
-pub struct Malformed;
+pub struct InvalidRaftMessage;
 
 /// A request from one meta node to another.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub(crate) enum RaftRequest {
     /// Asks for the node's id and configuration.
     Introduce,
     Append(AppendEntriesRequest<TypeConfig>),
     Vote(VoteRequest<u64>),
     /// A pre-vote with the sender's last log id. It changes neither term nor vote.
-    Canvass(Option<LogId>),
-    Piece(Piece),
+    PreVote(Option<LogId>),
+    SnapshotChunk(RaftSnapshotChunk),
     /// Asks the leader to commit a command.
     Propose(ClusterCommand),
     /// The leader steps down and asks the recipient to campaign.
@@ -76,43 +76,43 @@ pub(crate) enum Request {
     /// Asks the leader to add the sender as a member.
     Join(u64, BasicNode),
     /// Asks the leader to remove a voter.
-    Dismiss(u64),
+    RemoveVoter(u64),
 }
 
 /// The response to the request of the same name.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Reply {
-    Introduce(Introduction),
+pub(crate) enum RaftResponse {
+    Introduce(BootstrapStatus),
     Append(Result<AppendEntriesResponse<u64>, RaftError<u64>>),
     Vote(Result<VoteResponse<u64>, RaftError<u64>>),
-    Canvass(bool),
-    Piece(Arrived),
-    Propose(Result<(u64, Outcome), Declined>),
+    PreVote(bool),
+    SnapshotChunk(ChunkResponse),
+    Propose(Result<(u64, CommandResult), Declined>),
     TakeOver,
     Join(Result<(), Declined>),
-    Dismiss(Result<(), Declined>),
+    RemoveVoter(Result<(), Declined>),
 }
 
 /// A chunk of a snapshot.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Piece {
+pub(crate) struct RaftSnapshotChunk {
     pub(crate) vote: Vote,
-    pub(crate) meta: Meta,
+    pub(crate) meta: RaftSnapshotMeta,
     /// The length of the whole snapshot.
     pub(crate) total: u64,
     /// The offset of this chunk.
-    pub(crate) at: u64,
+    pub(crate) offset: u64,
     #[serde(with = "serde_bytes")]
     pub(crate) bytes: Vec<u8>,
 }
 
 /// The response to a snapshot chunk.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Arrived {
+pub(crate) enum ChunkResponse {
     /// Send the next chunk.
     Next,
     /// An earlier chunk is missing: start over.
-    Again,
+    Restart,
     /// The snapshot is complete, or was rejected.
     Done(Box<Result<SnapshotResponse<u64>, Fatal<u64>>>),
 }
@@ -131,42 +131,42 @@ pub(crate) enum Declined {
     Unknown,
     /// No voter would remain.
     #[error("cannot remove the last meta node")]
-    Last,
+    LastVoter,
 }
 
 /// Sends a request and waits for the response until the timeout.
-pub(crate) async fn ask<P: RaftPeers>(
+pub(crate) async fn send_request<P: RaftPeers>(
     peers: &P,
     to: u64,
-    request: &Request,
-    patience: Duration,
-) -> Result<Reply, Unreachable> {
+    request: &RaftRequest,
+    timeout: Duration,
+) -> Result<RaftResponse, Unreachable> {
     let encoded = encode(request);
     let variant = variant_of(&encoded);
     let answer = peers.call(NodeId(to), encoded);
-    let answer = Runtime::timeout(patience, answer).await;
+    let answer = Runtime::timeout(timeout, answer).await;
     let bytes = answer.map_err(|_| Unreachable)??;
     // An invalid response counts as no response.
     decode_reply(request, variant, &bytes).ok_or(Unreachable)
 }
 
 /// Sends a request to several nodes concurrently and returns the responses that arrive in time.
-pub(crate) async fn ask_all<P: RaftPeers>(
+pub(crate) async fn send_to_all<P: RaftPeers>(
     peers: &Rc<P>,
     nodes: impl Iterator<Item = u64>,
-    request: Request,
-    patience: Duration,
-) -> Vec<(u64, Reply)> {
-    let under_way: Vec<_> = nodes
+    request: RaftRequest,
+    timeout: Duration,
+) -> Vec<(u64, RaftResponse)> {
+    let pending: Vec<_> = nodes
         .map(|id| {
             let (peers, request) = (Rc::clone(peers), request.clone());
-            let asked = async move { (id, ask(&*peers, id, &request, patience).await) };
-            Runtime::spawn(asked)
+            let task = async move { (id, send_request(&*peers, id, &request, timeout).await) };
+            Runtime::spawn(task)
         })
         .collect();
     let mut replies = Vec::new();
-    for asked in under_way {
-        if let Ok((id, Ok(reply))) = asked.await {
+    for task in pending {
+        if let Ok((id, Ok(reply))) = task.await {
             replies.push((id, reply));
         }
     }
@@ -174,13 +174,13 @@ pub(crate) async fn ask_all<P: RaftPeers>(
 }
 
 /// Creates the client for each other meta node.
-pub(crate) struct Ways<P>(pub(crate) Rc<P>);
+pub(crate) struct RaftClientFactory<P>(pub(crate) Rc<P>);
 
-impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
-    type Network = Way<P>;
+impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for RaftClientFactory<P> {
+    type Network = RaftClient<P>;
 
-    async fn new_client(&mut self, target: u64, _: &BasicNode) -> Way<P> {
-        Way {
+    async fn new_client(&mut self, target: u64, _: &BasicNode) -> RaftClient<P> {
+        RaftClient {
             peers: Rc::clone(&self.0),
             to: target,
             matched: None,
@@ -189,63 +189,68 @@ impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
 }
 
 /// The client for one other meta node.
-pub(crate) struct Way<P> {
+pub(crate) struct RaftClient<P> {
     peers: Rc<P>,
     to: u64,
     /// The last entry that the node acknowledged to this client.
     matched: Option<LogId>,
 }
 
-type Failure<E> = RPCError<u64, BasicNode, E>;
+type RpcFailure<E> = RPCError<u64, BasicNode, E>;
 
-impl<P: RaftPeers> Way<P> {
-    async fn ask<E: std::error::Error>(
+impl<P: RaftPeers> RaftClient<P> {
+    async fn request<E: std::error::Error>(
         &self,
-        request: &Request,
+        request: &RaftRequest,
         option: &RPCOption,
-    ) -> Result<Reply, Failure<E>> {
-        let answer = ask(&*self.peers, self.to, request, option.hard_ttl()).await;
+    ) -> Result<RaftResponse, RpcFailure<E>> {
+        let answer = send_request(&*self.peers, self.to, request, option.hard_ttl()).await;
         answer.map_err(|error| RPCError::Unreachable(Away::new(&error)))
     }
 
-    fn remote<E: std::error::Error>(&self, error: E) -> Failure<E> {
+    fn remote<E: std::error::Error>(&self, error: E) -> RpcFailure<E> {
         RPCError::RemoteError(RemoteError::new(self.to, error))
     }
 
     /// Sends all chunks of a snapshot, and starts over if the recipient asks for that.
-    async fn send(
+    async fn send_snapshot(
         &self,
         vote: Vote,
         snapshot: &Snapshot,
         option: &RPCOption,
-    ) -> Result<SnapshotResponse<u64>, Failure<Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<u64>, RpcFailure<Fatal<u64>>> {
         for _ in 0..SNAPSHOT_TRIES {
-            if let Some(response) = self.send_once(vote, snapshot, option).await? {
+            if let Some(response) = self.send_chunks(vote, snapshot, option).await? {
                 return Ok(response);
             }
         }
         Err(RPCError::Network(NetworkError::new(&Unreachable)))
     }
 
-    async fn send_once(
+    async fn send_chunks(
         &self,
         vote: Vote,
         snapshot: &Snapshot,
         option: &RPCOption,
-    ) -> Result<Option<SnapshotResponse<u64>>, Failure<Fatal<u64>>> {
-        let (data, mut at) = (&*snapshot.snapshot, 0);
+    ) -> Result<Option<SnapshotResponse<u64>>, RpcFailure<Fatal<u64>>> {
+        let (data, mut offset) = (&*snapshot.snapshot, 0);
         loop {
-            let end = data.len().min(at + limits::RAFT_SNAPSHOT_PIECE_BYTES);
-            let piece = Piece {
+            let end = data.len().min(offset + limits::RAFT_SNAPSHOT_CHUNK_BYTES);
+            let chunk = RaftSnapshotChunk {
                 vote,
                 meta: snapshot.meta.clone(),
                 total: data.len() as u64,
-                at: at as u64,
-                bytes: data[at..end].to_vec(),
+                offset: offset as u64,
+                bytes: data[offset..end].to_vec(),
             };
-            match self.ask(&Request::Piece(piece), option).await? {
-                Reply::Piece(Arrived::Next) if end < data.len() => at = end,
-                Reply::Piece(Arrived::Done(done)) => {
+            match self
+                .request(&RaftRequest::SnapshotChunk(chunk), option)
+                .await?
+            {
+                RaftResponse::SnapshotChunk(ChunkResponse::Next) if end < data.len() => {
+                    offset = end
+                }
+                RaftResponse::SnapshotChunk(ChunkResponse::Done(done)) => {
                     return done.map(Some).map_err(|error| self.remote(error));
                 }
                 _ => return Ok(None),
@@ -254,29 +259,31 @@ impl<P: RaftPeers> Way<P> {
     }
 }
 
-impl<P: RaftPeers> RaftNetwork<TypeConfig> for Way<P> {
+impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failure<RaftError<u64>>> {
+    ) -> Result<AppendEntriesResponse<u64>, RpcFailure<RaftError<u64>>> {
         let previous = request.prev_log_id;
         let last = request
             .entries
             .last()
             .map(|entry| entry.log_id)
             .or(previous);
-        match self.ask(&Request::Append(request), &option).await? {
-            Reply::Append(Ok(AppendEntriesResponse::Success)) => {
+        match self.request(&RaftRequest::Append(request), &option).await? {
+            RaftResponse::Append(Ok(AppendEntriesResponse::Success)) => {
                 self.matched = self.matched.max(last);
                 Ok(AppendEntriesResponse::Success)
             }
             // The node has lost entries that it acknowledged. openraft asserts that this never happens.
-            Reply::Append(Ok(AppendEntriesResponse::Conflict)) if previous <= self.matched => {
-                Err(RPCError::Unreachable(Away::new(&Malformed)))
+            RaftResponse::Append(Ok(AppendEntriesResponse::Conflict))
+                if previous <= self.matched =>
+            {
+                Err(RPCError::Unreachable(Away::new(&InvalidRaftMessage)))
             }
-            Reply::Append(answer) => answer.map_err(|error| self.remote(error)),
-            _ => Err(RPCError::Network(NetworkError::new(&Malformed))),
+            RaftResponse::Append(answer) => answer.map_err(|error| self.remote(error)),
+            _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
         }
     }
 
@@ -284,10 +291,10 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for Way<P> {
         &mut self,
         request: VoteRequest<u64>,
         option: RPCOption,
-    ) -> Result<VoteResponse<u64>, Failure<RaftError<u64>>> {
-        match self.ask(&Request::Vote(request), &option).await? {
-            Reply::Vote(answer) => answer.map_err(|error| self.remote(error)),
-            _ => Err(RPCError::Network(NetworkError::new(&Malformed))),
+    ) -> Result<VoteResponse<u64>, RpcFailure<RaftError<u64>>> {
+        match self.request(&RaftRequest::Vote(request), &option).await? {
+            RaftResponse::Vote(answer) => answer.map_err(|error| self.remote(error)),
+            _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
         }
     }
 
@@ -299,7 +306,7 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for Way<P> {
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
         let mut cancel = pin!(cancel);
-        let mut sent = pin!(self.send(vote, &snapshot, &option));
+        let mut sent = pin!(self.send_snapshot(vote, &snapshot, &option));
         let sent = poll_fn(|cx| match cancel.as_mut().poll(cx) {
             Poll::Ready(closed) => Poll::Ready(Err(closed)),
             Poll::Pending => sent.as_mut().poll(cx).map(Ok),

@@ -10,7 +10,7 @@ const HEAD: usize = 4 + 8;
 
 /// Why a record is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Flaw {
+pub(crate) enum RaftRecordError {
     /// The record is shorter than its header.
     #[error("has {0} bytes, less than its {HEAD}-byte header")]
     Short(usize),
@@ -24,16 +24,16 @@ pub(crate) enum Flaw {
     },
     /// The record was written for another index.
     #[error("was written for index {0}")]
-    Place(u64),
+    WrongIndex(u64),
     /// The body cannot be decoded.
     #[error("cannot be decoded")]
-    Content,
+    Undecodable,
 }
 
 /// Builds the record for a body.
-pub(crate) fn seal(place: u64, body: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_record(index: u64, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; HEAD];
-    bytes[4..].copy_from_slice(&place.to_le_bytes());
+    bytes[4..].copy_from_slice(&index.to_le_bytes());
     bytes.extend_from_slice(body);
     let checksum = crc32fast::hash(&bytes[4..]);
     bytes[..4].copy_from_slice(&checksum.to_le_bytes());
@@ -41,18 +41,18 @@ pub(crate) fn seal(place: u64, body: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies a record against its expected index and returns the body.
-pub(crate) fn unseal(place: u64, bytes: &[u8]) -> Result<&[u8], Flaw> {
+pub(crate) fn decode_record(index: u64, bytes: &[u8]) -> Result<&[u8], RaftRecordError> {
     let (Some((written, rest)), Some(body)) = (bytes.split_first_chunk(), bytes.get(HEAD..)) else {
-        return Err(Flaw::Short(bytes.len()));
+        return Err(RaftRecordError::Short(bytes.len()));
     };
     let (written, found) = (u32::from_le_bytes(*written), crc32fast::hash(rest));
     if written != found {
-        return Err(Flaw::Checksum { written, found });
+        return Err(RaftRecordError::Checksum { written, found });
     }
     match rest.first_chunk() {
-        Some(said) if u64::from_le_bytes(*said) == place => Ok(body),
-        Some(said) => Err(Flaw::Place(u64::from_le_bytes(*said))),
-        None => Err(Flaw::Short(bytes.len())),
+        Some(stored) if u64::from_le_bytes(*stored) == index => Ok(body),
+        Some(stored) => Err(RaftRecordError::WrongIndex(u64::from_le_bytes(*stored))),
+        None => Err(RaftRecordError::Short(bytes.len())),
     }
 }
 
@@ -63,26 +63,29 @@ mod tests {
     #[test]
     fn round_trip() {
         for body in [&b""[..], b"vote", &[7; 5_000]] {
-            assert_eq!(unseal(17, &seal(17, body)), Ok(body));
+            assert_eq!(decode_record(17, &encode_record(17, body)), Ok(body));
         }
     }
 
     #[test]
     fn every_truncation_and_every_changed_bit_is_an_error() {
-        let sound = seal(17, b"entry");
+        let sound = encode_record(17, b"entry");
 
         for end in 0..sound.len() {
-            assert!(unseal(17, &sound[..end]).is_err(), "{end} bytes");
+            assert!(decode_record(17, &sound[..end]).is_err(), "{end} bytes");
         }
         for bit in 0..sound.len() * 8 {
             let mut changed = sound.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert!(unseal(17, &changed).is_err(), "bit {bit}");
+            assert!(decode_record(17, &changed).is_err(), "bit {bit}");
         }
     }
 
     #[test]
-    fn a_record_in_the_place_of_another_is_found() {
-        assert_eq!(unseal(18, &seal(17, b"entry")), Err(Flaw::Place(17)));
+    fn a_record_under_another_index_is_detected() {
+        assert_eq!(
+            decode_record(18, &encode_record(17, b"entry")),
+            Err(RaftRecordError::WrongIndex(17))
+        );
     }
 }

@@ -7,32 +7,36 @@ use std::rc::Rc;
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
-use rollcall_core::meta::cluster::{ClusterState, Outcome};
+use rollcall_core::meta::cluster::{ClusterState, CommandResult};
 
-use super::disk::Disk;
-use super::feed::Feed;
-use super::file::{FileError, RaftFile};
-use super::log::told;
-use super::types::{LogEntry, LogId, Membership, Meta, Snapshot, StorageError, TypeConfig};
+use super::disk::RaftDisk;
+use super::feed::ConsensusEventQueue;
+use super::file::{RaftFile, RaftFileError};
+use super::log::storage_error;
+use super::types::{
+    LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
+};
 use crate::meta::database::{decode, encode};
 
 /// The applied state, with its last log id and membership.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Applied {
+pub(super) struct AppliedState {
     pub(super) last: Option<LogId>,
     pub(super) membership: Membership,
     pub(super) state: ClusterState,
 }
 
-impl Applied {
+impl AppliedState {
     /// Loads the latest snapshot of a file.
-    pub(super) fn of(file: &RaftFile) -> Result<Option<Self>, FileError> {
-        let held = file.snapshot()?;
-        held.map(|(meta, data)| read(file, meta, &data)).transpose()
+    pub(super) fn load(file: &RaftFile) -> Result<Option<Self>, RaftFileError> {
+        let stored = file.snapshot()?;
+        stored
+            .map(|(meta, data)| decode_snapshot(file, meta, &data))
+            .transpose()
     }
 
     /// Applies the next log entry and returns the outcome of its command.
-    pub(super) fn take(&mut self, entry: &LogEntry) -> Option<Outcome> {
+    pub(super) fn apply(&mut self, entry: &LogEntry) -> Option<CommandResult> {
         self.last = Some(entry.log_id);
         match &entry.payload {
             EntryPayload::Blank => None,
@@ -44,11 +48,11 @@ impl Applied {
         }
     }
 
-    pub(super) fn meta(&self) -> Meta {
+    pub(super) fn meta(&self) -> RaftSnapshotMeta {
         let (term, index) = self
             .last
             .map_or((0, 0), |last| (last.leader_id.term, last.index));
-        Meta {
+        RaftSnapshotMeta {
             last_log_id: self.last,
             last_membership: self.membership.clone(),
             snapshot_id: format!("{term}-{index}"),
@@ -58,37 +62,42 @@ impl Applied {
 
 /// The state machine of one node.
 #[derive(Debug)]
-pub(crate) struct Replica {
-    disk: Disk,
-    applied: Applied,
-    feed: Rc<RefCell<Feed>>,
+pub(crate) struct ClusterStateMachine {
+    disk: RaftDisk,
+    applied: AppliedState,
+    events: Rc<RefCell<ConsensusEventQueue>>,
 }
 
-impl Replica {
+impl ClusterStateMachine {
     /// Loads the latest snapshot. `feed` receives that state and every later change.
-    pub(crate) async fn load(disk: Disk, feed: Rc<RefCell<Feed>>) -> Result<Self, FileError> {
-        let held = disk.run(Applied::of).await?;
+    pub(crate) async fn load(
+        disk: RaftDisk,
+        events: Rc<RefCell<ConsensusEventQueue>>,
+    ) -> Result<Self, RaftFileError> {
+        let stored = disk.run(AppliedState::load).await?;
         let mut replica = Self {
             disk,
-            applied: Applied::default(),
-            feed,
+            applied: AppliedState::default(),
+            events,
         };
-        if let Some(applied) = held {
+        if let Some(applied) = stored {
             replica.replace(applied);
         }
         Ok(replica)
     }
 
-    fn replace(&mut self, applied: Applied) {
+    fn replace(&mut self, applied: AppliedState) {
         self.applied = applied;
         let index = self.applied.last.map_or(0, |last| last.index);
-        self.feed.borrow_mut().jump(index, &self.applied.state);
+        self.events
+            .borrow_mut()
+            .replace_state(index, &self.applied.state);
     }
 
-    fn take(&mut self, entry: LogEntry) -> Option<Outcome> {
-        let outcome = self.applied.take(&entry);
+    fn apply_entry(&mut self, entry: LogEntry) -> Option<CommandResult> {
+        let outcome = self.applied.apply(&entry);
         if let EntryPayload::Normal(command) = entry.payload {
-            let mut feed = self.feed.borrow_mut();
+            let mut feed = self.events.borrow_mut();
             feed.commit(entry.log_id.index, command, &self.applied.state);
         }
         outcome
@@ -96,34 +105,41 @@ impl Replica {
 }
 
 /// Decodes a snapshot.
-fn read(file: &RaftFile, meta: Meta, data: &[u8]) -> Result<Applied, FileError> {
-    let state = decode(data).ok_or_else(|| FileError {
+fn decode_snapshot(
+    file: &RaftFile,
+    meta: RaftSnapshotMeta,
+    data: &[u8],
+) -> Result<AppliedState, RaftFileError> {
+    let state = decode(data).ok_or_else(|| RaftFileError {
         path: file.path().to_owned(),
         what: format!("snapshot {} cannot be decoded", meta.snapshot_id),
     })?;
-    Ok(Applied {
+    Ok(AppliedState {
         last: meta.last_log_id,
         membership: meta.last_membership,
         state,
     })
 }
 
-impl RaftStateMachine<TypeConfig> for Replica {
-    type SnapshotBuilder = Builder;
+impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
+    type SnapshotBuilder = ClusterSnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
         Ok((self.applied.last, self.applied.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Option<Outcome>>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Option<CommandResult>>, StorageError>
     where
         I: IntoIterator<Item = LogEntry>,
     {
-        Ok(entries.into_iter().map(|entry| self.take(entry)).collect())
+        Ok(entries
+            .into_iter()
+            .map(|entry| self.apply_entry(entry))
+            .collect())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        Builder {
+        ClusterSnapshotBuilder {
             disk: self.disk.clone(),
             // The clone shares the stored values.
             applied: self.applied.clone(),
@@ -136,37 +152,40 @@ impl RaftStateMachine<TypeConfig> for Replica {
 
     async fn install_snapshot(
         &mut self,
-        meta: &Meta,
+        meta: &RaftSnapshotMeta,
         snapshot: Box<Bytes>,
     ) -> Result<(), StorageError> {
         let meta = meta.clone();
         let signature = meta.signature();
         let installed = self.disk.run(move |file| {
-            let applied = read(file, meta.clone(), &snapshot)?;
+            let applied = decode_snapshot(file, meta.clone(), &snapshot)?;
             file.save_snapshot(&meta, &snapshot)?;
             Ok(applied)
         });
         let subject = ErrorSubject::Snapshot(Some(signature));
-        let applied = installed.await.map_err(told(subject, ErrorVerb::Write))?;
+        let applied = installed
+            .await
+            .map_err(storage_error(subject, ErrorVerb::Write))?;
         self.replace(applied);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let held = self.disk.run(|file| file.snapshot()).await;
-        let held = held.map_err(told(ErrorSubject::Snapshot(None), ErrorVerb::Read))?;
-        Ok(held.map(|(meta, data)| snapshot(meta, data)))
+        let stored = self.disk.run(|file| file.snapshot()).await;
+        let stored =
+            stored.map_err(storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read))?;
+        Ok(stored.map(|(meta, data)| snapshot(meta, data)))
     }
 }
 
 /// Builds a snapshot of the state at the time of its creation.
 #[derive(Debug)]
-pub(crate) struct Builder {
-    disk: Disk,
-    applied: Applied,
+pub(crate) struct ClusterSnapshotBuilder {
+    disk: RaftDisk,
+    applied: AppliedState,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         let applied = self.applied.clone();
         let written = self.disk.run(move |file| {
@@ -175,11 +194,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Ok(snapshot(meta, data))
         });
         let subject = ErrorSubject::Snapshot(Some(self.applied.meta().signature()));
-        written.await.map_err(told(subject, ErrorVerb::Write))
+        written
+            .await
+            .map_err(storage_error(subject, ErrorVerb::Write))
     }
 }
 
-fn snapshot(meta: Meta, data: Vec<u8>) -> Snapshot {
+fn snapshot(meta: RaftSnapshotMeta, data: Vec<u8>) -> Snapshot {
     Snapshot {
         meta,
         snapshot: Box::new(data.into()),

@@ -12,25 +12,25 @@ use std::rc::Rc;
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::disk::Disk;
-use super::feed::Feed;
+use super::disk::RaftDisk;
+use super::feed::ConsensusEventQueue;
 use super::file::RaftFile;
-use super::log::Log;
-use super::replica::Replica;
+use super::log::RaftLog;
+use super::replica::ClusterStateMachine;
 use super::types::{StorageError, TypeConfig};
 
 struct Stores;
 
-impl StoreBuilder<TypeConfig, Log, Replica, TempDir> for Stores {
-    async fn build(&self) -> Result<(TempDir, Log, Replica), StorageError> {
+impl StoreBuilder<TypeConfig, RaftLog, ClusterStateMachine, TempDir> for Stores {
+    async fn build(&self) -> Result<(TempDir, RaftLog, ClusterStateMachine), StorageError> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = RaftFile::open(directory.path(), 1).expect("a new file");
-        let disk = Disk::start(file).expect("a thread");
-        let feed = Rc::new(RefCell::new(Feed::default()));
-        let replica = Replica::load(disk.clone(), feed)
+        let disk = RaftDisk::start(file).expect("a thread");
+        let feed = Rc::new(RefCell::new(ConsensusEventQueue::default()));
+        let replica = ClusterStateMachine::load(disk.clone(), feed)
             .await
             .expect("an empty file");
-        Ok((directory, Log::new(disk), replica))
+        Ok((directory, RaftLog::new(disk), replica))
     }
 }
 

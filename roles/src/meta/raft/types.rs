@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
-use rollcall_core::meta::cluster::{ClusterCommand, Outcome};
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
 #[cfg(not(test))]
 pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
 
@@ -15,7 +15,7 @@ openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = ClusterCommand,
         // `None` for entries that are not commands: a leader's first entry and membership changes.
-        R = Option<Outcome>,
+        R = Option<CommandResult>,
         NodeId = u64,
         Node = BasicNode,
         Entry = Entry<TypeConfig>,
@@ -28,7 +28,7 @@ pub(crate) type Instant = <Runtime as AsyncRuntime>::Instant;
 pub(crate) type LogId = openraft::LogId<u64>;
 pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type LogEntry = Entry<TypeConfig>;
-pub(crate) type Meta = SnapshotMeta<u64, BasicNode>;
+pub(crate) type RaftSnapshotMeta = SnapshotMeta<u64, BasicNode>;
 pub(crate) type Membership = StoredMembership<u64, BasicNode>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;

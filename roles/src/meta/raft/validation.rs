@@ -6,7 +6,7 @@
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::{BasicNode, EntryPayload, LogIdOptionExt, Membership};
 
-use super::peers::{Arrived, Piece, Reply, Request};
+use super::peers::{ChunkResponse, RaftRequest, RaftResponse, RaftSnapshotChunk};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::meta::database::decode;
 
@@ -26,17 +26,17 @@ pub(super) struct Recipient {
 
 impl Recipient {
     /// Whether a correct peer can have sent this request.
-    pub(super) fn accepts(&self, request: &Request) -> bool {
+    pub(super) fn accepts(&self, request: &RaftRequest) -> bool {
         match request {
-            Request::Append(append) => self.accepts_append(append),
-            Request::Vote(vote) => self.accepts_vote(vote),
-            Request::Piece(piece) => self.accepts_piece(piece),
-            Request::Introduce
-            | Request::Canvass(_)
-            | Request::Propose(_)
-            | Request::TakeOver
-            | Request::Join(..)
-            | Request::Dismiss(_) => true,
+            RaftRequest::Append(append) => self.accepts_append(append),
+            RaftRequest::Vote(vote) => self.accepts_vote(vote),
+            RaftRequest::SnapshotChunk(chunk) => self.accepts_chunk(chunk),
+            RaftRequest::Introduce
+            | RaftRequest::PreVote(_)
+            | RaftRequest::Propose(_)
+            | RaftRequest::TakeOver
+            | RaftRequest::Join(..)
+            | RaftRequest::RemoveVoter(_) => true,
         }
     }
 
@@ -67,13 +67,13 @@ impl Recipient {
         is_candidate && last.is_none_or(|last| is_written_by(&request.vote, &last))
     }
 
-    fn accepts_piece(&self, piece: &Piece) -> bool {
-        let membership = &piece.meta.last_membership;
-        let (Some(last), Some(changed)) = (piece.meta.last_log_id, *membership.log_id()) else {
+    fn accepts_chunk(&self, chunk: &RaftSnapshotChunk) -> bool {
+        let membership = &chunk.meta.last_membership;
+        let (Some(last), Some(changed)) = (chunk.meta.last_log_id, *membership.log_id()) else {
             return false;
         };
-        self.is_other_leader(&piece.vote)
-            && self.can_be_in_log_of(&piece.vote, &last)
+        self.is_other_leader(&chunk.vote)
+            && self.can_be_in_log_of(&chunk.vote, &last)
             && changed.index <= last.index
             && are_of_one_log(changed, Some(last))
             && is_valid_membership(membership.membership())
@@ -96,10 +96,14 @@ pub(super) fn variant_of(encoded: &[u8]) -> Option<u32> {
 }
 
 /// Decodes the response to `request`, whose number is `variant`. `None` if a correct peer cannot have sent it.
-pub(super) fn decode_reply(request: &Request, variant: Option<u32>, bytes: &[u8]) -> Option<Reply> {
+pub(super) fn decode_reply(
+    request: &RaftRequest,
+    variant: Option<u32>,
+    bytes: &[u8],
+) -> Option<RaftResponse> {
     let can_nest = matches!(
         request,
-        Request::Append(_) | Request::Vote(_) | Request::Piece(_)
+        RaftRequest::Append(_) | RaftRequest::Vote(_) | RaftRequest::SnapshotChunk(_)
     );
     if variant_of(bytes) != variant || can_nest && bytes.len() > NESTING_REPLY_BYTES_MAX {
         return None;
@@ -107,23 +111,26 @@ pub(super) fn decode_reply(request: &Request, variant: Option<u32>, bytes: &[u8]
     decode(bytes).filter(|reply| is_valid_reply(request, reply))
 }
 
-fn is_valid_reply(request: &Request, reply: &Reply) -> bool {
+fn is_valid_reply(request: &RaftRequest, reply: &RaftResponse) -> bool {
     let is_higher =
         |vote: &Vote, own: &Vote| vote > own && is_for_other(vote, own.leader_id.node_id);
     match (request, reply) {
-        (Request::Append(append), Reply::Append(Ok(response))) => match response {
+        (RaftRequest::Append(append), RaftResponse::Append(Ok(response))) => match response {
             AppendEntriesResponse::Success => true,
             // Meta nodes append all entries of a request or none.
             AppendEntriesResponse::PartialSuccess(_) => false,
             AppendEntriesResponse::Conflict => append.prev_log_id.is_some(),
             AppendEntriesResponse::HigherVote(vote) => is_higher(vote, &append.vote),
         },
-        (Request::Vote(own), Reply::Vote(Ok(response))) => {
+        (RaftRequest::Vote(own), RaftResponse::Vote(Ok(response))) => {
             let vote = &response.vote;
             vote.leader_id <= own.vote.leader_id || is_higher(vote, &own.vote)
         }
-        (Request::Piece(piece), Reply::Piece(Arrived::Done(done))) => match &**done {
-            Ok(response) => response.vote <= piece.vote || is_higher(&response.vote, &piece.vote),
+        (
+            RaftRequest::SnapshotChunk(chunk),
+            RaftResponse::SnapshotChunk(ChunkResponse::Done(done)),
+        ) => match &**done {
+            Ok(response) => response.vote <= chunk.vote || is_higher(&response.vote, &chunk.vote),
             Err(_) => true,
         },
         _ => true,

@@ -11,7 +11,7 @@ use rollcall_core::model::names::DataInfoId;
 use tempfile::TempDir;
 
 use super::*;
-use crate::meta::database::tests::Full;
+use crate::meta::database::tests::SmallFileSystem;
 
 fn put(name: &str, version: i64, value: &str) -> MetaCommand {
     MetaCommand::Put {
@@ -22,7 +22,7 @@ fn put(name: &str, version: i64, value: &str) -> MetaCommand {
 }
 
 /// One command of each kind that format 1 had.
-fn every_kind_before() -> Vec<MetaCommand> {
+fn every_kind_of_format_1() -> Vec<MetaCommand> {
     let ip: IpAddr = "10.0.0.1".parse().expect("an address");
     let client = OffClient {
         ip,
@@ -40,7 +40,7 @@ fn every_kind_before() -> Vec<MetaCommand> {
             data_info_id: DataInfoId::new("removed", "", ""),
             version: 7,
         },
-        MetaCommand::Turn {
+        MetaCommand::SetSwitch {
             switch: Switch::StopPush,
             on: true,
             version: 1_000,
@@ -67,7 +67,7 @@ fn every_kind() -> Vec<MetaCommand> {
         app: app.map(Into::into),
         client,
     };
-    let mut commands = every_kind_before();
+    let mut commands = every_kind_of_format_1();
     commands.extend([
         MetaCommand::AppsOff(vec![off(Some("pay")), off(None)]),
         MetaCommand::AppsOpen(vec![(
@@ -91,37 +91,37 @@ fn written(commands: Vec<MetaCommand>) -> Vec<u8> {
 }
 
 /// Overwrites the file's format version and, optionally, its state.
-fn disguise(database: &Database, format: u32, state: Option<&[u8]>) {
-    let write = begin(database).expect("a transaction");
-    let mut about = write.open_table(ABOUT).expect("a table");
-    about
+fn overwrite_format(database: &Database, format: u32, state: Option<&[u8]>) {
+    let write = begin_write(database).expect("a transaction");
+    let mut metadata = write.open_table(METADATA).expect("a table");
+    metadata
         .insert(FORMAT_KEY, &format.to_le_bytes()[..])
         .expect("room");
     if let Some(state) = state {
-        about.insert(STATE_KEY, state).expect("room");
+        metadata.insert(STATE_KEY, state).expect("room");
     }
-    drop(about);
+    drop(metadata);
     write.commit().expect("room");
 }
 
 /// The format version in the file.
 fn format_of(directory: impl AsRef<Path>) -> u32 {
-    let database = KIND
-        .reopen(&directory.as_ref().join(KIND.file))
+    let database = SPEC
+        .reopen(&directory.as_ref().join(SPEC.file))
         .expect("sound");
-    let bytes = about(&database, FORMAT_KEY)
+    let bytes = read_metadata(&database, FORMAT_KEY)
         .expect("sound")
         .expect("it says so");
     u32::from_le_bytes(bytes.try_into().expect("four bytes"))
 }
 
-fn carry_out(operators: &mut Operators, state: &mut MetaState, command: MetaCommand) {
+fn apply_and_record(store: &mut SettingsStore, state: &mut MetaState, command: MetaCommand) {
     state.apply(command.clone()).expect("a good command");
-    operators.record(&command, state).expect("room");
+    store.record(&command, state).expect("room");
 }
 
 fn reopened(directory: impl AsRef<Path>) -> MetaState {
-    Operators::open(directory.as_ref()).expect("sound").1
+    SettingsStore::open(directory.as_ref()).expect("sound").1
 }
 
 fn directory() -> TempDir {
@@ -131,17 +131,17 @@ fn directory() -> TempDir {
 #[test]
 fn every_command_is_there_after_a_restart() {
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     assert_eq!(state, MetaState::default());
 
     for command in every_kind() {
-        carry_out(&mut operators, &mut state, command);
+        apply_and_record(&mut store, &mut state, command);
         // A copy without a clean close is what a killed process leaves.
         let copy = self::directory();
-        fs::copy(operators.path.as_path(), copy.path().join(KIND.file)).expect("room");
+        fs::copy(store.path.as_path(), copy.path().join(SPEC.file)).expect("room");
         assert_eq!(reopened(&copy), state);
     }
-    drop(operators);
+    drop(store);
 
     assert_eq!(reopened(&directory), state);
 }
@@ -149,66 +149,66 @@ fn every_command_is_there_after_a_restart() {
 /// Existing files must stay readable. If the encoding of a command or the state changes, increase
 /// `SPEC.format`, keep reading the older format, and update the values here.
 #[test]
-fn the_format_is_what_it_was() {
+fn the_settings_file_format_is_unchanged() {
     let written = written(every_kind());
 
     assert_eq!(
-        (KIND.format, written.len(), crc32fast::hash(&written)),
+        (SPEC.format, written.len(), crc32fast::hash(&written)),
         (2, 966, 1_448_796_005)
     );
 }
 
 #[test]
-fn the_bytes_of_the_format_before_are_read() {
+fn format_1_is_read() {
     let directory = directory();
     let mut state = MetaState::default();
-    for command in every_kind_before() {
+    for command in every_kind_of_format_1() {
         state.apply(command).expect("a good command");
     }
 
     // Format 1 is format 2 without the empty map at the end.
-    let mut before = written(every_kind_before());
+    let mut before = written(every_kind_of_format_1());
     assert_eq!(before.split_off(before.len() - 8), [0; 8]);
     assert_eq!(
-        (FORMAT_BEFORE, before.len(), crc32fast::hash(&before)),
+        (FORMAT_1, before.len(), crc32fast::hash(&before)),
         (1, 811, 3_084_425_412)
     );
     let mut bytes = encode(&state);
     bytes.truncate(bytes.len() - 8);
-    let (mut operators, _) = Operators::open(directory.path()).expect("the first start");
-    let database = operators.database.take().expect("open");
-    disguise(&database, FORMAT_BEFORE, Some(&bytes));
+    let (mut store, _) = SettingsStore::open(directory.path()).expect("the first start");
+    let database = store.database.take().expect("open");
+    overwrite_format(&database, FORMAT_1, Some(&bytes));
     drop(database);
 
-    let (mut operators, held) = Operators::open(directory.path()).expect("a file from before");
-    assert_eq!(held, state);
+    let (mut store, stored) = SettingsStore::open(directory.path()).expect("a file from before");
+    assert_eq!(stored, state);
     for command in every_kind() {
         // The two `Put` commands repeat their versions and are refused.
         if state.apply(command.clone()).is_ok() {
-            operators.record(&command, &state).expect("room");
+            store.record(&command, &state).expect("room");
         }
     }
-    drop(operators);
+    drop(store);
     assert_eq!(
         (format_of(&directory), reopened(&directory)),
-        (KIND.format, state)
+        (SPEC.format, state)
     );
 }
 
 #[test]
-fn a_file_of_the_build_before_is_gone_on_with() {
+fn a_recorded_file_of_format_1_is_upgraded() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/data");
     for folder in ["stopped", "killed"] {
         let directory = directory();
         fs::copy(
-            kept.join(folder).join(KIND.file),
-            directory.path().join(KIND.file),
+            kept.join(folder).join(SPEC.file),
+            directory.path().join(SPEC.file),
         )
         .expect("room");
-        assert_eq!(format_of(&directory), FORMAT_BEFORE);
+        assert_eq!(format_of(&directory), FORMAT_1);
 
-        let (operators, state) = Operators::open(directory.path()).expect("a file from before");
-        drop(operators);
+        let (store, state) = SettingsStore::open(directory.path()).expect("a file from before");
+        drop(store);
 
         let off: Vec<_> = state.clients_off().map(|it| it.client.ip).collect();
         assert_eq!(off, [IpAddr::from([10, 0, 0, 7])]);
@@ -217,7 +217,7 @@ fn a_file_of_the_build_before_is_gone_on_with() {
         assert!(kept.is_some_and(|kept| kept.value.is_some()));
         assert_eq!(
             (format_of(&directory), reopened(&directory)),
-            (KIND.format, state)
+            (SPEC.format, state)
         );
     }
 }
@@ -225,55 +225,56 @@ fn a_file_of_the_build_before_is_gone_on_with() {
 #[test]
 fn versions_only_grow_over_a_restart() {
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     for command in every_kind() {
-        carry_out(&mut operators, &mut state, command);
+        apply_and_record(&mut store, &mut state, command);
     }
-    drop(operators);
+    drop(store);
 
     let mut state = reopened(&directory);
-    let turned = state.apply(MetaCommand::Turn {
+    let turned = state.apply(MetaCommand::SetSwitch {
         switch: Switch::StopPush,
         on: false,
         version: 1,
     });
     let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));
 
-    let version = |applied: Result<rollcall_core::meta::Applied, _>| applied.map(|it| it.version);
+    let version =
+        |applied: Result<rollcall_core::meta::AppliedCommand, _>| applied.map(|it| it.version);
     assert_eq!((version(turned), version(opened)), (Ok(1_001), Ok(5)));
     assert!(state.apply(put("kept", 4, "old")).is_err());
     assert!(state.apply(put("removed", 7, "old")).is_err());
 }
 
 #[test]
-fn a_long_log_gives_way_to_the_state() {
+fn a_long_log_is_compacted() {
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     let value: Arc<str> = "x".repeat(100 << 10).into();
 
     for version in 1..=100 {
-        carry_out(&mut operators, &mut state, put("a", version, &value));
-        assert!(operators.log_bytes <= LOG_BYTES_MIN);
+        apply_and_record(&mut store, &mut state, put("a", version, &value));
+        assert!(store.log_bytes <= LOG_BYTES_MIN);
     }
-    let bytes = fs::metadata(&operators.path).expect("a file").len();
-    drop(operators);
+    let bytes = fs::metadata(&store.path).expect("a file").len();
+    drop(store);
 
     assert!(bytes < 10 << 20, "{bytes} bytes for 10 MB of commands");
     assert_eq!(reopened(&directory), state);
 }
 
 #[test]
-fn what_is_not_ours_is_refused_and_left_as_it_is() {
+fn an_invalid_file_is_refused_and_left_unchanged() {
     for content in [&b""[..], b"not a database", &[0; 1 << 16]] {
         let directory = directory();
-        let path = directory.path().join(KIND.file);
+        let path = directory.path().join(SPEC.file);
         fs::write(&path, content).expect("room");
 
-        let refused = Operators::open(directory.path()).expect_err("damaged");
+        let refused = SettingsStore::open(directory.path()).expect_err("damaged");
 
-        let said = refused.to_string();
-        assert!(said.contains("operators.redb: damaged: "), "{said}");
-        assert!(said.contains("restore it from a backup"), "{said}");
+        let text = refused.to_string();
+        assert!(text.contains("operators.redb: damaged: "), "{text}");
+        assert!(text.contains("restore it from a backup"), "{text}");
         assert_eq!(fs::read(&path).expect("still there"), content);
     }
 }
@@ -281,15 +282,15 @@ fn what_is_not_ours_is_refused_and_left_as_it_is() {
 #[test]
 fn another_format_is_refused_by_its_number() {
     let directory = directory();
-    let (operators, _) = Operators::open(directory.path()).expect("the first start");
-    let database = operators.database.expect("open");
-    disguise(&database, KIND.format + 1, None);
+    let (store, _) = SettingsStore::open(directory.path()).expect("the first start");
+    let database = store.database.expect("open");
+    overwrite_format(&database, SPEC.format + 1, None);
     drop(database);
 
-    let refused = Operators::open(directory.path()).expect_err("a newer format");
+    let refused = SettingsStore::open(directory.path()).expect_err("a newer format");
 
     assert!(
-        matches!(refused, OpenError::Format { found, .. } if found == KIND.format + 1),
+        matches!(refused, OpenError::Format { found, .. } if found == SPEC.format + 1),
         "{refused}"
     );
     assert!(
@@ -302,22 +303,22 @@ fn another_format_is_refused_by_its_number() {
 #[test]
 fn a_changed_byte_is_refused_or_changes_nothing() {
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     for command in every_kind() {
-        carry_out(&mut operators, &mut state, command);
+        apply_and_record(&mut store, &mut state, command);
     }
-    drop(operators);
-    let path = directory.path().join(KIND.file);
+    drop(store);
+    let path = directory.path().join(SPEC.file);
     let sound = fs::read(&path).expect("a file");
 
     let mut refused = 0;
     let used = sound.iter().enumerate().filter(|(_, byte)| **byte != 0);
-    for (place, _) in used.step_by(97) {
+    for (offset, _) in used.step_by(97) {
         let mut damaged = sound.clone();
-        damaged[place] ^= 0x10;
+        damaged[offset] ^= 0x10;
         fs::write(&path, &damaged).expect("room");
-        match Operators::open(directory.path()) {
-            Ok((_, held)) => assert_eq!(held, state, "byte {place}"),
+        match SettingsStore::open(directory.path()) {
+            Ok((_, stored)) => assert_eq!(stored, state, "byte {offset}"),
             Err(_) => refused += 1,
         }
     }
@@ -329,12 +330,12 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
 fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
     const HEADER_BYTES: usize = 320;
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     for command in every_kind() {
-        carry_out(&mut operators, &mut state, command);
+        apply_and_record(&mut store, &mut state, command);
     }
-    drop(operators);
-    let path = directory.path().join(KIND.file);
+    drop(store);
+    let path = directory.path().join(SPEC.file);
     let intact = fs::read(&path).expect("a file");
     let flipped = (0..HEADER_BYTES).map(|offset| {
         let mut damaged = intact.clone();
@@ -361,32 +362,32 @@ fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
 
     for (what, damaged) in flipped.chain(resized) {
         fs::write(&path, damaged).expect("room");
-        match Operators::open(directory.path()) {
-            Ok((_, held)) => assert_eq!(held, state, "{what}"),
-            Err(error) => assert!(error.to_string().contains(KIND.file), "{what}: {error}"),
+        match SettingsStore::open(directory.path()) {
+            Ok((_, stored)) => assert_eq!(stored, state, "{what}"),
+            Err(error) => assert!(error.to_string().contains(SPEC.file), "{what}: {error}"),
         }
     }
 }
 
 #[test]
-fn a_changed_byte_behind_a_kill_loses_no_command_without_a_word() {
+fn a_changed_byte_after_a_kill_loses_no_command_silently() {
     let directory = directory();
-    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
     for command in every_kind() {
-        carry_out(&mut operators, &mut state, command);
+        apply_and_record(&mut store, &mut state, command);
     }
-    let path = directory.path().join(KIND.file);
+    let path = directory.path().join(SPEC.file);
     // The file as a killed process leaves it.
     let killed = fs::read(&path).expect("a file");
-    drop(operators);
+    drop(store);
 
     let used = killed.iter().enumerate().filter(|(_, byte)| **byte != 0);
-    for (place, _) in used.step_by(61) {
+    for (offset, _) in used.step_by(61) {
         let mut damaged = killed.clone();
-        damaged[place] ^= 0x10;
+        damaged[offset] ^= 0x10;
         fs::write(&path, &damaged).expect("room");
-        if let Ok((_, held)) = Operators::open(directory.path()) {
-            assert_eq!(held, state, "byte {place}");
+        if let Ok((_, stored)) = SettingsStore::open(directory.path()) {
+            assert_eq!(stored, state, "byte {offset}");
         }
     }
 }
@@ -394,8 +395,8 @@ fn a_changed_byte_behind_a_kill_loses_no_command_without_a_word() {
 #[test]
 fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
     let directory = directory();
-    drop(Operators::open(directory.path()).expect("the first start"));
-    let path = directory.path().join(KIND.file);
+    drop(SettingsStore::open(directory.path()).expect("the first start"));
+    let path = directory.path().join(SPEC.file);
     let mode = fs::metadata(&path).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
@@ -403,7 +404,7 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
     let made = Command::new("mkfifo").arg(&path).status();
     assert!(made.expect("every host has it").success());
 
-    let refused = Operators::open(directory.path()).expect_err("a pipe");
+    let refused = SettingsStore::open(directory.path()).expect_err("a pipe");
     assert!(
         refused.to_string().contains("not a regular file"),
         "{refused}"
@@ -412,54 +413,54 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
 
 #[test]
 #[ignore = "system tier: needs root to mount a file system"]
-fn a_file_from_before_needs_no_room_to_start() {
-    let disk = Full::mount();
-    let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
+fn a_file_of_format_1_opens_on_a_full_disk() {
+    let disk = SmallFileSystem::mount();
+    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
     let large = "x".repeat(1 << 20);
-    carry_out(&mut operators, &mut state, put("a", 1, &large[1 << 10..]));
-    let database = operators.database.take().expect("open");
-    disguise(&database, FORMAT_BEFORE, None);
+    apply_and_record(&mut store, &mut state, put("a", 1, &large[1 << 10..]));
+    let database = store.database.take().expect("open");
+    overwrite_format(&database, FORMAT_1, None);
     drop(database);
     disk.fill();
 
-    let (mut operators, held) = Operators::open(disk.path()).expect("a start on a full disk");
-    assert!(operators.database.is_none(), "there was no room");
-    assert_eq!((format_of(disk.path()), &held), (FORMAT_BEFORE, &state));
+    let (mut store, stored) = SettingsStore::open(disk.path()).expect("a start on a full disk");
+    assert!(store.database.is_none(), "there was no room");
+    assert_eq!((format_of(disk.path()), &stored), (FORMAT_1, &state));
     disk.free();
-    carry_out(&mut operators, &mut state, put("b", 1, "two"));
-    drop(operators);
+    apply_and_record(&mut store, &mut state, put("b", 1, "two"));
+    drop(store);
 
     assert_eq!(
         (format_of(disk.path()), reopened(disk.path())),
-        (KIND.format, state)
+        (SPEC.format, state)
     );
 }
 
 #[test]
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
-    let disk = Full::mount();
-    let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
-    carry_out(&mut operators, &mut state, put("a", 1, "one"));
+    let disk = SmallFileSystem::mount();
+    let (mut store, mut state) = SettingsStore::open(disk.path()).expect("the first start");
+    apply_and_record(&mut store, &mut state, put("a", 1, "one"));
     disk.fill();
     let large = put("b", 1, &"x".repeat(2 << 20));
     let mut after = state.clone();
     after.apply(large.clone()).expect("a good command");
 
-    let refused = operators.record(&large, &after).expect_err("no room");
-    let again = operators.record(&large, &after).expect_err("no room");
-    drop(operators);
-    let (mut operators, held) = Operators::open(disk.path()).expect("a start on a full disk");
-    assert_eq!(held, state, "nothing was changed");
-    operators.record(&large, &after).expect_err("no room");
+    let refused = store.record(&large, &after).expect_err("no room");
+    let again = store.record(&large, &after).expect_err("no room");
+    drop(store);
+    let (mut store, stored) = SettingsStore::open(disk.path()).expect("a start on a full disk");
+    assert_eq!(stored, state, "nothing was changed");
+    store.record(&large, &after).expect_err("no room");
     disk.free();
-    carry_out(&mut operators, &mut state, put("c", 1, "three"));
-    drop(operators);
+    apply_and_record(&mut store, &mut state, put("c", 1, "three"));
+    drop(store);
 
-    for said in [refused.to_string(), again.to_string()] {
-        assert!(said.starts_with("the change was not applied"), "{said}");
-        assert!(said.contains("operators.redb"), "{said}");
+    for text in [refused.to_string(), again.to_string()] {
+        assert!(text.starts_with("the change was not applied"), "{text}");
+        assert!(text.contains("operators.redb"), "{text}");
     }
-    let (_, held) = Operators::open(disk.path()).expect("sound");
-    assert_eq!(held, state, "without the command that was refused");
+    let (_, stored) = SettingsStore::open(disk.path()).expect("sound");
+    assert_eq!(stored, state, "without the command that was refused");
 }

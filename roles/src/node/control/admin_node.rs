@@ -7,51 +7,54 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::slots::{Change, NodeState, Row, Slot};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
-use rollcall_core::query::{Answer, Counts, Order, Query};
+use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor;
 use rollcall_io::interfaces;
-use rollcall_io::links::Local;
+use rollcall_io::links::LinkEndpoint;
 
 use super::Control;
 use crate::admin::{
-    self, Digest, Facts, NotProposed, Pending, Phase, Proposed, Unanswered, Welcome, WholeAnswer,
+    self, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase, Pending,
+    ProposalError, ProposalOutcome, QueryError,
 };
-use crate::meta::raft::Resumed;
+use crate::meta::raft::RecoveryPoint;
 use crate::node::core_client::{timed_out, total_affected};
-use crate::runtime::messages::{Departure, ToControl, ToCore};
+use crate::runtime::messages::{ClientMove, ToControl, ToCore};
 
 /// The error for a cluster operation on a standalone node.
 const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
 
-impl admin::Node for Control {
-    fn facts(&self) -> Facts {
+impl admin::AdminNode for Control {
+    fn facts(&self) -> NodeFacts {
         let member = self.member.get();
-        let mut troubles: Vec<_> = self.degraded_cores.borrow().values().cloned().collect();
+        let mut problems: Vec<_> = self.degraded_cores.borrow().values().cloned().collect();
         // Several cores may report the same reason.
-        troubles.dedup();
-        troubles.extend(member.and_then(|member| member.trouble()));
-        troubles.extend(self.tls.trouble());
-        Facts {
+        problems.dedup();
+        problems.extend(member.and_then(|member| member.degraded_reason()));
+        problems.extend(self.tls.expiry_warning());
+        NodeFacts {
             phase: self.phase.get(),
             // Operators can change the roles at runtime.
             roles: member.map_or(self.facts.roles, |it| it.me().roles),
-            troubles,
-            welcome: member.map_or_else(Welcome::default, |it| it.welcome(it.me().id)),
-            others: member.map_or_else(Vec::new, |member| member.others()),
+            degraded_reasons: problems,
+            preference: member.map_or_else(DiscoveryPreference::default, |it| {
+                it.client_priority(it.me().id)
+            }),
+            peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
-            tls_ends_ms: self.tls.ends_ms(),
+            tls_expires_ms: self.tls.expires_at_ms(),
             ..self.facts.clone()
         }
     }
 
-    fn addresses_beside(&self, ip: IpAddr) -> Vec<IpAddr> {
-        interfaces::addresses_beside(ip)
+    fn interface_addresses(&self, ip: IpAddr) -> Vec<IpAddr> {
+        interfaces::addresses_of_interface(ip)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -62,7 +65,7 @@ impl admin::Node for Control {
         Clock::monotonic()
     }
 
-    fn rest(&self) -> Pending<()> {
+    fn yield_now(&self) -> Pending<()> {
         // A core may be waiting for this CPU.
         std::thread::yield_now();
         // The reply arrives after the kernel has woken `run` for another iteration.
@@ -73,7 +76,7 @@ impl admin::Node for Control {
         })
     }
 
-    fn whole_answer(&self) -> Option<WholeAnswer> {
+    fn large_response_permit(&self) -> Option<LargeResponsePermit> {
         self.whole_answer.take()
     }
 
@@ -81,64 +84,65 @@ impl admin::Node for Control {
         self.settings.state()
     }
 
-    fn ask(&self, core: CoreId, query: Query) -> Pending<Result<Answer, Unanswered>> {
-        if self.phase.get() == Phase::Starting {
+    fn query_core(&self, core: CoreId, query: Query) -> Pending<Result<QueryResult, QueryError>> {
+        if self.phase.get() == NodePhase::Starting {
             let why = "the node is still starting".to_owned();
             let core = Some(core);
-            return Box::pin(ready(Err(Unanswered { core, why })));
+            return Box::pin(ready(Err(QueryError { core, why })));
         }
-        let under_way = self.cores.pending_count();
-        if under_way >= limits::QUESTIONS_UNDER_WAY_MAX {
-            let why = format!("{under_way} admin queries are in progress; retry");
-            return Box::pin(ready(Err(Unanswered { core: None, why })));
+        let pending = self.cores.pending_count();
+        if pending >= limits::QUERIES_IN_FLIGHT_MAX {
+            let why = format!("{pending} admin queries are in progress; retry");
+            return Box::pin(ready(Err(QueryError { core: None, why })));
         }
         let answer = self
             .cores
-            .request(core, |ticket| ToCore::Ask(ticket, query));
+            .request(core, |ticket| ToCore::Query(ticket, query));
         Box::pin(async move {
             match answer.await {
-                Ok(ToControl::Answered(_, answer)) => Ok(answer),
+                Ok(ToControl::QueryResponse(_, answer)) => Ok(answer),
                 Ok(_) | Err(oneshot::Canceled) => Err(timed_out(core)),
             }
         })
     }
 
-    fn order(&self, order: Order) -> Pending<Result<u64, Unanswered>> {
-        let answers = self
+    fn execute(&self, command: AdminCommand) -> Pending<Result<u64, QueryError>> {
+        let replies = self
             .cores
-            .request_all(|ticket| ToCore::Order(ticket, order.clone()));
-        Box::pin(total_affected(answers))
+            .request_all(|ticket| ToCore::Command(ticket, command.clone()));
+        Box::pin(total_affected(replies))
     }
 
-    fn send_away(&self, departure: Departure) {
-        self.cores.broadcast(|| ToCore::SendAway(departure.clone()));
+    fn move_clients(&self, departure: ClientMove) {
+        self.cores
+            .broadcast(|| ToCore::MoveClients(departure.clone()));
     }
 
     fn cluster(&self) -> Option<admin::ClusterFacts> {
         Some(self.member.get()?.facts())
     }
 
-    fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, Row)> {
+    fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, SlotRow)> {
         self.member.get()?.slot_of(data_info_id)
     }
 
-    fn counts_of(&self, node: NodeId) -> Pending<Option<Counts>> {
+    fn counts_of(&self, node: NodeId) -> Pending<Option<CoreCounts>> {
         match self.member.get() {
             Some(member) => member.counts_of(node),
             None => Box::pin(ready(None)),
         }
     }
 
-    fn digest_of(&self, node: NodeId, digest: Digest) -> Pending<Option<Vec<u8>>> {
+    fn query_peer(&self, node: NodeId, digest: AdminPeerQuery) -> Pending<Option<Vec<u8>>> {
         match self.member.get() {
-            Some(member) => member.digest_of(node, digest),
+            Some(member) => member.query_node(node, digest),
             None => Box::pin(ready(None)),
         }
     }
 
-    fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), NotProposed>> {
+    fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>> {
         let member = self.member.get().cloned();
-        let change = Change::State { node, state };
+        let change = TableChange::State { node, state };
         Box::pin(async move {
             match member {
                 Some(member) => member.change_slots(change).await,
@@ -154,16 +158,16 @@ impl admin::Node for Control {
         }
     }
 
-    fn begin_anew(&self) -> Pending<Result<Resumed, String>> {
+    fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
         match self.member.get() {
-            Some(member) => Box::pin(Rc::clone(member).begin_anew()),
+            Some(member) => Box::pin(Rc::clone(member).recover_cluster()),
             None => Box::pin(ready(Err(NOT_IN_CLUSTER.to_owned()))),
         }
     }
 
-    fn propose(&self, command: MetaCommand) -> Pending<Result<Proposed, NotProposed>> {
+    fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
         match self.member.get() {
-            Some(member) => Box::pin(Rc::clone(member).operate(command)),
+            Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
             None => Rc::clone(&self.settings).propose_standalone(command),
         }
     }
@@ -174,13 +178,13 @@ pub(crate) fn initial_facts(
     config: &crate::config::Config,
     cores: u16,
     bolt: SocketAddr,
-    cluster: Option<Arc<Local>>,
-) -> Facts {
-    Facts {
+    cluster: Option<Arc<LinkEndpoint>>,
+) -> NodeFacts {
+    NodeFacts {
         cores,
-        phase: Phase::Starting,
-        welcome: Welcome::default(),
-        roles: if config.cluster.is_on() {
+        phase: NodePhase::Starting,
+        preference: DiscoveryPreference::default(),
+        roles: if config.cluster.is_enabled() {
             config.node.roles
         } else {
             admin::Roles::ALL
@@ -192,17 +196,17 @@ pub(crate) fn initial_facts(
             .node
             .advertise
             .as_ref()
-            .map(|advertise| admin::Advertise {
+            .map(|advertise| admin::AdvertisedBolt {
                 host: advertise.host().to_owned(),
                 port: advertise.port(),
             }),
         started_ms: Clock::now().wall_ms,
-        troubles: Vec::new(),
+        degraded_reasons: Vec::new(),
         warnings: config.warnings().into(),
         runtime: executor::runtime_name(),
-        others: Vec::new(),
+        peers: Vec::new(),
         raft: None,
         cluster,
-        tls_ends_ms: None,
+        tls_expires_ms: None,
     }
 }

@@ -11,22 +11,27 @@ use rollcall_io::clock::Clock;
 
 use super::Control;
 use crate::admin;
-use crate::runtime::messages::{Ask, AskResponse};
+use crate::runtime::messages::{ControlRequest, ControlResponse};
 use crate::session::nacos::persistent;
 
 impl Control {
     /// Serves one request. Returns `None` if no response is available.
-    pub(super) async fn answer(self: Rc<Self>, ask: Ask) -> Option<AskResponse> {
-        Some(match ask {
-            Ask::Services(of) => AskResponse::Services(admin::service_names(self as _, of).await?),
-            Ask::Named(sought) => {
-                AskResponse::Named(admin::services_named(self as _, sought).await?)
+    pub(super) async fn on_core_request(
+        self: Rc<Self>,
+        request: ControlRequest,
+    ) -> Option<ControlResponse> {
+        Some(match request {
+            ControlRequest::Services(of) => {
+                ControlResponse::Services(admin::service_names(self as _, of).await?)
             }
-            Ask::Visit(home, visit) => {
-                AskResponse::Visit(self.member.get()?.pass_on(home, visit).await?)
+            ControlRequest::Resolve(names) => {
+                ControlResponse::Resolve(admin::services_named(self as _, names).await?)
             }
-            Ask::Store(client, id, value) => {
-                AskResponse::Store(self.store_persistent(client, id, value).await)
+            ControlRequest::Forward(home, forwarded) => {
+                ControlResponse::Forward(self.member.get()?.forward_request(home, forwarded).await?)
+            }
+            ControlRequest::Store(client, id, value) => {
+                ControlResponse::Store(self.store_persistent(client, id, value).await)
             }
         })
     }
@@ -38,13 +43,13 @@ impl Control {
         id: DataInfoId,
         value: Option<Arc<str>>,
     ) -> Result<(), String> {
-        let held = {
+        let stored = {
             let meta = self.settings.state();
-            persistent::check(&meta, client, &id, value.as_deref())?;
-            meta.provided(&id).map(|held| held.version)
+            persistent::check_write(&meta, client, &id, value.as_deref())?;
+            meta.provided(&id).map(|stored| stored.version)
         };
         let now = i64::try_from(Clock::now().wall_ms).unwrap_or(i64::MAX);
-        let version = held.map_or(now, |held| now.max(held.saturating_add(1)));
+        let version = stored.map_or(now, |stored| now.max(stored.saturating_add(1)));
         let command = match value {
             Some(value) => MetaCommand::Put {
                 data_info_id: id,
@@ -56,7 +61,7 @@ impl Control {
                 version,
             },
         };
-        let proposed = admin::Node::propose(self, command).await;
+        let proposed = admin::AdminNode::propose(self, command).await;
         proposed.map(drop).map_err(|why| why.to_string())
     }
 }

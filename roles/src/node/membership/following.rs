@@ -11,119 +11,134 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterCommand, Outcome};
-use rollcall_core::meta::consensus::{Leadership, NotCommitted, Place, Proposal, Told};
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::meta::consensus::{
+    ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Mailbox, rt};
-use rollcall_io::links::{AskError, Links, SendError};
+use rollcall_io::links::{LinkRequestError, Links, SendError};
 
-use super::messages::{FOLLOW, Follow, Followed, News, PROPOSE, Placed};
+use super::messages::{
+    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, PROPOSE, ProposeResponse,
+};
 use crate::meta::database::{decode, encode};
 
 /// How long a meta node may take beyond the duration of the long poll.
-const PATIENCE: Duration = Duration::from_secs(1);
+const POLL_MARGIN: Duration = Duration::from_secs(1);
 /// How long a proposal may take.
-const PROPOSAL_PATIENCE: Duration = Duration::from_secs(6);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(6);
 /// The pause before a retry.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// A handle to the polling task. Clones refer to the same task.
 #[derive(Clone)]
-pub(super) struct Follower(Rc<Inner>);
+pub(super) struct MetaFollower(Rc<MetaFollowerState>);
 
-struct Inner {
+struct MetaFollowerState {
     links: Links,
-    told: Mailbox<Told>,
+    events: Mailbox<ConsensusEvent>,
     /// The last log index that was delivered.
-    place: Cell<Place>,
+    last_index: Cell<LogIndex>,
     leadership: Cell<Leadership>,
     /// The meta node that is polled.
-    asked: Cell<Option<NodeId>>,
+    meta_node: Cell<Option<NodeId>>,
     /// Results whose command has not been delivered yet.
-    early: RefCell<BTreeMap<Place, Vec<(Proposal, Outcome)>>>,
+    early_results: RefCell<BTreeMap<LogIndex, Vec<(ProposalId, CommandResult)>>>,
     proposals: Cell<usize>,
-    has_ended: Cell<bool>,
+    is_stopping: Cell<bool>,
 }
 
-impl Follower {
+impl MetaFollower {
     pub(super) fn start(links: Links) -> io::Result<Self> {
-        let follower = Self(Rc::new(Inner {
+        let follower = Self(Rc::new(MetaFollowerState {
             links,
-            told: Mailbox::new(limits::CONSENSUS_TOLD_MAX)?,
-            place: Cell::default(),
+            events: Mailbox::new(limits::CONSENSUS_EVENTS_MAX)?,
+            last_index: Cell::default(),
             leadership: Cell::default(),
-            asked: Cell::default(),
-            early: RefCell::default(),
+            meta_node: Cell::default(),
+            early_results: RefCell::default(),
             proposals: Cell::default(),
-            has_ended: Cell::default(),
+            is_stopping: Cell::default(),
         }));
         rt::spawn(follower.clone().run());
         Ok(follower)
     }
 
     /// Stops polling once all proposals have their result.
-    pub(super) fn end(&self) {
-        self.0.has_ended.set(true);
+    pub(super) fn stop(&self) {
+        self.0.is_stopping.set(true);
     }
 
-    fn is_over(&self) -> bool {
-        let owes = self.0.proposals.get() > 0 || !self.0.early.borrow().is_empty();
-        self.0.has_ended.get() && !owes
+    fn is_finished(&self) -> bool {
+        let has_pending = self.0.proposals.get() > 0 || !self.0.early_results.borrow().is_empty();
+        self.0.is_stopping.get() && !has_pending
     }
 
     /// Whether both handles refer to the same task.
-    pub(super) fn is(&self, other: &Self) -> bool {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
     }
 
-    pub(super) async fn next(&self) -> impl Iterator<Item = Told> {
-        self.0.told.next().await.into_iter()
+    pub(super) async fn next(&self) -> impl Iterator<Item = ConsensusEvent> {
+        self.0.events.next().await.into_iter()
     }
 
     /// Proposes a command. Returns the proposal as an error if too many are pending.
     pub(super) fn propose(
         &self,
-        proposal: Proposal,
+        proposal: ProposalId,
         command: ClusterCommand,
-    ) -> Result<(), Proposal> {
+    ) -> Result<(), ProposalId> {
         let inner = &self.0;
-        if inner.proposals.get() >= limits::PROPOSALS_UNDER_WAY_MAX {
+        if inner.proposals.get() >= limits::PROPOSALS_IN_FLIGHT_MAX {
             return Err(proposal);
         }
         inner.proposals.set(inner.proposals.get() + 1);
         let follower = self.clone();
         rt::spawn(async move {
-            let placed = follower.place(&encode(&command)).await;
+            let committed = follower.send_proposal(&encode(&command)).await;
             let inner = &follower.0;
             inner.proposals.set(inner.proposals.get() - 1);
-            match placed {
-                Ok((place, outcome)) => {
+            match committed {
+                Ok((index, outcome)) => {
                     // Bounded by the pending proposals.
                     let answer = (proposal, outcome);
                     inner
-                        .early
+                        .early_results
                         .borrow_mut()
-                        .entry(place)
+                        .entry(index)
                         .or_default()
                         .push(answer);
                     follower.release().await;
                 }
-                Err(why) => follower.tell(Told::Answered(proposal, Err(why))).await,
+                Err(why) => {
+                    follower
+                        .deliver(ConsensusEvent::ProposalResult(proposal, Err(why)))
+                        .await
+                }
             }
         });
         Ok(())
     }
 
-    async fn place(&self, command: &[u8]) -> Placed {
-        let begun = Clock::monotonic();
-        while Clock::monotonic().since(begun) < PROPOSAL_PATIENCE {
-            if let Some(node) = self.whom() {
-                let asked = self.0.links.ask(node, PROPOSE, command, PROPOSAL_PATIENCE);
-                match asked.await {
+    async fn send_proposal(&self, command: &[u8]) -> ProposeResponse {
+        let started_at = Clock::monotonic();
+        while Clock::monotonic().since(started_at) < PROPOSAL_TIMEOUT {
+            if let Some(node) = self.pick_meta_node() {
+                let response = self
+                    .0
+                    .links
+                    .request(node, PROPOSE, command, PROPOSAL_TIMEOUT);
+                match response.await {
                     Ok(reply) => return decode(&reply).unwrap_or(Err(NotCommitted::Unknown)),
-                    Err(AskError::Unsent(SendError::NotConnected)) => self.avoid(node),
-                    Err(AskError::Unsent(SendError::Full)) => return Err(NotCommitted::Busy),
+                    Err(LinkRequestError::Unsent(SendError::NotConnected)) => {
+                        self.switch_from(node)
+                    }
+                    Err(LinkRequestError::Unsent(SendError::Full)) => {
+                        return Err(NotCommitted::Busy);
+                    }
                     Err(_) => return Err(NotCommitted::Unknown),
                 }
             }
@@ -133,110 +148,115 @@ impl Follower {
     }
 
     async fn run(self) {
-        while !self.is_over() {
-            let Some(node) = self.whom() else {
-                self.lead(None).await;
+        while !self.is_finished() {
+            let Some(node) = self.pick_meta_node() else {
+                self.set_leader(None).await;
                 rt::sleep(RETRY_EVERY).await;
                 continue;
             };
-            let follow = Follow {
-                after: self.0.place.get(),
+            let follow = FollowRequest {
+                after: self.0.last_index.get(),
                 leader: self.leader(),
             };
-            let within = limits::FOLLOW_WAIT + PATIENCE;
-            let asked = self
+            let within = limits::META_POLL_TIMEOUT + POLL_MARGIN;
+            let response = self
                 .0
                 .links
-                .ask(node, FOLLOW, &encode(&follow), within)
+                .request(node, FOLLOW, &encode(&follow), within)
                 .await;
-            match asked.ok().and_then(|reply| decode::<Followed>(&reply)) {
-                Some(followed) => {
-                    if followed.leader.is_none() {
+            match response
+                .ok()
+                .and_then(|reply| decode::<FollowResponse>(&reply))
+            {
+                Some(update) => {
+                    if update.leader.is_none() {
                         // That node may be partitioned from a working majority.
-                        self.avoid(node);
+                        self.switch_from(node);
                     }
-                    self.take(followed).await;
+                    self.on_response(update).await;
                 }
                 None => {
-                    self.avoid(node);
+                    self.switch_from(node);
                     rt::sleep(RETRY_EVERY).await;
                 }
             }
         }
     }
 
-    async fn take(&self, followed: Followed) {
-        match followed.news {
-            News::Commands(commands) => {
-                for (place, command) in commands {
-                    self.tell(Told::Committed(place, command)).await;
-                    self.0.place.set(place);
+    async fn on_response(&self, update: FollowResponse) {
+        match update.changes {
+            ClusterChanges::Commands(commands) => {
+                for (index, command) in commands {
+                    self.deliver(ConsensusEvent::Committed(index, command))
+                        .await;
+                    self.0.last_index.set(index);
                 }
             }
-            News::State(place, state) => {
-                self.tell(Told::Jumped(place, state)).await;
-                self.0.place.set(place);
+            ClusterChanges::State(index, state) => {
+                self.deliver(ConsensusEvent::Snapshot(index, state)).await;
+                self.0.last_index.set(index);
             }
         }
         self.release().await;
-        self.lead(followed.leader).await;
+        self.set_leader(update.leader).await;
     }
 
     /// The meta node to contact: the current one if its link is up, or else the next connected one.
-    fn whom(&self) -> Option<NodeId> {
-        let asked = self.0.asked.get();
-        if asked.is_some_and(|node| self.0.links.is_up(node)) {
-            return asked;
+    fn pick_meta_node(&self) -> Option<NodeId> {
+        let current = self.0.meta_node.get();
+        if current.is_some_and(|node| self.0.links.is_up(node)) {
+            return current;
         }
-        let there = self.0.links.nodes();
-        let next = there.iter().find(|node| Some(**node) > asked);
-        let whom = next.or(there.first()).copied();
-        self.0.asked.set(whom);
-        whom
+        let connected = self.0.links.nodes();
+        let next = connected.iter().find(|node| Some(**node) > current);
+        let picked = next.or(connected.first()).copied();
+        self.0.meta_node.set(picked);
+        picked
     }
 
     /// Switches to the next connected meta node.
-    fn avoid(&self, node: NodeId) {
-        let there = self.0.links.nodes();
-        let next = there.iter().find(|other| **other > node);
-        self.0.asked.set(next.or(there.first()).copied());
+    fn switch_from(&self, node: NodeId) {
+        let connected = self.0.links.nodes();
+        let next = connected.iter().find(|other| **other > node);
+        self.0.meta_node.set(next.or(connected.first()).copied());
     }
 
     fn leader(&self) -> Option<NodeId> {
         match self.0.leadership.get() {
-            Leadership::Follows(leader) => Some(leader),
-            Leadership::Nobody | Leadership::Leads { .. } => None,
+            Leadership::Follower(leader) => Some(leader),
+            Leadership::NoLeader | Leadership::Leader { .. } => None,
         }
     }
 
-    async fn lead(&self, leader: Option<NodeId>) {
-        let leadership = leader.map_or(Leadership::Nobody, Leadership::Follows);
+    async fn set_leader(&self, leader: Option<NodeId>) {
+        let leadership = leader.map_or(Leadership::NoLeader, Leadership::Follower);
         if self.0.leadership.replace(leadership) != leadership {
-            self.tell(Told::Leadership(leadership)).await;
+            self.deliver(ConsensusEvent::Leadership(leadership)).await;
         }
     }
 
     /// Delivers the results whose commands have been delivered.
     async fn release(&self) {
-        while let Some((place, answers)) = self.first_early() {
-            debug_assert!(place <= self.0.place.get());
+        while let Some((index, answers)) = self.first_early() {
+            debug_assert!(index <= self.0.last_index.get());
             for (proposal, outcome) in answers {
-                self.tell(Told::Answered(proposal, Ok(outcome))).await;
+                self.deliver(ConsensusEvent::ProposalResult(proposal, Ok(outcome)))
+                    .await;
             }
         }
     }
 
-    fn first_early(&self) -> Option<(Place, Vec<(Proposal, Outcome)>)> {
-        let mut early = self.0.early.borrow_mut();
+    fn first_early(&self) -> Option<(LogIndex, Vec<(ProposalId, CommandResult)>)> {
+        let mut early = self.0.early_results.borrow_mut();
         let first = early.first_entry()?;
-        let is_told = *first.key() <= self.0.place.get();
-        is_told.then(|| first.remove_entry())
+        let is_delivered = *first.key() <= self.0.last_index.get();
+        is_delivered.then(|| first.remove_entry())
     }
 
     /// Delivers an event, waiting for room. Later commands wait on the meta node.
-    async fn tell(&self, mut told: Told) {
-        while let Err(back) = self.0.told.put(told) {
-            told = back;
+    async fn deliver(&self, mut event: ConsensusEvent) {
+        while let Err(back) = self.0.events.put(event) {
+            event = back;
             rt::sleep(RETRY_EVERY).await;
         }
     }

@@ -12,11 +12,11 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 
-use super::member::Member;
-use super::messages::{RENEW, Renewal};
+use super::member::ClusterMember;
+use super::messages::{LeaseRenewal, RENEW};
 use crate::meta::database::encode;
 
-impl Member {
+impl ClusterMember {
     /// Leaves the member list gracefully. The node returns only as a new incarnation.
     pub(crate) fn leave(self: &Rc<Self>) {
         if self.is_leaving.replace(true) {
@@ -35,20 +35,20 @@ impl Member {
     }
 
     /// Does whatever the current state requires. Runs after consensus events and periodically.
-    pub(super) fn tend(self: &Rc<Self>) {
+    pub(super) fn reconcile(self: &Rc<Self>) {
         let (founding, generation) = {
             let state = self.state();
-            (state.founding(), state.generation())
+            (state.parameters(), state.generation())
         };
         if let Some(founding) = founding {
             let cluster = founding.cluster.0;
-            self.local.belongs_to(cluster, u64::from(generation));
+            self.local.set_cluster(cluster, u64::from(generation));
         }
-        if self.leadership.get() != Leadership::Nobody {
+        if self.leadership.get() != Leadership::NoLeader {
             self.join();
-            self.get_in_step();
+            self.try_sync();
         }
-        self.tend_slots();
+        self.reconcile_slots();
     }
 
     pub(super) fn is_listed(&self) -> bool {
@@ -67,17 +67,17 @@ impl Member {
             member.is_joining.set(false);
             match joined.outcome {
                 Ok(Err(ClusterRefusal::Ended { .. })) => {
-                    let life = host::random();
+                    let incarnation = host::random();
                     tracing::warn!(
                         target: "rollcall::cluster::membership",
                         "the cluster declared this node dead; rejoining with a new incarnation"
                     );
                     {
                         let mut me = member.me.borrow_mut();
-                        (me.incarnation, me.remembers) = (life, true);
+                        (me.incarnation, me.has_previous_data) = (incarnation, true);
                     }
-                    member.local.lives_anew(life);
-                    member.tend();
+                    member.local.set_incarnation(incarnation);
+                    member.reconcile();
                 }
                 Ok(Err(refused)) if !member.was_refused.replace(true) => {
                     tracing::error!(target: "rollcall::cluster::membership", %refused, "the cluster refused this node; retrying");
@@ -88,39 +88,39 @@ impl Member {
         });
     }
 
-    fn get_in_step(self: &Rc<Self>) {
-        let is_founded = self.state.borrow().founding().is_some();
+    fn try_sync(self: &Rc<Self>) {
+        let is_founded = self.state.borrow().parameters().is_some();
         let is_member = is_founded && self.is_listed();
-        if self.is_in_step.get() || !is_member || self.is_adopting.get() {
+        if self.is_in_sync.get() || !is_member || self.is_importing_settings.get() {
             return;
         }
         let Some(settings) = self.node.settings.upgrade() else {
             return;
         };
-        if self.was_alone.get() {
-            let alone = settings.state().clone();
-            let nothing = MetaState::default();
-            let held = self.state.borrow().operators().clone();
-            if alone != nothing && held == nothing && self.can_be_adopted(&alone) {
-                return self.have_adopted(alone);
+        if self.was_standalone.get() {
+            let standalone = settings.state().clone();
+            let empty = MetaState::default();
+            let of_cluster = self.state.borrow().settings().clone();
+            if standalone != empty && of_cluster == empty && self.is_importable(&standalone) {
+                return self.import_settings(standalone);
             }
-            if alone != nothing && alone != held {
+            if standalone != empty && standalone != of_cluster {
                 settings.back_up_standalone();
             }
-            self.was_alone.set(false);
+            self.was_standalone.set(false);
         }
-        self.is_in_step.set(true);
+        self.is_in_sync.set(true);
         tracing::info!(
             target: "rollcall::cluster::membership",
-            epoch = self.state.borrow().epoch(),
+            epoch = self.state.borrow().version(),
             "in sync with the cluster"
         );
-        self.replace_at_cores();
+        self.replace_settings();
         self.wake();
     }
 
-    fn can_be_adopted(&self, alone: &MetaState) -> bool {
-        let bytes = encode(alone).len();
+    fn is_importable(&self, standalone: &MetaState) -> bool {
+        let bytes = encode(standalone).len();
         if bytes > limits::ADOPTED_BYTES_MAX {
             let max = limits::ADOPTED_BYTES_MAX;
             tracing::error!(
@@ -133,43 +133,43 @@ impl Member {
         bytes <= limits::ADOPTED_BYTES_MAX
     }
 
-    fn have_adopted(self: &Rc<Self>, alone: MetaState) {
-        self.is_adopting.set(true);
+    fn import_settings(self: &Rc<Self>, standalone: MetaState) {
+        self.is_importing_settings.set(true);
         let member = Rc::clone(self);
         rt::spawn(async move {
-            let adopt = ClusterCommand::Adopt(Box::new(alone));
+            let adopt = ClusterCommand::Adopt(Box::new(standalone));
             let outcome = member.propose(adopt).await.outcome;
-            member.is_adopting.set(false);
+            member.is_importing_settings.set(false);
             // After a failure the next `reconcile` decides again, since the cluster may have
             // settings by then.
             if matches!(outcome, Ok(Ok(_))) {
                 tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone admin settings into the cluster");
-                member.tend();
+                member.reconcile();
             }
         });
     }
 
     /// Periodically renews this node's lease or, on the leader, checks the leases of the others.
-    pub(super) async fn look_after(self: Rc<Self>) {
+    pub(super) async fn maintain_leases(self: Rc<Self>) {
         loop {
             match self.leadership.get() {
-                Leadership::Nobody => {}
-                Leadership::Follows(leader) => {
-                    let renewal = Renewal {
+                Leadership::NoLeader => {}
+                Leadership::Follower(leader) => {
+                    let renewal = LeaseRenewal {
                         incarnation: self.me.borrow().incarnation,
-                        clients: self.clients.here(),
+                        clients: self.clients.local(),
                     };
                     if !self.is_leaving.get() {
                         // A lost renewal is covered by the next one.
-                        let _ = self.links.tell(leader, RENEW, &encode(&renewal));
+                        let _ = self.links.notify(leader, RENEW, &encode(&renewal));
                     }
                 }
-                Leadership::Leads { term } => self.judge(term),
+                Leadership::Leader { term } => self.remove_dead_nodes(term),
             }
-            self.tend();
+            self.reconcile();
             // This also drops the wakers of waits that have timed out.
             self.wake();
-            rt::beat(limits::LEASE_RENEW_EVERY).await;
+            rt::sleep_aligned(limits::LEASE_RENEW_INTERVAL).await;
         }
     }
 
@@ -188,23 +188,23 @@ impl Member {
         self.leases.borrow_mut().trust(node);
     }
 
-    fn judge(self: &Rc<Self>, term: u64) {
-        if self.is_judging.get() {
+    fn remove_dead_nodes(self: &Rc<Self>, term: u64) {
+        if self.is_removing_nodes.get() {
             return;
         }
-        let gone = {
+        let dead = {
             let (state, me) = (self.state.borrow(), self.me.borrow());
             let others = state.nodes().filter(|node| node.id != me.id);
             let now = Clock::monotonic();
-            self.leases.borrow_mut().judge(now, term, others)
+            self.leases.borrow_mut().expired(now, term, others)
         };
-        if gone.is_empty() {
+        if dead.is_empty() {
             return;
         }
-        self.is_judging.set(true);
+        self.is_removing_nodes.set(true);
         let member = Rc::clone(self);
         rt::spawn(async move {
-            for (id, incarnation) in gone {
+            for (id, incarnation) in dead {
                 let listed = member.state().node(id).cloned();
                 tracing::warn!(
                     target: "rollcall::cluster::membership",
@@ -217,7 +217,7 @@ impl Member {
                     .propose(ClusterCommand::NodeLeft { id, incarnation })
                     .await;
             }
-            member.is_judging.set(false);
+            member.is_removing_nodes.set(false);
         });
     }
 }

@@ -2,41 +2,41 @@
 
 use std::rc::Weak;
 
-use rollcall_core::meta::balance::Round;
+use rollcall_core::meta::balance::ShedRound;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::clock::Clock;
 
 use crate::admin;
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;
-use crate::runtime::messages::{Departure, Leaving, ToControl, ToCore, Visit};
+use crate::runtime::messages::{ClientMove, ClientsToMove, ForwardedRequest, ToControl, ToCore};
 
 /// Handles to the control executor's state. They are weak because that state owns the membership.
 pub(crate) struct LocalNode {
     pub(crate) cores: Weak<CoreClient>,
     pub(crate) settings: Weak<AdminSettings>,
     /// Answers the admin queries of peers.
-    pub(crate) admin: Weak<dyn admin::Node>,
+    pub(crate) admin: Weak<dyn admin::AdminNode>,
 }
 
 impl LocalNode {
     /// Asks some clients to reconnect to other nodes, spread over time.
-    pub(super) fn shed_clients(&self, round: Round) {
-        let who = Leaving::Part {
-            part: round.part,
+    pub(super) fn shed_clients(&self, round: ShedRound) {
+        let clients = ClientsToMove::Part {
+            part: round.fraction,
             before: Clock::stamp_of(round.uneven_for),
         };
         if let Some(cores) = self.cores.upgrade() {
-            cores.broadcast(|| ToCore::SendAway(Departure { who, to: None }));
+            cores.broadcast(|| ToCore::MoveClients(ClientMove { clients, to: None }));
         }
     }
 
     /// Executes a Nacos request that a peer forwarded. The first core tracks all heartbeats.
-    pub(super) async fn execute_forwarded(&self, request: Visit) -> Option<Vec<u8>> {
+    pub(super) async fn execute_forwarded(&self, request: ForwardedRequest) -> Option<Vec<u8>> {
         let cores = self.cores.upgrade()?;
-        let reply = cores.request(CoreId(0), |ticket| ToCore::Visit(ticket, request));
+        let reply = cores.request(CoreId(0), |ticket| ToCore::Forwarded(ticket, request));
         match reply.await {
-            Ok(ToControl::Visited(_, response)) => Some(response),
+            Ok(ToControl::ForwardedResponse(_, response)) => Some(response),
             _ => None,
         }
     }

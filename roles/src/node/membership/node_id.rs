@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use rollcall_core::model::names::NodeId;
-use rollcall_io::file::{read_if_there, refuse_irregular, replace};
+use rollcall_io::file::{check_regular_file, read_if_exists, replace};
 use rollcall_io::host::random_bytes;
 
 /// The file with the id and its checksum, in hexadecimal.
@@ -19,16 +19,16 @@ pub(crate) struct NodeIdError {
 }
 
 /// Reads the id from `directory`. If there is none, generates one and fsyncs it before use.
-pub(super) fn of(directory: &Path) -> Result<NodeId, NodeIdError> {
+pub(super) fn load_or_create(directory: &Path) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError {
         file: file.clone(),
         why,
     };
-    let said = refuse_irregular(&file).and_then(|()| read_if_there(&file));
-    let said = said.map_err(|error| wrong(format!("cannot be read: {error}")))?;
-    if let Some(said) = said {
-        return parse(&said).ok_or_else(|| wrong("is damaged".to_owned()));
+    let stored = check_regular_file(&file).and_then(|()| read_if_exists(&file));
+    let stored = stored.map_err(|error| wrong(format!("cannot be read: {error}")))?;
+    if let Some(stored) = stored {
+        return parse(&stored).ok_or_else(|| wrong("is damaged".to_owned()));
     }
     let node = NodeId((u64::from_le_bytes(random_bytes()) >> 1).max(1));
     let written = replace(&file, text(node).as_bytes());
@@ -41,10 +41,10 @@ fn text(node: NodeId) -> String {
     format!("{id} {:08x}\n", crc32fast::hash(id.as_bytes()))
 }
 
-fn parse(said: &[u8]) -> Option<NodeId> {
-    let id = std::str::from_utf8(said.get(..16)?).ok()?;
+fn parse(stored: &[u8]) -> Option<NodeId> {
+    let id = std::str::from_utf8(stored.get(..16)?).ok()?;
     let node = NodeId(u64::from_str_radix(id, 16).ok()?);
-    (text(node).as_bytes() == said).then_some(node)
+    (text(node).as_bytes() == stored).then_some(node)
 }
 
 #[cfg(test)]
@@ -54,10 +54,10 @@ mod tests {
     #[test]
     fn an_id_stays_with_its_directory_and_a_damaged_one_is_refused() {
         let [one, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder"));
-        let id = of(one.path()).expect("a folder of ours");
+        let id = load_or_create(one.path()).expect("a folder of ours");
 
-        assert_eq!(of(one.path()).expect("written"), id);
-        assert_ne!(of(other.path()).expect("a folder of ours"), id);
+        assert_eq!(load_or_create(one.path()).expect("written"), id);
+        assert_ne!(load_or_create(other.path()).expect("a folder of ours"), id);
         assert!(id.0 > 0 && id.0 < 1 << 63);
         let file = one.path().join(FILE);
         let sound = std::fs::read(&file).expect("written");
@@ -65,10 +65,10 @@ mod tests {
             let mut damaged = sound.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             std::fs::write(&file, damaged).expect("a folder of ours");
-            assert!(of(one.path()).is_err(), "bit {bit}");
+            assert!(load_or_create(one.path()).is_err(), "bit {bit}");
         }
         std::fs::write(&file, &sound[..20]).expect("a folder of ours");
-        let refused = of(one.path()).expect_err("cut").to_string();
+        let refused = load_or_create(one.path()).expect_err("cut").to_string();
         assert!(
             refused.contains("is damaged; restore the file"),
             "{refused}"

@@ -3,39 +3,39 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-use rollcall_core::cluster::link::{Peer, Topic};
-use rollcall_io::links::{Reply, Service};
+use rollcall_core::cluster::link::{LinkTopic, Peer};
+use rollcall_io::links::{LinkService, ReplyFuture};
 
-use super::member::Member;
-use super::messages::{FOLLOW, INQUIRE, PROPOSE, RENEW};
+use super::member::ClusterMember;
+use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW};
 use crate::meta::database::{decode, encode};
 
 /// Serves peer requests once the member exists.
-pub(super) struct Desk {
-    pub(super) member: OnceCell<Rc<Member>>,
+pub(super) struct MembershipService {
+    pub(super) member: OnceCell<Rc<ClusterMember>>,
 }
 
-impl Service for Desk {
-    fn answer(&self, _: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply {
+impl LinkService for MembershipService {
+    fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         let member = self.member.get().cloned();
         let to_meta = member.clone().filter(|member| member.runs_meta());
         match topic {
             FOLLOW => Box::pin(async move {
-                let followed = to_meta?.followed(decode(&body)?).await;
-                Some(encode(&followed))
+                let response = to_meta?.on_follow(decode(&body)?).await;
+                Some(encode(&response))
             }),
             PROPOSE => Box::pin(async move {
-                let placed = to_meta?.place_for(decode(&body)?).await;
+                let placed = to_meta?.on_propose(decode(&body)?).await;
                 Some(encode(&placed))
             }),
-            INQUIRE => Box::pin(async move { member?.tell_of(decode(&body)?).await }),
+            NODE_REQUEST => Box::pin(async move { member?.on_node_request(decode(&body)?).await }),
             _ => Box::pin(std::future::ready(None)),
         }
     }
 
-    fn hear(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>) {
+    fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) {
         if let (RENEW, Some(member), Some(renewal)) = (topic, self.member.get(), decode(&body)) {
-            member.renew(from.hello.identity.node, renewal);
+            member.on_lease_renewal(from.hello.identity.node, renewal);
         }
     }
 }

@@ -5,74 +5,77 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::{Change, Epoch};
+use rollcall_core::cluster::slots::{TableChange, TableVersion};
 use rollcall_core::data::OwnerReport;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::meta::drained;
 use rollcall_core::meta::planner::Planner;
-use rollcall_core::meta::reports::Reports;
+use rollcall_core::meta::reports::PendingReports;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::member::Member;
-use crate::admin::{NotProposed, SlotFacts};
-use crate::runtime::messages::{Neighbours, ToCore};
+use super::member::ClusterMember;
+use crate::admin::{ProposalError, SlotFacts};
+use crate::runtime::messages::{ClusterTopology, ToCore};
 
 /// This node's state of slot management.
-pub(super) struct Slots {
+pub(super) struct SlotManager {
     /// The configured number of replicas of each slot. An admin setting overrides it.
-    copies: usize,
+    replicas: usize,
     planner: RefCell<Planner>,
-    reports: RefCell<Reports>,
+    reports: RefCell<PendingReports>,
     /// The version of the last table that was processed.
-    seen: Cell<Epoch>,
+    seen: Cell<TableVersion>,
     /// The version of the last table that was sent to the cores.
-    told: Cell<Epoch>,
+    sent_to_cores: Cell<TableVersion>,
     is_planning: Cell<bool>,
     is_reporting: Cell<bool>,
     /// The cached slot statistics, with the version of their table.
-    pub(super) counted: RefCell<(Epoch, SlotFacts)>,
+    pub(super) cached_stats: RefCell<(TableVersion, SlotFacts)>,
 }
 
-impl Slots {
-    pub(super) fn new(copies: usize) -> Self {
+impl SlotManager {
+    pub(super) fn new(replicas: usize) -> Self {
         Self {
-            copies,
+            replicas,
             planner: RefCell::default(),
             reports: RefCell::default(),
             seen: Cell::default(),
-            told: Cell::default(),
+            sent_to_cores: Cell::default(),
             is_planning: Cell::default(),
             is_reporting: Cell::default(),
-            counted: RefCell::default(),
+            cached_stats: RefCell::default(),
         }
     }
 }
 
-impl Member {
+impl ClusterMember {
     /// Whether the cores have a slot table.
-    pub(super) fn knows_slots(&self) -> bool {
-        self.slots.told.get() > Epoch::default()
+    pub(super) fn has_slot_table(&self) -> bool {
+        self.slots.sent_to_cores.get() > TableVersion::default()
     }
 
     /// The target number of replicas of each slot.
-    pub(super) fn copies(&self) -> usize {
-        let said = self.state().operators().copies();
-        said.map_or(self.slots.copies, usize::from)
+    pub(super) fn replicas(&self) -> usize {
+        let overridden = self.state().settings().replicas();
+        overridden.map_or(self.slots.replicas, usize::from)
     }
 
     /// Commits a change of the slot table that an operator requested.
-    pub(crate) async fn change_slots(self: Rc<Self>, change: Change) -> Result<(), NotProposed> {
-        let answered = self.propose(ClusterCommand::Slots(change)).await;
-        let outcome = answered.outcome.map_err(NotProposed::NotCommitted)?;
-        let unknown = |_| NotProposed::NotCommitted(NotCommitted::Unknown);
+    pub(crate) async fn change_slots(
+        self: Rc<Self>,
+        change: TableChange,
+    ) -> Result<(), ProposalError> {
+        let result = self.propose(ClusterCommand::Slots(change)).await;
+        let outcome = result.outcome.map_err(ProposalError::NotCommitted)?;
+        let unknown = |_| ProposalError::NotCommitted(NotCommitted::Unknown);
         outcome.map(drop).map_err(unknown)
     }
 
     /// Queues and proposes the progress reports of this node's slot owners.
-    pub(crate) fn report(self: &Rc<Self>, all: Vec<OwnerReport>) {
+    pub(crate) fn on_owner_reports(self: &Rc<Self>, all: Vec<OwnerReport>) {
         let mut reports = self.slots.reports.borrow_mut();
         all.into_iter().for_each(|report| reports.add(report));
         drop(reports);
@@ -80,37 +83,37 @@ impl Member {
     }
 
     /// Does whatever the current slot table requires.
-    pub(super) fn tend_slots(self: &Rc<Self>) {
-        self.look_at_slots();
-        self.tell_cores();
+    pub(super) fn reconcile_slots(self: &Rc<Self>) {
+        self.track_slot_table();
+        self.send_table_to_cores();
         self.propose_reports();
-        if self.leads() {
+        if self.is_leader() {
             self.plan();
         }
     }
 
-    fn look_at_slots(&self) {
+    fn track_slot_table(&self) {
         let (state, me) = (self.state(), self.me().id);
         let Some(table) = state.slots() else {
             return;
         };
-        if table.epoch() > self.slots.seen.replace(table.epoch()) {
+        if table.version() > self.slots.seen.replace(table.version()) {
             // Operators may have added meta nodes that are not in this node's configuration.
             let metas = state.nodes().filter(|node| node.roles.meta);
             let unknown = metas.filter(|node| node.id != me && !self.links.is_up(node.id));
-            unknown.for_each(|node| self.links.keep(&node.advertised.links));
+            unknown.for_each(|node| self.links.maintain(&node.advertised.links));
             let (mut planner, mut reports) = (
                 self.slots.planner.borrow_mut(),
                 self.slots.reports.borrow_mut(),
             );
-            planner.follow(Clock::monotonic(), table);
-            reports.follow(table, me);
+            planner.on_table(Clock::monotonic(), table);
+            reports.on_table(table, me);
         }
     }
 
     /// Sends a new table to the cores. The first is held back until this incarnation is a member
     /// and in sync.
-    fn tell_cores(&self) {
+    fn send_table_to_cores(&self) {
         let Some(cores) = self.node.cores.upgrade() else {
             return;
         };
@@ -118,12 +121,12 @@ impl Member {
         let Some(table) = state.slots() else {
             return;
         };
-        let told = self.slots.told.get();
-        let is_first = told == Epoch::default();
-        if table.epoch() <= told || is_first && !(self.is_in_step() && self.is_listed()) {
+        let sent = self.slots.sent_to_cores.get();
+        let is_first = sent == TableVersion::default();
+        if table.version() <= sent || is_first && !(self.is_in_sync() && self.is_listed()) {
             return;
         }
-        self.slots.told.set(table.epoch());
+        self.slots.sent_to_cores.set(table.version());
         let others = state.nodes().filter(|node| node.id != me.id);
         let others = others.filter(|node| node.roles.session || node.roles.data);
         let labels = state.nodes().map(|node| {
@@ -132,15 +135,15 @@ impl Member {
                 format!("{} ({})", node.name, node.advertised.links),
             )
         });
-        let topology = Arc::new(Neighbours {
+        let topology = Arc::new(ClusterTopology {
             table: Arc::new(table.clone()),
-            others: others
+            peers: others
                 .map(|node| (node.id, node.advertised.links.clone(), node.incarnation))
                 .collect(),
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
         });
-        cores.broadcast(|| ToCore::Follow(Arc::clone(&topology)));
+        cores.broadcast(|| ToCore::Topology(Arc::clone(&topology)));
         drop((state, me));
         self.wake();
     }
@@ -157,9 +160,9 @@ impl Member {
         let member = Rc::clone(self);
         rt::spawn(async move {
             member.propose_all(due).await;
-            rt::sleep(limits::TABLES_APART).await;
+            rt::sleep(limits::TABLE_INTERVAL_MIN).await;
             member.slots.is_reporting.set(false);
-            member.tend_slots();
+            member.reconcile_slots();
         });
     }
 
@@ -167,15 +170,15 @@ impl Member {
         if self.slots.is_planning.get() {
             return;
         }
-        let (state, copies) = (self.state(), self.copies());
+        let (state, replicas) = (self.state(), self.replicas());
         let Some(table) = state.slots() else {
             return;
         };
-        let is_kept = state.operators().are_slots_kept();
-        let mut planned = drained::returned(state.operators(), table);
+        let is_paused = state.settings().is_rebalancing_paused();
+        let mut planned = drained::redrain_changes(state.settings(), table);
         if planned.is_empty() {
             let mut planner = self.slots.planner.borrow_mut();
-            planned = planner.next(Clock::monotonic(), table, copies, is_kept);
+            planned = planner.next(Clock::monotonic(), table, replicas, is_paused);
         }
         drop(state);
         if planned.is_empty() {
@@ -185,14 +188,14 @@ impl Member {
         let member = Rc::clone(self);
         rt::spawn(async move {
             member.propose_all(planned).await;
-            rt::sleep(limits::TABLES_APART).await;
+            rt::sleep(limits::TABLE_INTERVAL_MIN).await;
             member.slots.is_planning.set(false);
-            member.tend_slots();
+            member.reconcile_slots();
         });
     }
 
     /// A change that is not committed becomes due again soon.
-    async fn propose_all(&self, changes: Vec<Change>) {
+    async fn propose_all(&self, changes: Vec<TableChange>) {
         for change in changes {
             self.propose(ClusterCommand::Slots(change)).await;
         }

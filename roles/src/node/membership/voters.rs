@@ -10,23 +10,23 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::following::Follower;
-use super::member::{Member, Source};
-use crate::meta::raft::{RaftPlan, RaftPort, Resumed};
+use super::following::MetaFollower;
+use super::member::{ClusterMember, ConsensusSource};
+use crate::meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 
 /// How long a node may take to become a voter.
-const VOTES_WITHIN: Duration = Duration::from_secs(30);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often that is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Member {
+impl ClusterMember {
     /// Whether this node is a Raft member.
     pub(super) fn runs_meta(&self) -> bool {
-        matches!(*self.source.borrow(), Source::Raft(_))
+        matches!(*self.source.borrow(), ConsensusSource::Raft(_))
     }
 
     /// The addresses of the other live meta nodes.
-    pub(super) fn metas(&self) -> Vec<String> {
+    pub(super) fn meta_addresses(&self) -> Vec<String> {
         let (state, me) = (self.state(), self.me().id);
         let others = state.nodes().filter(|node| node.id != me);
         let metas = others.filter(|node| node.roles.meta);
@@ -36,7 +36,7 @@ impl Member {
     }
 
     /// Starts or stops the meta role on this node.
-    pub(super) async fn run_meta(self: Rc<Self>, runs: bool) -> Result<(), String> {
+    pub(super) async fn set_meta_role(self: Rc<Self>, runs: bool) -> Result<(), String> {
         if self.runs_meta() == runs {
             return Ok(());
         }
@@ -51,9 +51,9 @@ impl Member {
             return Err("a role change is already in progress on this node".to_owned());
         }
         let changed = if runs {
-            self.begin_to_vote().await
+            self.join_raft().await
         } else {
-            self.vote_no_more().await
+            self.leave_raft().await
         };
         self.is_changing_roles.set(false);
         changed?;
@@ -62,79 +62,84 @@ impl Member {
             me.roles.meta = runs;
             me.roles
         };
-        self.local.plays(roles);
+        self.local.set_roles(roles);
         tracing::info!(target: "rollcall::cluster::voters", %roles, "node roles changed by an operator");
-        self.tend();
+        self.reconcile();
         Ok(())
     }
 
-    async fn begin_to_vote(self: &Rc<Self>) -> Result<(), String> {
-        let port = self.start_raft(self.raft_plan.among(self.metas())).await?;
-        let (me, begun) = (self.me().id, Clock::monotonic());
-        let votes = || {
-            port.health()
-                .is_some_and(|it| it.voters.contains(&me) && it.leadership != Leadership::Nobody)
+    async fn join_raft(self: &Rc<Self>) -> Result<(), String> {
+        let handle = self
+            .start_raft(self.raft_options.joining(self.meta_addresses()))
+            .await?;
+        let (me, started_at) = (self.me().id, Clock::monotonic());
+        let is_voter = || {
+            handle
+                .health()
+                .is_some_and(|it| it.voters.contains(&me) && it.leadership != Leadership::NoLeader)
         };
-        while !votes() {
-            if Clock::monotonic().since(begun) >= VOTES_WITHIN {
-                if port.dismiss(me).await.is_err() {
-                    port.stop();
+        while !is_voter() {
+            if Clock::monotonic().since(started_at) >= PROMOTION_TIMEOUT {
+                if handle.remove_voter(me).await.is_err() {
+                    handle.stop();
                 }
                 return Err(
                     "the Raft group did not admit the node in time; see the node's log".to_owned(),
                 );
             }
-            rt::sleep(LOOK_EVERY).await;
+            rt::sleep(POLL_INTERVAL).await;
         }
-        self.hear_from(Source::Raft(port));
+        self.set_source(ConsensusSource::Raft(handle));
         Ok(())
     }
 
-    async fn start_raft(&self, plan: RaftPlan) -> Result<RaftPort, String> {
+    async fn start_raft(&self, options: RaftOptions) -> Result<RaftHandle, String> {
         let (ready, readiness) = mpsc::sync_channel(1);
-        let (port, core) = RaftPort::start(plan, ready).map_err(|error| error.to_string())?;
-        self.raft_cores.borrow_mut().push(core);
+        let (handle, core) =
+            RaftHandle::start(options, ready).map_err(|error| error.to_string())?;
+        self.raft_threads.borrow_mut().push(core);
         let started = rt::spawn_blocking(move || readiness.recv()).await;
         let started =
             started.map_err(|_| "the thread that waits for Raft to start panicked".to_owned())?;
         started.map_err(|_| "the Raft thread exited during startup".to_owned())??;
-        Ok(port)
+        Ok(handle)
     }
 
-    async fn vote_no_more(self: &Rc<Self>) -> Result<(), String> {
-        let Source::Raft(port) = self.source() else {
+    async fn leave_raft(self: &Rc<Self>) -> Result<(), String> {
+        let ConsensusSource::Raft(handle) = self.source() else {
             return Ok(());
         };
-        let follower = Follower::start(self.links.clone()).map_err(|error| error.to_string())?;
+        let follower =
+            MetaFollower::start(self.links.clone()).map_err(|error| error.to_string())?;
         let me = self.me().id;
         // The Raft thread exits when the node is removed, so later proposals would get no result.
-        self.proposes_nothing.set(true);
-        let dismissed = port.dismiss(me).await;
-        if dismissed.is_ok() {
-            drop(self.under_way.take());
-            self.hear_from(Source::Links(follower));
+        self.rejects_proposals.set(true);
+        let removed = handle.remove_voter(me).await;
+        if removed.is_ok() {
+            drop(self.pending.take());
+            self.set_source(ConsensusSource::Links(follower));
             tracing::warn!(
                 target: "rollcall::cluster::voters",
                 "this node was removed from the Raft group; remove it from [cluster] meta too, or it will rejoin at its next start"
             );
         } else {
-            follower.end();
+            follower.stop();
         }
-        self.proposes_nothing.set(false);
-        dismissed
+        self.rejects_proposals.set(false);
+        removed
     }
 
     /// Removes a dead node from the voters. This node must be a meta node.
-    pub(super) async fn dismiss(&self, node: NodeId) -> Result<(), String> {
+    pub(super) async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
         match self.source() {
-            Source::Raft(port) => port.dismiss(node).await,
-            Source::Links(_) => Err("this node is not a meta node".to_owned()),
+            ConsensusSource::Raft(handle) => handle.remove_voter(node).await,
+            ConsensusSource::Links(_) => Err("this node is not a meta node".to_owned()),
         }
     }
 
     /// Recovers the cluster from this node's state, after a majority of the meta nodes is
     /// permanently lost.
-    pub(crate) async fn begin_anew(self: Rc<Self>) -> Result<Resumed, String> {
+    pub(crate) async fn recover_cluster(self: Rc<Self>) -> Result<RecoveryPoint, String> {
         if let Some(leader) = self.leader() {
             let state = self.state();
             let leader = state.node(leader).map_or_else(
@@ -146,8 +151,8 @@ impl Member {
             ));
         }
         match self.source() {
-            Source::Raft(port) => port.begin_anew().await,
-            Source::Links(_) => {
+            ConsensusSource::Raft(handle) => handle.recover().await,
+            ConsensusSource::Links(_) => {
                 Err("this node is not a meta node; send the request to a meta node".to_owned())
             }
         }

@@ -5,82 +5,92 @@ use std::time::Duration;
 
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::{data, limits, session};
-use rollcall_io::net::{EndedBy, Reason};
+use rollcall_io::net::{CloseReason, SocketEndedBy};
 
-use crate::runtime::messages::{Departure, Leaving, Ticket, ToControl, ToCore};
+use crate::runtime::messages::{ClientMove, ClientsToMove, Ticket, ToControl, ToCore};
 
-use super::Driver;
-use super::drain::Handover;
+use super::Worker;
+use super::drain::ClientHandover;
 
 /// How long sealing the journal may take at shutdown.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Driver {
+impl Worker {
     pub(super) fn on_command(&mut self, command: ToCore) {
         match command {
-            ToCore::Ask(ticket, query) => self.questions.put(ticket, query),
+            ToCore::Query(ticket, query) => self.queries.push(ticket, query),
             ToCore::Apply(ticket, command) => {
-                let awaited = match command.whom() {
-                    Some(clients) if command.takes_off() => {
-                        self.roles.engine.data().awaits(&clients)
+                let awaited = match command.affected_clients() {
+                    Some(clients) if command.removes_registrations() => {
+                        self.handler.engine.data().count_awaited_of(&clients)
                     }
                     _ => 0,
                 };
-                let touched = self.roles.engine.session().met_by(&command) + awaited;
-                let stored = command.stored().cloned();
-                self.roles.engine.enqueue(session::Event::Meta(command));
+                let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
+                let stored = command.value_id().cloned();
+                self.handler.engine.enqueue(session::Event::Meta(command));
                 if stored.is_some() {
-                    self.follow_stored(stored.as_ref());
+                    self.on_stored_change(stored.as_ref());
                 }
-                self.done(ticket, touched);
+                self.reply_done(ticket, affected);
             }
             ToCore::Replace(state) => {
-                self.roles.engine.enqueue(session::Event::MetaState(state));
-                self.follow_stored(None);
+                self.handler
+                    .engine
+                    .enqueue(session::Event::MetaState(state));
+                self.on_stored_change(None);
             }
-            ToCore::Follow(neighbours) => {
-                self.follow(&neighbours);
-                if self.frontends.apis.nacos.be_among(neighbours) {
-                    self.keep_persistent(None);
+            ToCore::Topology(topology) => {
+                self.on_topology(&topology);
+                if self.frontends.apis.nacos.set_peers(topology) {
+                    self.reload_nacos_values(None);
                 }
             }
-            ToCore::Order(ticket, order) => {
-                let (clients, takes_off) = (order.whom(), order.takes_off());
-                let awaited = if takes_off {
-                    self.roles.engine.data().awaits(clients)
+            ToCore::Command(ticket, admin_command) => {
+                let (clients, takes_offline) =
+                    (admin_command.clients(), admin_command.drops_registrations());
+                let awaited = if takes_offline {
+                    self.handler.engine.data().count_awaited_of(clients)
                 } else {
                     0
                 };
-                let session = self.roles.engine.session();
-                let touched = session.touches(clients, takes_off) + awaited;
-                self.roles.engine.enqueue(session::Event::Order(order));
-                self.done(ticket, touched);
+                let session = self.handler.engine.session();
+                let affected = session.count_affected(clients, takes_offline) + awaited;
+                self.handler
+                    .engine
+                    .enqueue(session::Event::AdminCommand(admin_command));
+                self.reply_done(ticket, affected);
             }
-            ToCore::Drain(over) => self.begin_handover(over),
-            ToCore::SendAway(departure) => self.send_away(departure),
-            ToCore::Told(number, answer) => {
-                self.frontends.apis.gateway.control.told(number, answer)
+            ToCore::Drain(duration) => self.begin_drain(duration),
+            ToCore::MoveClients(departure) => self.move_clients(departure),
+            ToCore::Response(number, answer) => self
+                .frontends
+                .apis
+                .gateway
+                .control
+                .on_response(number, answer),
+            ToCore::Forwarded(ticket, request) => {
+                self.frontends.apis.nacos.on_forwarded(ticket, request)
             }
-            ToCore::Visit(ticket, visit) => self.frontends.apis.nacos.receive(ticket, visit),
             ToCore::Stop => {
-                self.roles.engine.handle_data_event(data::Event::Seal);
+                self.handler.engine.handle_data_event(data::Event::Seal);
                 self.shutdown.deadline = Some(self.now().monotonic + SEAL_TIMEOUT);
             }
         }
     }
 
-    fn done(&mut self, ticket: Ticket, touched: u64) {
-        self.tell_control(ToControl::Done(ticket, touched));
+    fn reply_done(&mut self, ticket: Ticket, affected: u64) {
+        self.send_to_control(ToControl::Done(ticket, affected));
     }
 
-    fn begin_handover(&mut self, over: Duration) {
+    fn begin_drain(&mut self, duration: Duration) {
         self.shutdown.is_draining = true;
         self.frontends.bolt.stop_accepting();
         self.frontends.apis.stop_accepting();
         if let Some(dns) = self.frontends.dns.take() {
             dns.stop();
         }
-        self.roles.engine.enqueue(session::Event::Draining);
+        self.handler.engine.enqueue(session::Event::Draining);
         let clients = self.clients_by_age().into_iter();
         let clients: Vec<_> = clients.map(|(_, id)| id).collect();
         tracing::debug!(
@@ -90,31 +100,31 @@ impl Driver {
             "draining client connections"
         );
         let now = self.now().monotonic;
-        self.handover = Some(Handover::new(now, over, clients));
+        self.handover = Some(ClientHandover::new(now, duration, clients));
     }
 
     /// Moves some clients to other nodes while this node keeps running.
-    fn send_away(&mut self, Departure { who, to }: Departure) {
+    fn move_clients(&mut self, ClientMove { clients: who, to }: ClientMove) {
         if self.shutdown.is_draining {
             return;
         }
         let clients = self.clients_by_age();
-        let (chosen, over): (Vec<_>, _) = match who {
-            Leaving::Part { part, before } => {
+        let (chosen, duration): (Vec<_>, _) = match who {
+            ClientsToMove::Part { part, before } => {
                 let count = (clients.len() as f64 * part).round() as usize;
                 let older = clients.into_iter().take_while(|&(stamp, _)| stamp < before);
                 let chosen = older.take(count).map(|(_, id)| id).collect();
-                (chosen, limits::CLIENTS_MOVE_WITHIN)
+                (chosen, limits::CLIENT_REBALANCE_WINDOW)
             }
-            Leaving::One(peer) => {
-                let session = self.roles.engine.session();
+            ClientsToMove::One(peer) => {
+                let session = self.handler.engine.session();
                 let mut clients = clients.into_iter().map(|(_, id)| id);
                 let chosen = clients.find(|&id| session.peer(id) == Some(peer));
                 (chosen.into_iter().collect(), Duration::ZERO)
             }
         };
         let now = self.now().monotonic;
-        self.handover = Some(Handover::new(now, over, chosen).towards(to));
+        self.handover = Some(ClientHandover::new(now, duration, chosen).with_target(to));
     }
 
     /// The connections with their stamps, oldest first, which is the order in which clients are
@@ -122,9 +132,9 @@ impl Driver {
     /// them the newest on the next node too.
     fn clients_by_age(&mut self) -> Vec<(u64, ConnectId)> {
         let clients = self.open_connections().into_iter();
-        let session = self.roles.engine.session();
+        let session = self.handler.engine.session();
         // A connection that the session has already forgotten is about to close.
-        let stamped = clients.map(|id| (session.stamp(id).unwrap_or(u64::MAX), id));
+        let stamped = clients.map(|id| (session.accept_stamp(id).unwrap_or(u64::MAX), id));
         let mut clients: Vec<_> = stamped.collect();
         clients.sort_unstable();
         clients
@@ -132,28 +142,31 @@ impl Driver {
 
     /// Closes or redirects the clients that are due, and reports a finished drain. Returns whether
     /// there was work.
-    pub(super) fn hand_over(&mut self) -> bool {
+    pub(super) fn advance_handover(&mut self) -> bool {
         let Some(handover) = &mut self.handover else {
             return false;
         };
-        let due = handover.due(self.roles.engine.now().monotonic);
+        let due = handover.take_due(self.handler.engine.now().monotonic);
         let worked = !due.is_empty();
-        let to = handover.to();
+        let to = handover.target();
         for connect_id in due {
             match &to {
-                Some(to) if connect_id.is_foreign() => {
+                Some(to) if connect_id.is_gateway() => {
                     self.frontends.apis.nacos.redirect(connect_id, to)
                 }
-                _ => self.close(connect_id, EndedBy::Us(Reason::Drain)),
+                _ => self.close(connect_id, SocketEndedBy::Us(CloseReason::Drain)),
             }
         }
         let are_gone =
             self.frontends.bolt.connections() + self.frontends.apis.gateway.connections() == 0;
         if self.shutdown.is_draining
             && are_gone
-            && self.handover.as_mut().is_some_and(Handover::tell_once)
+            && self
+                .handover
+                .as_mut()
+                .is_some_and(ClientHandover::mark_reported)
         {
-            self.tell_control(ToControl::Drained);
+            self.send_to_control(ToControl::Drained);
             return true;
         }
         worked

@@ -7,46 +7,46 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
 
 /// The progress of moving a set of clients.
-pub(super) struct Handover {
+pub(super) struct ClientHandover {
     started: Instant,
-    over: Duration,
+    duration: Duration,
     /// The remaining clients, in reverse order.
     clients: Vec<ConnectId>,
     total: usize,
     /// The target for clients that can be redirected.
-    to: Option<Arc<str>>,
-    told: bool,
+    target: Option<Arc<str>>,
+    is_reported: bool,
 }
 
-impl Handover {
+impl ClientHandover {
     /// Spreads the clients, in this order, evenly over the given time from `now`.
-    pub(super) fn new(now: Instant, over: Duration, mut clients: Vec<ConnectId>) -> Self {
+    pub(super) fn new(now: Instant, duration: Duration, mut clients: Vec<ConnectId>) -> Self {
         clients.reverse();
         Self {
             started: now,
-            over,
+            duration,
             total: clients.len(),
             clients,
-            to: None,
-            told: false,
+            target: None,
+            is_reported: false,
         }
     }
 
     /// Sets the redirect target.
-    pub(super) fn towards(self, to: Option<Arc<str>>) -> Self {
-        Self { to, ..self }
+    pub(super) fn with_target(self, target: Option<Arc<str>>) -> Self {
+        Self { target, ..self }
     }
 
-    pub(super) fn to(&self) -> Option<Arc<str>> {
-        self.to.clone()
+    pub(super) fn target(&self) -> Option<Arc<str>> {
+        self.target.clone()
     }
 
     /// Removes and returns the clients that are due, in no particular order.
-    pub(super) fn due(&mut self, now: Instant) -> Vec<ConnectId> {
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<ConnectId> {
         let elapsed = now.since(self.started);
-        let left = if elapsed < self.over {
+        let left = if elapsed < self.duration {
             self.total
-                - (self.total as f64 * elapsed.as_secs_f64() / self.over.as_secs_f64()) as usize
+                - (self.total as f64 * elapsed.as_secs_f64() / self.duration.as_secs_f64()) as usize
         } else {
             0
         };
@@ -54,15 +54,15 @@ impl Handover {
     }
 
     /// When the next client is due.
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(super) fn next_due_at(&self) -> Option<Instant> {
         let closed = self.total - self.clients.len();
         let share = (closed + 1) as f64 / self.total as f64;
-        (!self.clients.is_empty()).then(|| self.started + self.over.mul_f64(share))
+        (!self.clients.is_empty()).then(|| self.started + self.duration.mul_f64(share))
     }
 
     /// Marks completion as reported. Returns `true` only the first time.
-    pub(super) fn tell_once(&mut self) -> bool {
-        !std::mem::replace(&mut self.told, true)
+    pub(super) fn mark_reported(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_reported, true)
     }
 }
 
@@ -72,24 +72,28 @@ mod tests {
 
     use super::*;
 
-    const OVER: Duration = Duration::from_secs(4);
+    const DURATION: Duration = Duration::from_secs(4);
 
-    fn handover(clients: u32) -> Handover {
+    fn handover(clients: u32) -> ClientHandover {
         let client = |slot| ConnectId {
             core: CoreId(0),
             slot,
             generation: 1,
         };
-        Handover::new(Instant::default(), OVER, (0..clients).map(client).collect())
+        ClientHandover::new(
+            Instant::default(),
+            DURATION,
+            (0..clients).map(client).collect(),
+        )
     }
 
     #[test]
-    fn clients_go_in_their_sequence_when_each_is_due() {
+    fn clients_become_due_in_order() {
         let mut handover = handover(4);
         let mut gone = Vec::new();
 
-        while let Some(at) = handover.next() {
-            let due = handover.due(at).into_iter().map(|id| id.slot);
+        while let Some(at) = handover.next_due_at() {
+            let due = handover.take_due(at).into_iter().map(|id| id.slot);
             gone.push((at.since(Instant::default()), due.collect::<Vec<_>>()));
         }
 
@@ -100,19 +104,25 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_late_hands_over_all_that_are_due() {
+    fn a_late_poll_returns_all_due_clients() {
         let mut handover = handover(4);
 
-        assert_eq!(handover.due(Instant::default() + OVER / 2).len(), 2);
-        assert_eq!(handover.due(Instant::default() + OVER * 2).len(), 2);
-        assert_eq!(handover.next(), None);
+        assert_eq!(
+            handover.take_due(Instant::default() + DURATION / 2).len(),
+            2
+        );
+        assert_eq!(
+            handover.take_due(Instant::default() + DURATION * 2).len(),
+            2
+        );
+        assert_eq!(handover.next_due_at(), None);
     }
 
     #[test]
-    fn the_end_is_told_once() {
+    fn completion_is_reported_once() {
         let mut handover = handover(0);
 
-        assert!(handover.tell_once());
-        assert!(!handover.tell_once());
+        assert!(handover.mark_reported());
+        assert!(!handover.mark_reported());
     }
 }

@@ -4,130 +4,137 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use rollcall_core::auth::{Key, Loss};
+use rollcall_core::auth::{AccessKey, PermissionLoss};
 use rollcall_core::data;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
-use rollcall_core::protocol::nacos::Settings;
+use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::session::Event;
 use rollcall_core::session::answer::ReplyTo;
-use rollcall_io::net::{EndedBy, Reason, Service};
+use rollcall_io::net::{CloseReason, FrameService, SocketEndedBy};
 
-use crate::session::bolt::{Bolt, Roles};
-use crate::session::gateway::Heard;
-use crate::session::nacos::persistent::is_of_nacos;
+use crate::session::bolt::{Bolt, ClientHandler};
+use crate::session::gateway::GatewayEvent;
+use crate::session::nacos::persistent::is_nacos_value;
 
-use super::Driver;
+use super::Worker;
 
-impl Driver {
+impl Worker {
     /// Runs the gateway's sweep and hands its queued events to the engine. Returns false if none
     /// were handled.
-    pub(super) fn hear_foreign(&mut self) -> bool {
-        self.frontends.apis.look(self.now().monotonic);
-        if self.frontends.apis.is_quiet() || !self.transport.mesh.has_room() {
+    pub(super) fn poll_gateway(&mut self) -> bool {
+        self.frontends.apis.sweep(self.now().monotonic);
+        if self.frontends.apis.is_idle() || !self.transport.mesh.has_room() {
             return false;
         }
         let apis = Rc::clone(&self.frontends.apis);
-        for message in apis.gateway.control.take_for_control() {
-            self.tell_control(message);
+        for message in apis.gateway.control.take_outgoing() {
+            self.send_to_control(message);
         }
-        for service in apis.nacos.take_renewed() {
-            self.roles
+        for service in apis.nacos.take_refreshes() {
+            self.handler
                 .engine
                 .handle_data_event(data::Event::Renew(service));
         }
-        for connection in apis.gateway.take_unheard() {
-            apis.gateway
-                .hear(&connection, |heard| self.roles.hear(connection.id, heard));
+        for connection in apis.gateway.take_ready() {
+            apis.gateway.drain_events(&connection, |event| {
+                self.handler.on_gateway_event(connection.id, event)
+            });
         }
         true
     }
 
     /// Answers DNS questions. Returns false if there were none.
-    pub(super) fn hear_questions(&mut self) -> bool {
+    pub(super) fn poll_dns(&mut self) -> bool {
         let now = self.now().monotonic;
         let dns = self.frontends.dns.as_ref();
         dns.is_some_and(|dns| {
-            dns.look(now);
+            dns.sweep(now);
             dns.serve(now)
         })
     }
 
     /// Hands the lists from remote data centers to the engine. Returns false if none were handled.
-    pub(super) fn hear_centers(&mut self) -> bool {
-        if self.frontends.centers.is_quiet() || !self.transport.mesh.has_room() {
+    pub(super) fn poll_federation(&mut self) -> bool {
+        if self.frontends.federation.is_idle() || !self.transport.mesh.has_room() {
             return false;
         }
-        for told in self.frontends.centers.take() {
-            self.roles.engine.enqueue(Event::FromCenter(told));
+        for list in self.frontends.federation.take_lists() {
+            self.handler.engine.enqueue(Event::FromCenter(list));
         }
         true
     }
 
     /// Applies a change of the stored value `stored`, or of all values if it is `None`.
-    pub(super) fn follow_stored(&mut self, stored: Option<&DataInfoId>) {
-        if stored.is_none_or(Center::is_stored_as) {
-            self.follow_centers();
+    pub(super) fn on_stored_change(&mut self, stored: Option<&DataInfoId>) {
+        if stored.is_none_or(Center::is_center_id) {
+            self.reload_centers();
         }
-        if stored.is_none_or(Key::is_stored_as) {
-            self.follow_keys(stored);
+        if stored.is_none_or(AccessKey::is_key_id) {
+            self.reload_keys(stored);
         }
-        if let Some(service) = stored.and_then(Settings::service) {
-            self.frontends.apis.nacos.renew_later(service);
+        if let Some(service) = stored.and_then(ServiceSettings::service) {
+            self.frontends.apis.nacos.schedule_refresh(service);
         }
-        self.keep_persistent(stored);
+        self.reload_nacos_values(stored);
     }
 
     /// Reloads the access keys, and disconnects the clients that lost a permission, so that they
     /// are authorized again when they reconnect. Their publishers get a grace period, unless the
     /// client may not publish at all.
-    pub(super) fn follow_keys(&mut self, stored: Option<&DataInfoId>) {
+    pub(super) fn reload_keys(&mut self, stored: Option<&DataInfoId>) {
         let keys = Rc::clone(self.frontends.apis.gateway.keys());
-        let operators = self.roles.engine.session().operators();
-        let former = keys.borrow_mut().read(operators);
+        let operators = self.handler.engine.session().settings();
+        let previous = keys.borrow_mut().reload(operators);
         if stored.is_none() {
             return;
         }
         // Many connections share few keys.
         let mut losses = BTreeMap::new();
         for id in self.open_connections() {
-            let who = if id.is_foreign() {
-                self.frontends.apis.gateway.who(id)
+            let principal = if id.is_gateway() {
+                self.frontends.apis.gateway.principal(id)
             } else {
-                self.roles.rights.who(id).map(Box::from)
+                self.handler.permissions.principal(id).map(Box::from)
             };
-            let loss = losses.entry(who).or_insert_with_key(|who| {
+            let loss = losses.entry(principal).or_insert_with_key(|principal| {
                 let keys = keys.borrow();
-                keys.loss(&former, who.as_deref())
+                keys.loss(&previous, principal.as_deref())
             });
             match loss {
-                Loss::Nothing => {}
-                Loss::Something => self.close(id, EndedBy::Operator),
-                Loss::Publishing => self.close(id, EndedBy::Us(Reason::NoRight)),
+                PermissionLoss::Nothing => {}
+                PermissionLoss::Partial => self.close(id, SocketEndedBy::Operator),
+                PermissionLoss::Publishing => {
+                    self.close(id, SocketEndedBy::Us(CloseReason::PermissionRevoked))
+                }
             }
         }
     }
 
     /// Reloads the remote data centers.
-    pub(super) fn follow_centers(&mut self) {
-        let operators = self.roles.engine.session().operators();
-        self.frontends.centers.be(Center::all(operators));
+    pub(super) fn reload_centers(&mut self) {
+        let operators = self.handler.engine.session().settings();
+        self.frontends
+            .federation
+            .set_centers(Center::all(operators));
     }
 
     /// Reloads one stored Nacos value, or all of them if `stored` is `None`. Only the first core
     /// keeps them.
-    pub(super) fn keep_persistent(&mut self, stored: Option<&DataInfoId>) {
-        let operators = self.roles.engine.session().operators();
+    pub(super) fn reload_nacos_values(&mut self, stored: Option<&DataInfoId>) {
+        let operators = self.handler.engine.session().settings();
         match stored {
             _ if self.core != CoreId(0) => {}
-            Some(id) if is_of_nacos(id) => self.frontends.apis.nacos.follow_stored(id, operators),
+            Some(id) if is_nacos_value(id) => {
+                self.frontends.apis.nacos.reload_stored(id, operators)
+            }
             Some(_) => {}
-            None => self.frontends.apis.nacos.follow_all_stored(operators),
+            None => self.frontends.apis.nacos.reload_all_stored(operators),
         }
     }
 
-    pub(super) fn close(&mut self, id: ConnectId, ended_by: EndedBy) {
-        if id.is_foreign() {
+    pub(super) fn close(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
+        if id.is_gateway() {
             self.frontends.apis.gateway.close(id, ended_by)
         } else {
             self.frontends.bolt.close(id, ended_by)
@@ -135,44 +142,53 @@ impl Driver {
     }
 
     pub(super) fn open_connections(&self) -> Vec<ConnectId> {
-        let foreign = self.frontends.apis.gateway.open_connections();
+        let gateway_connections = self.frontends.apis.gateway.open_connections();
         self.frontends
             .bolt
             .open_connections()
-            .chain(foreign)
+            .chain(gateway_connections)
             .collect()
     }
 }
 
-impl Roles {
+impl ClientHandler {
     /// Hands an event to the engine. A request that lacks credit is returned, to be offered again
     /// when the session resumes the connection.
-    fn hear(&mut self, connect_id: ConnectId, heard: Heard) -> Result<(), Heard> {
-        match heard {
-            Heard::Opened { peer, local } => {
-                Service::<Bolt>::opened(self, connect_id, peer, local);
+    fn on_gateway_event(
+        &mut self,
+        connect_id: ConnectId,
+        event: GatewayEvent,
+    ) -> Result<(), GatewayEvent> {
+        match event {
+            GatewayEvent::Opened { peer, local } => {
+                FrameService::<Bolt>::opened(self, connect_id, peer, local);
             }
-            Heard::Asked { number, request } => {
+            GatewayEvent::Request { number, request } => {
                 if let Some(service) = request.data_info_id()
                     && !self.engine.admit(connect_id, service)
                 {
-                    return Err(Heard::Asked { number, request });
+                    return Err(GatewayEvent::Request { number, request });
                 }
-                let reply_to = ReplyTo::number(number);
-                self.engine.enqueue(Event::Asked {
+                let reply_to = ReplyTo::from_id(number);
+                self.engine.enqueue(Event::Request {
                     connect_id,
                     reply_to,
                     request,
                 });
             }
-            Heard::Acknowledged { number, is_taken } => self.engine.enqueue(Event::Acknowledged {
+            GatewayEvent::Acknowledged {
+                number,
+                is_accepted,
+            } => self.engine.enqueue(Event::Acknowledged {
                 connect_id,
                 request_id: number,
-                delivered: is_taken,
+                is_delivered: is_accepted,
             }),
-            Heard::Sent(number) => Service::<Bolt>::sent(self, connect_id, number),
-            Heard::Writable => Service::<Bolt>::writable(self, connect_id),
-            Heard::Closed(ended_by) => Service::<Bolt>::closed(self, connect_id, ended_by),
+            GatewayEvent::Sent(number) => FrameService::<Bolt>::sent(self, connect_id, number),
+            GatewayEvent::Writable => FrameService::<Bolt>::writable(self, connect_id),
+            GatewayEvent::Closed(ended_by) => {
+                FrameService::<Bolt>::closed(self, connect_id, ended_by)
+            }
         }
         Ok(())
     }

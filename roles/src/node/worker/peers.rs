@@ -7,53 +7,53 @@ use std::sync::Arc;
 
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::model::names::{CoreId, Incarnation};
-use rollcall_io::executor::Ringer;
-use rollcall_io::links::{Arrival, Direction, Local, Parcels};
-use rollcall_io::mesh::Place;
+use rollcall_io::executor::WakeHandle;
+use rollcall_io::links::{Direction, LinkEndpoint, PeerArrival, PeerMessenger};
+use rollcall_io::mesh::MeshAddress;
 
-use crate::runtime::messages::{Message, Neighbours, ToControl};
+use crate::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
 
-use super::{Driver, place};
+use super::{Worker, core_address};
 
 /// A core's links to other nodes.
-pub(crate) struct Links {
-    local: Arc<Local>,
-    ringer: Ringer,
+pub(crate) struct CoreLinks {
+    local: Arc<LinkEndpoint>,
+    wake_handle: WakeHandle,
     /// Started with the first slot table, because earlier messages could not be handled.
-    parcels: Option<Parcels>,
+    channels: Option<PeerMessenger>,
 }
 
-impl Links {
+impl CoreLinks {
     /// `wake_handle` wakes the core when a message arrives.
-    pub(crate) fn new(local: Arc<Local>, ringer: Ringer) -> Self {
+    pub(crate) fn new(local: Arc<LinkEndpoint>, wake_handle: WakeHandle) -> Self {
         Self {
             local,
-            ringer,
-            parcels: None,
+            wake_handle,
+            channels: None,
         }
     }
 
-    pub(super) fn is_quiet(&self) -> bool {
-        self.parcels.as_ref().is_none_or(Parcels::is_quiet)
+    pub(super) fn is_idle(&self) -> bool {
+        self.channels.as_ref().is_none_or(PeerMessenger::is_quiet)
     }
 }
 
-impl Driver {
+impl Worker {
     /// Installs a slot table and keeps links to the listed peers.
-    pub(super) fn follow(&mut self, neighbours: &Neighbours) {
-        let incarnation = Incarnation(neighbours.incarnation);
-        self.roles.engine.observer.labels = Arc::clone(&neighbours.labels);
-        self.roles
+    pub(super) fn on_topology(&mut self, topology: &ClusterTopology) {
+        let incarnation = Incarnation(topology.incarnation);
+        self.handler.engine.observer.labels = Arc::clone(&topology.labels);
+        self.handler
             .engine
-            .install_table(incarnation, &neighbours.table);
+            .install_table(incarnation, &topology.table);
         let Some(links) = &mut self.transport.links else {
             return;
         };
         let cores =
             u16::try_from(self.transport.mesh.cores()).expect("cores are numbered in 16 bits");
-        if links.parcels.is_none() {
-            match Parcels::start(&links.local, self.core, cores, links.ringer.clone()) {
-                Ok(parcels) => links.parcels = Some(parcels),
+        if links.channels.is_none() {
+            match PeerMessenger::start(&links.local, self.core, cores, links.wake_handle.clone()) {
+                Ok(channels) => links.channels = Some(channels),
                 Err(error) => {
                     let core = self.core.0;
                     tracing::error!(target: "rollcall::driver::neighbours", core, %error, "cannot start peer links; retrying with the next slot table");
@@ -61,44 +61,44 @@ impl Driver {
                 }
             }
         }
-        if let Some(parcels) = &mut links.parcels {
-            parcels.keep(neighbours.others.iter().cloned());
+        if let Some(channels) = &mut links.channels {
+            channels.set_peers(topology.peers.iter().cloned());
         }
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.
     pub(super) fn poll_peers(&mut self) -> bool {
-        let parcels = self
+        let channels = self
             .transport
             .links
             .as_mut()
-            .and_then(|it| it.parcels.as_mut());
-        let Some(parcels) = parcels.filter(|it| !it.is_quiet()) else {
+            .and_then(|it| it.channels.as_mut());
+        let Some(channels) = channels.filter(|it| !it.is_quiet()) else {
             return false;
         };
         if !self.transport.mesh.has_room() {
             return false;
         }
-        for arrival in parcels.take() {
+        for arrival in channels.take() {
             match arrival {
                 // An outgoing link carries only this core's messages.
-                Arrival::Linked(node, Direction::Out) => self.roles.engine.on_linked(node),
-                Arrival::Linked(node, Direction::In) => {
+                PeerArrival::Linked(node, Direction::Out) => self.handler.engine.on_linked(node),
+                PeerArrival::Linked(node, Direction::In) => {
                     for index in 0..self.transport.mesh.cores() {
                         self.transport
                             .mesh
-                            .send(place(index), Message::Linked(node));
+                            .send(core_address(index), MeshMessage::Linked(node));
                     }
                 }
-                Arrival::Parcel(node, parcel) => {
-                    let core = self.core_of(parcel.slot);
+                PeerArrival::Message(node, peer_message) => {
+                    let core = self.core_of(peer_message.slot);
                     if core == self.core && self.transport.mesh.cores() == 1 {
-                        self.roles.engine.on_peer_message(node, parcel);
+                        self.handler.engine.on_peer_message(node, peer_message);
                     } else {
                         // Messages for this core take the channel too, to stay behind a pending
                         // `Linked` notice.
-                        let message = Message::FromNode(node, parcel);
-                        self.transport.mesh.send(Place::Core(core), message);
+                        let message = MeshMessage::FromNode(node, peer_message);
+                        self.transport.mesh.send(MeshAddress::Core(core), message);
                     }
                 }
             }
@@ -108,11 +108,11 @@ impl Driver {
 
     /// Sends the owners' reports to the control executor, and the peer messages over the links.
     pub(super) fn send_to_peers(&mut self) {
-        let output = &mut self.roles.engine.output;
+        let output = &mut self.handler.engine.output;
         if !output.owner_reports.is_empty() {
             for report in output.owner_reports.drain(..) {
-                let report = Message::ToControl(ToControl::Owner(report));
-                self.transport.mesh.send(Place::Control, report);
+                let report = MeshMessage::ToControl(ToControl::Owner(report));
+                self.transport.mesh.send(MeshAddress::Control, report);
             }
         }
         if output.peers.is_empty() {
@@ -122,11 +122,11 @@ impl Driver {
             .transport
             .links
             .as_mut()
-            .and_then(|links| links.parcels.as_mut());
+            .and_then(|links| links.channels.as_mut());
         match links {
             Some(links) => {
-                for (node, parcel) in output.peers.drain(..) {
-                    links.tell(node, parcel);
+                for (node, peer_message) in output.peers.drain(..) {
+                    links.send(node, peer_message);
                 }
             }
             // A new link triggers a resync, which covers these messages.

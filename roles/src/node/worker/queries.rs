@@ -1,76 +1,76 @@
 //! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
 
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::query::{Answer, Query};
-use rollcall_core::session::questions::Facts;
+use rollcall_core::query::{Query, QueryResult};
+use rollcall_core::session::questions::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 
 use crate::runtime::messages::ToControl;
 
-use super::{Driver, place};
+use super::{Worker, core_address};
 
-impl Driver {
+impl Worker {
     /// Answers one query, if one waits. Clients have priority over queries.
-    pub(super) fn answer_one(&mut self) -> bool {
-        let Some((ticket, query)) = self.questions.next() else {
+    pub(super) fn answer_next_query(&mut self) -> bool {
+        let Some((ticket, query)) = self.queries.pop() else {
             return false;
         };
         let answer = self.answer(&query);
-        self.tell_control(ToControl::Answered(ticket, answer));
+        self.send_to_control(ToControl::QueryResponse(ticket, answer));
         self.transport.mesh.flush();
         true
     }
 
-    fn answer(&mut self, query: &Query) -> Answer {
+    fn answer(&mut self, query: &Query) -> QueryResult {
         if *query == Query::Stats {
-            return Answer::Stats(Box::new(self.stats()));
+            return QueryResult::Stats(Box::new(self.stats()));
         }
-        let (frontends, roles) = (&mut self.frontends, &mut self.roles);
-        if let Query::Busiest { named } = query {
-            let now = roles.engine.now().monotonic;
-            return Answer::Busiest(roles.engine.data().busiest(now, named));
+        let (frontends, handler) = (&mut self.frontends, &mut self.handler);
+        if let Query::Busiest { name_filter } = query {
+            let now = handler.engine.now().monotonic;
+            return QueryResult::Busiest(handler.engine.data().busiest(now, name_filter));
         }
-        if let Some(answer) = roles.engine.data().answer(query) {
+        if let Some(answer) = handler.engine.data().answer(query) {
             return answer;
         }
         let net = std::cell::RefCell::new(&mut frontends.bolt);
         let facts = |connect_id: ConnectId| {
-            if connect_id.is_foreign() {
-                return frontends.apis.gateway.facts(connect_id);
+            if connect_id.is_gateway() {
+                return frontends.apis.gateway.connection_details(connect_id);
             }
-            let facts = net.borrow_mut().facts(connect_id);
-            facts.map_or_else(Facts::default, |facts| Facts {
+            let facts = net.borrow_mut().snapshot(connect_id);
+            facts.map_or_else(TransportInfo::default, |facts| TransportInfo {
                 received_bytes: facts.bytes_in,
                 sent_bytes: facts.bytes_out,
-                ..Facts::default()
+                ..TransportInfo::default()
             })
         };
-        let answer = roles.engine.session().answer(query, facts);
+        let answer = handler.engine.session().query(query, facts);
         match answer.expect("a question is for the data role or for the session role") {
-            Answer::Counts(mut counts) => {
-                roles.engine.data().count(&mut counts);
-                Answer::Counts(counts)
+            QueryResult::Counts(mut counts) => {
+                handler.engine.data().count(&mut counts);
+                QueryResult::Counts(counts)
             }
             answer => answer,
         }
     }
 
     fn stats(&mut self) -> Stats {
-        let mut stats = self.roles.stats.clone();
-        stats.add(self.roles.engine.session().gauge());
-        stats.add(self.roles.engine.data_mut().gauge());
-        self.frontends.bolt.tell_traffic(&mut stats);
-        self.frontends.apis.nacos.tell_traffic(&mut stats);
+        let mut stats = self.handler.stats.clone();
+        stats.add(self.handler.engine.session().refresh_stats());
+        stats.add(self.handler.engine.data_mut().refresh_stats());
+        self.frontends.bolt.report_traffic(&mut stats);
+        self.frontends.apis.nacos.add_traffic_stats(&mut stats);
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
-            dns.tell_counts(&mut stats);
+            dns.add_stats(&mut stats);
         }
-        stats.cpu_ms = u64::try_from(Clock::on_cpu().as_millis()).unwrap_or(u64::MAX);
-        stats.center_services = self.frontends.centers.follows() as u64;
-        stats.centers_lost = self.frontends.centers.lost_count() as u64;
+        stats.cpu_ms = u64::try_from(Clock::thread_cpu_time().as_millis()).unwrap_or(u64::MAX);
+        stats.center_services = self.frontends.federation.subscription_count() as u64;
+        stats.centers_lost = self.frontends.federation.unreachable_count() as u64;
         stats.queue_outbox = (0..self.transport.mesh.cores())
-            .map(|core| self.transport.mesh.owed(place(core)) as u64)
+            .map(|core| self.transport.mesh.queued(core_address(core)) as u64)
             .sum();
         stats
     }

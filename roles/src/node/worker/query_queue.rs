@@ -13,19 +13,19 @@ use crate::runtime::messages::Ticket;
 
 /// Two FIFO queues. Each page of a listing is queued separately.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
+pub(crate) struct QueryQueue {
     short: VecDeque<(Ticket, Query)>,
     long: VecDeque<(Ticket, Query)>,
 }
 
-impl Questions {
-    pub(crate) fn put(&mut self, ticket: Ticket, query: Query) {
-        let waiting = if query.is_short() {
+impl QueryQueue {
+    pub(crate) fn push(&mut self, ticket: Ticket, query: Query) {
+        let waiting = if query.is_cheap() {
             &mut self.short
         } else {
             &mut self.long
         };
-        if waiting.len() == limits::QUESTIONS_WAITING_MAX {
+        if waiting.len() == limits::QUERIES_QUEUED_MAX {
             // The control executor never has this many pending, so the oldest has timed out.
             waiting.pop_front();
         }
@@ -33,45 +33,45 @@ impl Questions {
     }
 
     /// Takes the query to answer in this turn.
-    pub(crate) fn next(&mut self) -> Option<(Ticket, Query)> {
+    pub(crate) fn pop(&mut self) -> Option<(Ticket, Query)> {
         self.short.pop_front().or_else(|| self.long.pop_front())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::query::Cursor;
+    use rollcall_core::query::PageCursor;
 
     use super::*;
 
     #[test]
-    fn a_number_is_told_before_the_next_slice_of_a_list() {
-        let mut questions = Questions::default();
+    fn short_queries_go_before_listings() {
+        let mut queue = QueryQueue::default();
         let list = || Query::DataInfoIds {
-            after: Cursor::default(),
+            after: PageCursor::default(),
         };
 
         for (ticket, query) in [list(), list(), Query::Stats, Query::Counts]
             .into_iter()
             .enumerate()
         {
-            questions.put(Ticket(ticket as u64), query);
+            queue.push(Ticket(ticket as u64), query);
         }
 
-        let told = std::iter::from_fn(|| questions.next()).map(|(Ticket(ticket), _)| ticket);
-        assert_eq!(told.collect::<Vec<_>>(), [2, 3, 0, 1]);
+        let answered = std::iter::from_fn(|| queue.pop()).map(|(Ticket(ticket), _)| ticket);
+        assert_eq!(answered.collect::<Vec<_>>(), [2, 3, 0, 1]);
     }
 
     #[test]
-    fn more_than_may_wait_push_out_the_oldest() {
-        let mut questions = Questions::default();
+    fn a_full_queue_drops_the_oldest_query() {
+        let mut queue = QueryQueue::default();
 
-        for ticket in 0..limits::QUESTIONS_WAITING_MAX as u64 + 2 {
-            questions.put(Ticket(ticket), Query::Counts);
+        for ticket in 0..limits::QUERIES_QUEUED_MAX as u64 + 2 {
+            queue.push(Ticket(ticket), Query::Counts);
         }
 
-        let left = std::iter::from_fn(|| questions.next()).map(|(Ticket(ticket), _)| ticket);
+        let left = std::iter::from_fn(|| queue.pop()).map(|(Ticket(ticket), _)| ticket);
         let left: Vec<_> = left.collect();
-        assert_eq!((left[0], left.len()), (2, limits::QUESTIONS_WAITING_MAX));
+        assert_eq!((left[0], left.len()), (2, limits::QUERIES_QUEUED_MAX));
     }
 }

@@ -1,28 +1,30 @@
 //! Logs the conditions that the data shard reports, and sends the core's health to the control
 //! executor.
 
-use rollcall_core::data::Report;
+use rollcall_core::data::DataReport;
 
 use crate::runtime::messages::ToControl;
 
-use super::Driver;
+use super::Worker;
 
-impl Driver {
+impl Worker {
     /// Logs changes of the journal and of the restart grace period, and updates the core's health.
-    pub(super) fn report(&mut self) {
+    pub(super) fn report_health(&mut self) {
         let core = self.core.0;
-        if !self.frontends.centers.take_news() && self.roles.engine.output.reports.is_empty() {
+        if !self.frontends.federation.take_status_change()
+            && self.handler.engine.output.reports.is_empty()
+        {
             return;
         }
-        for report in self.roles.engine.output.reports.drain(..) {
+        for report in self.handler.engine.output.reports.drain(..) {
             match report {
-                Report::JournalDegraded(reason) => {
+                DataReport::JournalDegraded(reason) => {
                     tracing::error!(target: "rollcall::driver", core, reason, "journal degraded; pushes continue without it")
                 }
-                Report::JournalRecovered => {
+                DataReport::JournalRecovered => {
                     tracing::info!(target: "rollcall::driver", core, "journal recovered")
                 }
-                Report::ReturnExtended { missing, awaited } => {
+                DataReport::RestartGraceExtended { missing, awaited } => {
                     tracing::warn!(
                         target: "rollcall::driver",
                         core,
@@ -31,17 +33,17 @@ impl Driver {
                         "most publishers have not reconnected since the restart; extending the grace period"
                     )
                 }
-                Report::ReturnOver { removed, awaited } => {
+                DataReport::RestartGraceEnded { removed, awaited } => {
                     tracing::info!(target: "rollcall::driver", core, removed, awaited, "restart grace period ended")
                 }
             }
         }
-        let troubles = [
-            self.roles.engine.data().trouble(),
-            self.frontends.centers.trouble(),
+        let reasons = [
+            self.handler.engine.data().degraded_reason(),
+            self.frontends.federation.degraded_reason(),
         ];
-        let troubles: Vec<_> = troubles.into_iter().flatten().collect();
-        let trouble = (!troubles.is_empty()).then(|| troubles.join("; "));
-        self.tell_control(ToControl::Trouble(self.core, trouble));
+        let reasons: Vec<_> = reasons.into_iter().flatten().collect();
+        let degraded_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
+        self.send_to_control(ToControl::Health(self.core, degraded_reason));
     }
 }

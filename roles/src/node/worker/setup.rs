@@ -4,26 +4,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::{Durability, Journal, Life};
+use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{CoreId, Interner, Name};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::session::{Place, Rules, Session};
+use rollcall_core::session::{Session, SessionIdentity, SessionOptions};
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
 
 use crate::data::recovery::{CLUSTER, Journals, RecoveryError};
-use crate::runtime::change_trace::Trail;
-use crate::session::bolt::Roles;
-use crate::session::bolt::cancel::MayCancel;
+use crate::runtime::change_trace::ChangeTracer;
+use crate::session::bolt::ClientHandler;
+use crate::session::bolt::cancel::CancelPolicy;
 use crate::session::connections::MakeListeners;
 
 /// The configuration of the engines of all cores.
 #[derive(Clone)]
-pub(crate) struct Setup {
-    pub(crate) rules: Rules,
+pub(crate) struct EngineSetup {
+    pub(crate) session_options: SessionOptions,
     /// The largest size of one service's list in a push.
     pub(crate) list_bytes_max: usize,
     /// The journals of previous runs.
@@ -33,41 +33,56 @@ pub(crate) struct Setup {
     /// How long publishers are retained when a list would lose most of them.
     pub(crate) protect: Duration,
     /// The admin settings from the previous run.
-    pub(crate) operators: Arc<MetaState>,
+    pub(crate) admin_state: Arc<MetaState>,
     /// The admin settings file was lost.
-    pub(crate) operators_lost: bool,
+    pub(crate) settings_lost: bool,
     /// The node's zone.
     pub(crate) zone: Name,
     /// The addresses that may take clients offline over Bolt.
-    pub(crate) may_cancel: MayCancel,
+    pub(crate) cancel_policy: CancelPolicy,
     /// Creates the listeners for connection events.
     pub(crate) listeners: MakeListeners,
 }
 
-impl Setup {
+impl EngineSetup {
     /// Replays a core's journal and builds its engine. Blocks.
-    pub(crate) fn recover(&self, place: Place, seed: Seed) -> Result<Roles, RecoveryError> {
-        let me = place.me;
+    pub(crate) fn recover(
+        &self,
+        placement: SessionIdentity,
+        seed: Seed,
+    ) -> Result<ClientHandler, RecoveryError> {
+        let me = placement.me;
         let mut names = Interner::new(seed);
         let mut stats = Stats::default();
-        let data = self.recover_data(&place, seed, &mut names, &mut stats)?;
-        stats.operators_lost = u64::from(self.operators_lost && me.core == CoreId(0));
-        let cores = place.cores;
-        let session = Session::with_rules(place, seed, self.rules.clone());
-        let session = session.with_operators(MetaState::clone(&self.operators));
+        let data = self.recover_data(&placement, seed, &mut names, &mut stats)?;
+        stats.operators_lost = u64::from(self.settings_lost && me.core == CoreId(0));
+        let cores = placement.cores;
+        let session = Session::with_options(placement, seed, self.session_options.clone());
+        let session = session.with_settings(MetaState::clone(&self.admin_state));
         let options = EngineOptions { me, cores, seed };
-        let engine = Engine::new(options, Clock::now(), session, data, Trail::new(me.core));
+        let engine = Engine::new(
+            options,
+            Clock::now(),
+            session,
+            data,
+            ChangeTracer::new(me.core),
+        );
         let listeners = (self.listeners)(me.core);
         let zone = Name::clone(&self.zone);
-        let may_cancel = self.may_cancel.clone();
-        Ok(Roles::new(
-            engine, names, stats, listeners, zone, may_cancel,
+        let cancel_policy = self.cancel_policy.clone();
+        Ok(ClientHandler::new(
+            engine,
+            names,
+            stats,
+            listeners,
+            zone,
+            cancel_policy,
         ))
     }
 
     fn recover_data(
         &self,
-        place: &Place,
+        placement: &SessionIdentity,
         seed: Seed,
         names: &mut Interner,
         stats: &mut Stats,
@@ -75,23 +90,23 @@ impl Setup {
         let journals = &self.journals;
         let durability = journals.durability();
         if durability == Durability::Off {
-            let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
-            return Ok(self.bounded(data));
+            let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+            return Ok(self.configure(data));
         }
-        let is_mine = |hash| place.home_at(hash) == place.me.core;
-        let recovered = journals.recover(place.me.core, seed, names, &is_mine)?;
+        let is_mine = |hash| placement.home_of_hash(hash) == placement.me.core;
+        let recovered = journals.recover(placement.me.core, seed, names, &is_mine)?;
         stats.journal_damages = recovered.damages;
-        stats.journal_gaps = u64::from(recovered.former.has_gap);
-        let life = Life {
+        stats.journal_gaps = u64::from(recovered.previous_run.has_gap);
+        let journal_options = JournalOptions {
             durability,
             cluster: CLUSTER,
-            shard: place.me.core.0,
-            shards: place.cores,
+            shard: placement.me.core.0,
+            shards: placement.cores,
             boot_id: journals.boot_id(),
         };
         let floor = recovered.replayed.highest;
-        let journal = Journal::new(life, recovered.former, floor);
-        let mut data = self.bounded(Data::new(seed, floor, journal));
+        let journal = Journal::new(journal_options, recovered.previous_run, floor);
+        let mut data = self.configure(Data::new(seed, floor, journal));
         let services = recovered.replayed.services;
         let now = Clock::monotonic();
         data.recover(now, self.return_grace, services);
@@ -99,10 +114,10 @@ impl Setup {
     }
 
     /// Applies the configured protection and limits to a shard.
-    fn bounded(&self, data: Data) -> Data {
-        let memory = Arc::clone(&self.rules.memory);
-        data.protecting(self.protect)
-            .holding_graces(self.operators.holds_graces())
-            .within(self.list_bytes_max, memory)
+    fn configure(&self, data: Data) -> Data {
+        let memory = Arc::clone(&self.session_options.memory);
+        data.with_protection(self.protect)
+            .with_graces_paused(self.admin_state.is_expiry_paused())
+            .with_limits(self.list_bytes_max, memory)
     }
 }

@@ -9,7 +9,7 @@ use rollcall_core::protocol::http;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Door;
+use super::AdminClient;
 use super::error::Error;
 use super::escape::quoted;
 
@@ -20,7 +20,7 @@ const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// A complete response.
 #[derive(Debug)]
-pub(crate) struct Response {
+pub(crate) struct AdminResponse {
     /// The HTTP status code.
     pub(crate) status: u16,
     body: String,
@@ -28,12 +28,12 @@ pub(crate) struct Response {
 
 /// The fields in which a node reports a failure. They may have any type, so that a malformed failure is still a failure.
 #[derive(Default, Deserialize)]
-struct Verdict {
+struct FailureFields {
     success: Option<Value>,
     message: Option<Value>,
 }
 
-impl Response {
+impl AdminResponse {
     /// Reads until the peer at `at` closes the connection.
     pub(super) fn read(at: &str, stream: impl Read) -> Result<Self, Error> {
         let mut bytes = Vec::new();
@@ -79,25 +79,25 @@ impl Response {
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
-    pub(crate) fn accept(self, door: &Door, path: &str) -> Result<String, Error> {
-        let verdict = if self.body.trim_start().starts_with('{') {
+    pub(crate) fn accept(self, client: &AdminClient, path: &str) -> Result<String, Error> {
+        let fields = if self.body.trim_start().starts_with('{') {
             serde_json::from_str(&self.body).unwrap_or_default()
         } else {
-            Verdict::default()
+            FailureFields::default()
         };
-        let Verdict { success, message } = verdict;
+        let FailureFields { success, message } = fields;
         if self.status == 200 && success.is_none_or(|it| it == true) {
             return Ok(self.body);
         }
         let message = message.as_ref().and_then(Value::as_str);
         let message = message.filter(|it| !it.trim().is_empty()).map(quoted);
-        Err(refusal(door, path, self.status, message))
+        Err(refusal(client, path, self.status, message))
     }
 }
 
 /// The error for a refused request. `message` is the node's own explanation.
-fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> Error {
-    let at = &door.at;
+fn refusal(client: &AdminClient, path: &str, status: u16, message: Option<String>) -> Error {
+    let at = &client.address;
     let detail = match &message {
         Some(message) => format!("HTTP {status}: {message}"),
         None => format!("HTTP {status}"),
@@ -109,7 +109,7 @@ fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> Err
     } else {
         "the session HTTP port of a node, 9603 by default"
     };
-    Error::Refused(match (status, door.token.is_some(), message) {
+    Error::Refused(match (status, client.token.is_some(), message) {
         (200 | 400, _, Some(message)) => message,
         (300..=399, ..) => {
             format!("{at}: redirects are not followed ({detail}); use --http to name {port}")

@@ -4,25 +4,25 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_io::seldom::Seldom;
+use rollcall_io::seldom::LogLimiter;
 
 /// The most connections that one log line names.
 const NAMED_MAX: usize = 16;
 /// The most refusals that one core logs per window.
-const REFUSALS_TOLD: u32 = 10;
+const REFUSALS_LOGGED_MAX: u32 = 10;
 /// The length of that window.
-const REFUSALS_TOLD_IN: Duration = Duration::from_secs(60);
+const REFUSAL_LOG_WINDOW: Duration = Duration::from_secs(60);
 
 /// The addresses that may send a `CancelAddressRequest`.
 #[derive(Clone, Debug)]
-pub(crate) struct MayCancel {
+pub(crate) struct CancelPolicy {
     /// Whether loopback addresses are allowed.
     pub(crate) loopback: bool,
     /// The configured addresses.
     pub(crate) others: Arc<[IpAddr]>,
 }
 
-impl Default for MayCancel {
+impl Default for CancelPolicy {
     fn default() -> Self {
         Self {
             loopback: true,
@@ -31,10 +31,10 @@ impl Default for MayCancel {
     }
 }
 
-impl MayCancel {
+impl CancelPolicy {
     /// Creates the rate limiter for logged refusals.
-    pub(crate) fn refusals() -> Seldom {
-        Seldom::new(REFUSALS_TOLD, REFUSALS_TOLD_IN)
+    pub(crate) fn refusal_limiter() -> LogLimiter {
+        LogLimiter::new(REFUSALS_LOGGED_MAX, REFUSAL_LOG_WINDOW)
     }
 
     /// Whether `peer`, in canonical form, is allowed.
@@ -43,35 +43,35 @@ impl MayCancel {
     }
 
     /// Logs the clients that a request took offline on this core.
-    pub(crate) fn tell_met(clients: &[SocketAddr]) {
-        let (met, whom) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
-        let whom: Vec<_> = whom.iter().map(SocketAddr::to_string).collect();
+    pub(crate) fn log_taken_offline(clients: &[SocketAddr]) {
+        let (affected, addresses) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
+        let addresses: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
         tracing::info!(
             target: "rollcall::cancelling",
-            met,
-            whom = whom.join(", "),
+            met = affected,
+            whom = addresses.join(", "),
             "registrations of clients removed"
         );
     }
 
     /// Logs a request. Refusals are rate limited, because any client can cause them.
-    pub(crate) fn tell(
+    pub(crate) fn log_request(
         peer: Option<IpAddr>,
         connections: &[String],
         is_allowed: bool,
-        refusals: &Seldom,
+        refusals: &LogLimiter,
     ) {
-        let asked = || connections[..connections.len().min(NAMED_MAX)].join(", ");
+        let requested = || connections[..connections.len().min(NAMED_MAX)].join(", ");
         let peer = peer.map(tracing::field::display);
         let named = connections.len();
         if !is_allowed {
-            if let Some(unsaid) = refusals.pass() {
+            if let Some(suppressed) = refusals.allow() {
                 tracing::warn!(
                     target: "rollcall::cancelling",
-                    asked = asked(),
+                    asked = requested(),
                     named,
                     peer,
-                    unsaid,
+                    unsaid = suppressed,
                     "CancelAddressRequest refused: the address is not in [admin] cancel_address_from"
                 );
             }
@@ -82,7 +82,7 @@ impl MayCancel {
             role = "session",
             protocol = "bolt",
             path = "CancelAddressRequest",
-            asked = asked(),
+            asked = requested(),
             named,
             peer,
             applied = true,
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn loopback_counts_only_where_it_is_trusted() {
-        let may = |loopback| MayCancel {
+        let may = |loopback| CancelPolicy {
             loopback,
             others: Arc::new(["10.0.0.7".parse().expect("an address")]),
         };

@@ -12,7 +12,7 @@ const APPS_OF_ADDRESS_MAX: usize = 16;
 
 /// The refusals that this core logged recently.
 #[derive(Debug, Default)]
-pub(crate) struct Complaints(KeyedLogLimiter<RefusalKey>);
+pub(crate) struct RefusalLog(KeyedLogLimiter<RefusalKey>);
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RefusalKey {
@@ -22,9 +22,9 @@ struct RefusalKey {
     kind: &'static str,
 }
 
-impl Complaints {
+impl RefusalLog {
     /// Counts a refusal. If it may be logged, returns how many like it were suppressed before it.
-    pub(crate) fn note(
+    pub(crate) fn allow(
         &mut self,
         now: Instant,
         address: IpAddr,
@@ -72,25 +72,25 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_comes_back_is_told_of_once_and_counted() {
-        let mut complaints = Complaints::default();
+    fn a_retrying_client_is_logged_once_and_counted() {
+        let mut log = RefusalLog::default();
         let now = Instant(1);
 
-        assert_eq!(complaints.note(now, address(1), "app", "frame"), Some(0));
-        assert_eq!(complaints.note(now, address(1), "app", "frame"), None);
-        assert_eq!(complaints.note(now, address(1), "app", "frame"), None);
-        assert_eq!(complaints.note(now, address(2), "app", "frame"), Some(0));
-        assert_eq!(complaints.note(now, address(1), "app", "zones"), Some(0));
+        assert_eq!(log.allow(now, address(1), "app", "frame"), Some(0));
+        assert_eq!(log.allow(now, address(1), "app", "frame"), None);
+        assert_eq!(log.allow(now, address(1), "app", "frame"), None);
+        assert_eq!(log.allow(now, address(2), "app", "frame"), Some(0));
+        assert_eq!(log.allow(now, address(1), "app", "zones"), Some(0));
 
-        let later = now + limits::COMPLAINTS_TOLD_APART;
-        assert_eq!(complaints.note(later, address(1), "app", "frame"), Some(2));
-        assert_eq!(complaints.note(later, address(1), "app", "frame"), None);
+        let later = now + limits::REFUSAL_LOG_INTERVAL;
+        assert_eq!(log.allow(later, address(1), "app", "frame"), Some(2));
+        assert_eq!(log.allow(later, address(1), "app", "frame"), None);
     }
 
     #[test]
     fn each_application_behind_an_address_has_a_line_and_invented_ones_share_one() {
-        let mut complaints = Complaints::default();
-        let mut note = |app: &str| complaints.note(Instant(1), address(1), app, "zones");
+        let mut log = RefusalLog::default();
+        let mut note = |app: &str| log.allow(Instant(1), address(1), app, "zones");
 
         assert_eq!(
             [note("pay"), note("shop"), note("pay")],
@@ -103,14 +103,14 @@ mod tests {
 
     #[test]
     fn many_addresses_take_bounded_room() {
-        let mut complaints = Complaints::default();
-        let lines = (0..2 * limits::COMPLAINTS_MAX)
-            .filter_map(|number| complaints.note(Instant(1), address(number), "app", "frame"));
-        assert_eq!(lines.count(), limits::COMPLAINTS_MAX);
+        let mut log = RefusalLog::default();
+        let lines = (0..2 * limits::REFUSAL_LOG_KEYS_MAX)
+            .filter_map(|number| log.allow(Instant(1), address(number), "app", "frame"));
+        assert_eq!(lines.count(), limits::REFUSAL_LOG_KEYS_MAX);
 
-        let later = Instant(1) + limits::COMPLAINTS_TOLD_APART;
+        let later = Instant(1) + limits::REFUSAL_LOG_INTERVAL;
         assert_eq!(
-            complaints.note(later, address(usize::MAX), "app", "frame"),
+            log.allow(later, address(usize::MAX), "app", "frame"),
             Some(0)
         );
     }

@@ -8,14 +8,16 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{self, DataInfoId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::dns::{Answer, Code, Found, Name, Providers, RecordType, Sought};
-use rollcall_core::support::tables::{Seed, Table};
+use rollcall_core::protocol::dns::{
+    Code, DnsAnswer, DnsProviders, Name, NameMatch, NameSearch, RecordType,
+};
+use rollcall_core::support::tables::{Seed, SeededMap};
 
-use super::Rules;
+use super::DnsOptions;
 
 /// The cached names of one core, indexed by name and by subscription.
-pub(super) struct Names {
-    by_name: Table<Name, Followed>,
+pub(super) struct DnsCache {
+    by_name: SeededMap<Name, CachedName>,
     by_id: BTreeMap<RegisterId, Name>,
     last_id: u64,
     /// The last second in which a name was added, and the number of attempts in it.
@@ -23,38 +25,38 @@ pub(super) struct Names {
 }
 
 /// The cache entry of one name.
-pub(super) struct Followed {
+pub(super) struct CachedName {
     pub(super) service: DataInfoId,
     pub(super) id: RegisterId,
-    asked_at: Instant,
-    list: List,
+    queried_at: Instant,
+    list: CachedList,
     /// Anonymous clients may subscribe to the service with exactly this name.
     is_allowed: bool,
     /// The encoded answers by record type and client zone, each with a counter that rotates its
     /// providers.
-    answers: BTreeMap<(u16, Option<names::Name>), (Answer, usize)>,
+    answers: BTreeMap<(u16, Option<names::Name>), (DnsAnswer, usize)>,
     /// When the cluster was last searched for this name.
-    sought_at: Option<Instant>,
+    searched_at: Option<Instant>,
 }
 
-enum List {
+enum CachedList {
     /// The first list has not arrived yet.
-    Awaited,
+    Pending,
     /// No service has exactly this name, and the search for another match is pending.
-    Sought,
+    Searching,
     /// There is no such service. Longer names that end with this one may exist.
     Unknown {
-        ends_others: bool,
+        has_subdomains: bool,
     },
     /// The list as received. It is decoded for the first question.
-    Unread(Bytes),
-    Read(Providers),
+    Encoded(Bytes),
+    Decoded(DnsProviders),
 }
 
-impl Names {
+impl DnsCache {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
-            by_name: seed.table(),
+            by_name: seed.map(),
             by_id: BTreeMap::new(),
             last_id: 0,
             recent_additions: (0, 0),
@@ -65,7 +67,7 @@ impl Names {
         self.by_name.len()
     }
 
-    pub(super) fn find(&mut self, name: &Name) -> Option<&mut Followed> {
+    pub(super) fn find(&mut self, name: &Name) -> Option<&mut CachedName> {
         self.by_name.get_mut(name)
     }
 
@@ -83,7 +85,7 @@ impl Names {
 
     /// Whether another name may be added in this second. The limit exists because made-up names
     /// cause work on other nodes too.
-    pub(super) fn may_grow(&mut self, now: Instant) -> bool {
+    pub(super) fn may_add(&mut self, now: Instant) -> bool {
         let second = now.since(Instant::default()).as_secs();
         if self.recent_additions.0 != second {
             self.recent_additions = (second, 0);
@@ -94,12 +96,12 @@ impl Names {
 
     /// Evicts a name if the cache is full: one without a list if possible, and the least recently
     /// queried first.
-    pub(super) fn make_room(&mut self) -> Option<Followed> {
+    pub(super) fn evict_if_full(&mut self) -> Option<CachedName> {
         if self.by_name.len() < limits::DNS_NAMES_MAX {
             return None;
         }
         let names = self.by_name.iter();
-        let (least, _) = names.min_by_key(|(_, it)| (it.list.is_known(), it.asked_at))?;
+        let (least, _) = names.min_by_key(|(_, it)| (it.list.is_known(), it.queried_at))?;
         let least = least.clone();
         self.remove(&least)
     }
@@ -110,21 +112,21 @@ impl Names {
         name: Name,
         service: DataInfoId,
         is_allowed: bool,
-    ) -> &Followed {
-        let followed = Followed {
+    ) -> &CachedName {
+        let cached = CachedName {
             service,
             id: self.next_id(&name),
-            asked_at: now,
+            queried_at: now,
             list: if is_allowed {
-                List::Awaited
+                CachedList::Pending
             } else {
-                List::Sought
+                CachedList::Searching
             },
             is_allowed,
             answers: BTreeMap::new(),
-            sought_at: None,
+            searched_at: None,
         };
-        self.by_name.entry(name).insert_entry(followed).into_mut()
+        self.by_name.entry(name).insert_entry(cached).into_mut()
     }
 
     fn next_id(&mut self, name: &Name) -> RegisterId {
@@ -134,56 +136,56 @@ impl Names {
         id
     }
 
-    fn remove(&mut self, name: &Name) -> Option<Followed> {
-        let followed = self.by_name.remove(name)?;
-        self.by_id.remove(&followed.id);
-        Some(followed)
+    fn remove(&mut self, name: &Name) -> Option<CachedName> {
+        let cached = self.by_name.remove(name)?;
+        self.by_id.remove(&cached.id);
+        Some(cached)
     }
 
     /// Removes and returns the names that have not been queried for too long.
-    pub(super) fn take_forgotten(&mut self, now: Instant) -> Vec<Followed> {
+    pub(super) fn take_idle(&mut self, now: Instant) -> Vec<CachedName> {
         let names = self.by_name.iter();
-        let forgotten = names.filter(|(_, it)| now.since(it.asked_at) >= limits::DNS_ASKED_MAX);
-        let forgotten: Vec<_> = forgotten.map(|(name, _)| name.clone()).collect();
-        let forgotten = forgotten.iter();
-        forgotten.filter_map(|name| self.remove(name)).collect()
+        let idle = names.filter(|(_, it)| now.since(it.queried_at) >= limits::DNS_NAME_TTL);
+        let idle: Vec<_> = idle.map(|(name, _)| name.clone()).collect();
+        let idle = idle.iter();
+        idle.filter_map(|name| self.remove(name)).collect()
     }
 
     /// A batch of the names that await a search.
-    pub(super) fn sought(&self) -> Vec<(Name, Sought)> {
+    pub(super) fn pending_searches(&self) -> Vec<(Name, NameSearch)> {
         let names = self.by_name.iter();
-        let sought = names.filter(|(_, it)| it.is_sought());
-        let sought = sought.map(|(name, it)| (name.clone(), Sought::of(&it.service)));
-        sought.take(limits::DNS_SOUGHT_MAX).collect()
+        let searches = names.filter(|(_, it)| it.needs_search());
+        let searches = searches.map(|(name, it)| (name.clone(), NameSearch::of(&it.service)));
+        searches.take(limits::DNS_SEARCH_NAMES_MAX).collect()
     }
 
     /// Stores the result of a search. If it found a service, returns the old and the new
     /// subscription.
-    pub(super) fn found(
+    pub(super) fn on_search_result(
         &mut self,
         now: Instant,
         name: &Name,
-        found: Found,
+        found: NameMatch,
     ) -> Option<[(DataInfoId, RegisterId); 2]> {
         self.by_name.get(name)?;
         let id = self.next_id(name);
-        let followed = self.by_name.get_mut(name)?;
-        followed.sought_at = Some(now);
+        let cached = self.by_name.get_mut(name)?;
+        cached.searched_at = Some(now);
         match found.service {
             Some(service) => {
-                followed.list = List::Awaited;
-                let service = std::mem::replace(&mut followed.service, service);
-                let former = std::mem::replace(&mut followed.id, id);
-                self.by_id.remove(&former);
+                cached.list = CachedList::Pending;
+                let service = std::mem::replace(&mut cached.service, service);
+                let previous_id = std::mem::replace(&mut cached.id, id);
+                self.by_id.remove(&previous_id);
                 Some([
-                    (service, former),
-                    (followed.service.clone(), followed.id.clone()),
+                    (service, previous_id),
+                    (cached.service.clone(), cached.id.clone()),
                 ])
             }
             None => {
                 self.by_id.remove(&id);
-                let ends_others = found.ends_others;
-                followed.list = List::Unknown { ends_others };
+                let has_subdomains = found.has_subdomains;
+                cached.list = CachedList::Unknown { has_subdomains };
                 None
             }
         }
@@ -195,34 +197,36 @@ impl Names {
     }
 }
 
-impl Followed {
+impl CachedName {
     fn put(&mut self, version: DatumVersion, json: Bytes) {
         self.answers.clear();
-        self.list = if version > DatumVersion::NOTHING_KNOWN {
-            List::Unread(json)
-        } else if self.sought_at.is_none() {
-            List::Sought
+        self.list = if version > DatumVersion::UNKNOWN {
+            CachedList::Encoded(json)
+        } else if self.searched_at.is_none() {
+            CachedList::Searching
         } else {
-            List::Unknown { ends_others: false }
+            CachedList::Unknown {
+                has_subdomains: false,
+            }
         };
     }
 
     /// Records a query. An unknown name is searched again after a while, because its service may
     /// have appeared.
-    pub(super) fn be_asked(&mut self, now: Instant) {
-        self.asked_at = now;
-        let sought_at = self
-            .sought_at
-            .filter(|_| matches!(self.list, List::Unknown { .. }));
-        if sought_at.is_some_and(|at| now.since(at) >= limits::DNS_SOUGHT_AGAIN) {
-            self.list = List::Sought;
+    pub(super) fn on_query(&mut self, now: Instant) {
+        self.queried_at = now;
+        let searched_at = self
+            .searched_at
+            .filter(|_| matches!(self.list, CachedList::Unknown { .. }));
+        if searched_at.is_some_and(|at| now.since(at) >= limits::DNS_SEARCH_RETRY) {
+            self.list = CachedList::Searching;
             self.answers.clear();
         }
     }
 
     /// Whether the name awaits a search.
-    pub(super) fn is_sought(&self) -> bool {
-        matches!(self.list, List::Sought)
+    pub(super) fn needs_search(&self) -> bool {
+        matches!(self.list, CachedList::Searching)
     }
 
     /// The answer for a client in `zone`, and the rotation to apply. Returns `None` before the
@@ -231,50 +235,52 @@ impl Followed {
         &mut self,
         kind: RecordType,
         zone: Option<&names::Name>,
-        rules: &Rules,
-    ) -> Option<(&Answer, usize)> {
+        options: &DnsOptions,
+    ) -> Option<(&DnsAnswer, usize)> {
         let Self {
             list,
             is_allowed,
             answers,
             ..
         } = self;
-        if matches!(list, List::Awaited | List::Sought) {
+        if matches!(list, CachedList::Pending | CachedList::Searching) {
             return None;
         }
-        let key = (u16::from(Answer::kind_of(kind)), zone.cloned());
-        let made = || match list {
-            List::Unknown { .. } if !*is_allowed => (Answer::refused(Code::Refused), 0),
-            list => (list.tell(kind, zone.map(|zone| &**zone), rules), 0),
+        let key = (u16::from(DnsAnswer::cache_type(kind)), zone.cloned());
+        let encode = || match list {
+            CachedList::Unknown { .. } if !*is_allowed => (DnsAnswer::error(Code::Refused), 0),
+            list => (list.answer(kind, zone.map(|zone| &**zone), options), 0),
         };
-        let (answer, turn) = answers.entry(key).or_insert_with(made);
-        *turn = turn.wrapping_add(1);
-        Some((answer, *turn))
+        let (answer, rotation) = answers.entry(key).or_insert_with(encode);
+        *rotation = rotation.wrapping_add(1);
+        Some((answer, *rotation))
     }
 }
 
-impl List {
+impl CachedList {
     fn is_known(&self) -> bool {
-        matches!(self, Self::Unread(_) | Self::Read(_))
+        matches!(self, Self::Encoded(_) | Self::Decoded(_))
     }
 
-    fn tell(&mut self, kind: RecordType, zone: Option<&str>, rules: &Rules) -> Answer {
-        if let Self::Unread(json) = self {
-            let Some(providers) = Providers::read(json) else {
-                return Answer::refused(Code::ServFail);
+    fn answer(&mut self, kind: RecordType, zone: Option<&str>, options: &DnsOptions) -> DnsAnswer {
+        if let Self::Encoded(json) = self {
+            let Some(providers) = DnsProviders::decode(json) else {
+                return DnsAnswer::error(Code::ServFail);
             };
-            *self = Self::Read(providers);
+            *self = Self::Decoded(providers);
         }
         match self {
-            Self::Read(providers) => {
+            Self::Decoded(providers) => {
                 let [near, mut far] = providers.by_distance(zone);
-                if rules.own_zone_only && !near.is_empty() {
+                if options.own_zone_only && !near.is_empty() {
                     far.clear();
                 }
-                Answer::of_providers(kind, [&near, &far], &rules.terms)
+                DnsAnswer::for_providers(kind, [&near, &far], &options.authority)
             }
-            Self::Unknown { ends_others: true } => Answer::nothing(&rules.terms),
-            _ => Answer::no_name(&rules.terms),
+            Self::Unknown {
+                has_subdomains: true,
+            } => DnsAnswer::no_data(&options.authority),
+            _ => DnsAnswer::no_name(&options.authority),
         }
     }
 }

@@ -5,98 +5,98 @@ use std::net::IpAddr;
 use futures_channel::oneshot;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::protocol::dns::answer::write_fault;
+use rollcall_core::protocol::dns::answer::write_error;
 use rollcall_core::protocol::dns::{Code, Name};
 use rollcall_io::clock::Clock;
-use rollcall_io::desk::Asker;
+use rollcall_io::desk::RequestSource;
 
-use super::{Asking, Dns};
+use super::{Dns, DnsRequest};
 
 /// A waiting question and its original message.
-pub(super) struct Waiting {
+pub(super) struct PendingQuestion {
     since: Instant,
     name: Name,
     from: IpAddr,
     bytes: Box<[u8]>,
-    room: Option<usize>,
-    way: Way,
+    size_limit: Option<usize>,
+    reply_to: DnsReplyTo,
 }
 
 /// Where to send an answer.
-pub(super) enum Way {
-    Datagram(Box<Asker>),
+pub(super) enum DnsReplyTo {
+    Datagram(Box<RequestSource>),
     Stream(oneshot::Sender<Vec<u8>>),
 }
 
 impl Dns {
     /// Queues a question until its name has a list.
-    pub(super) fn wait(
+    pub(super) fn defer(
         &self,
         now: Instant,
         name: Name,
-        asking: &Asking<'_>,
-        way: impl FnOnce() -> Way,
+        request: &DnsRequest<'_>,
+        reply_to: impl FnOnce() -> DnsReplyTo,
     ) {
-        let mut waiting = self.waiting.borrow_mut();
-        if waiting.len() >= limits::DNS_WAITING_MAX {
+        let mut pending = self.pending.borrow_mut();
+        if pending.len() >= limits::DNS_WAITING_MAX {
             // The client retries when it gets no answer.
             self.stats.borrow_mut().dns_unanswered += 1;
             return;
         }
-        waiting.push(Waiting {
+        pending.push(PendingQuestion {
             since: now,
             name,
-            from: asking.from,
-            bytes: asking.bytes.into(),
-            room: asking.room,
-            way: way(),
+            from: request.from,
+            bytes: request.bytes.into(),
+            size_limit: request.size_limit,
+            reply_to: reply_to(),
         });
     }
 
     /// Answers the questions that wait for `name`. Those that cannot be answered yet are queued
     /// again.
-    pub(super) fn tell_waiting(&self, name: &Name) {
+    pub(super) fn answer_pending(&self, name: &Name) {
         let now = Clock::monotonic();
-        for waiting in self.take_waiting(|it| it.name == *name) {
-            let (mut way, mut out) = (Some(waiting.way), Vec::new());
-            let asking = Asking {
-                from: waiting.from,
-                bytes: &waiting.bytes,
-                room: waiting.room,
+        for pending in self.take_pending(|it| it.name == *name) {
+            let (mut reply_to, mut out) = (Some(pending.reply_to), Vec::new());
+            let request = DnsRequest {
+                from: pending.from,
+                bytes: &pending.bytes,
+                size_limit: pending.size_limit,
             };
-            let again = || way.take().expect("it is kept once");
-            self.answer(now, &asking, again, &mut out);
-            if let Some(way) = way.filter(|_| !out.is_empty()) {
-                self.send(way, out);
+            let again = || reply_to.take().expect("it is kept once");
+            self.answer(now, &request, again, &mut out);
+            if let Some(reply_to) = reply_to.filter(|_| !out.is_empty()) {
+                self.send(reply_to, out);
             }
         }
     }
 
     /// Answers overdue questions with SERVFAIL.
-    pub(super) fn disappoint(&self, now: Instant) {
-        let is_overdue = |it: &Waiting| now.since(it.since) >= limits::DNS_WAIT_MAX;
-        for waiting in self.take_waiting(is_overdue) {
+    pub(super) fn fail_overdue(&self, now: Instant) {
+        let is_overdue = |it: &PendingQuestion| now.since(it.since) >= limits::DNS_WAIT_TIMEOUT;
+        for pending in self.take_pending(is_overdue) {
             self.stats.borrow_mut().dns_unanswered += 1;
             let mut out = Vec::new();
-            write_fault(&waiting.bytes, Code::ServFail, &mut out);
-            self.send(waiting.way, out);
+            write_error(&pending.bytes, Code::ServFail, &mut out);
+            self.send(pending.reply_to, out);
         }
     }
 
-    fn take_waiting(&self, is_meant: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
-        let mut waiting = self.waiting.borrow_mut();
-        waiting.extract_if(.., |it| is_meant(it)).collect()
+    fn take_pending(&self, is_selected: impl Fn(&PendingQuestion) -> bool) -> Vec<PendingQuestion> {
+        let mut pending = self.pending.borrow_mut();
+        pending.extract_if(.., |it| is_selected(it)).collect()
     }
 
-    fn send(&self, way: Way, answer: Vec<u8>) {
-        match way {
-            Way::Datagram(asker) => {
-                if let Some(desk) = &*self.desk.borrow() {
-                    desk.answer(&asker, &answer);
+    fn send(&self, reply_to: DnsReplyTo, answer: Vec<u8>) {
+        match reply_to {
+            DnsReplyTo::Datagram(client) => {
+                if let Some(udp) = &*self.udp.borrow() {
+                    udp.respond(&client, &answer);
                 }
             }
             // The client may have disconnected.
-            Way::Stream(asker) => drop(asker.send(answer)),
+            DnsReplyTo::Stream(client) => drop(client.send(answer)),
         }
     }
 }

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId, Name, RegisterId};
-use rollcall_core::query::Introduction;
-use rollcall_core::session::answer::Answer;
-use rollcall_core::session::request::Request;
-use rollcall_io::datagrams::Datagrams;
-use rollcall_io::grpc::Line;
+use rollcall_core::query::ClientInfo;
+use rollcall_core::session::answer::ClientResponse;
+use rollcall_core::session::request::ClientRequest;
+use rollcall_io::datagrams::ConnectedUdpSocket;
+use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::http;
-use rollcall_io::net::{AppPlace, EndedBy};
+use rollcall_io::net::{AppPermit, SocketEndedBy};
 
-use super::list::Lists;
+use super::list::ListSink;
 
 /// The two addresses of a client connection.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ impl Endpoints {
     }
 
     /// The endpoints of the connection that carried an HTTP request.
-    pub(crate) fn of(request: &http::Request) -> Self {
+    pub(crate) fn of(request: &http::HttpRequest) -> Self {
         Self {
             peer: request.peer,
             local: request.local,
@@ -48,159 +48,164 @@ impl Endpoints {
 
 /// An event of a gateway connection. The worker passes these to the session in order.
 #[derive(Debug)]
-pub(crate) enum Heard {
+pub(crate) enum GatewayEvent {
     /// The client connected.
     Opened { peer: SocketAddr, local: SocketAddr },
     /// The client sent a request.
-    Asked { number: u32, request: Request },
+    Request { number: u32, request: ClientRequest },
     /// The client acknowledged a push.
-    Acknowledged { number: u32, is_taken: bool },
+    Acknowledged { number: u32, is_accepted: bool },
     /// A push was written to the socket.
     Sent(u32),
     /// The connection has room for more pushes.
     Writable,
     /// The connection ended.
-    Closed(EndedBy),
+    Closed(SocketEndedBy),
 }
 
-pub(crate) struct Connection {
+pub(crate) struct GatewayConnection {
     pub(crate) id: ConnectId,
     pub(crate) peer: SocketAddr,
     /// The unique connection id that is reported to the client.
     pub(crate) name: String,
     pub(crate) app: RefCell<Name>,
     /// The name of the key or certificate that the client authenticated with.
-    pub(crate) who: RefCell<Option<Box<str>>>,
+    pub(crate) principal: RefCell<Option<Box<str>>>,
     /// The client version and labels that the client announced.
-    pub(crate) told: RefCell<Introduction>,
+    pub(crate) client_info: RefCell<ClientInfo>,
     /// Counts this connection against the limit of its application.
-    pub(crate) place: RefCell<Option<AppPlace>>,
+    pub(crate) app_permit: RefCell<Option<AppPermit>>,
     /// When a client that was redirected to another server is disconnected.
-    pub(crate) leaves_by: Cell<Option<Instant>>,
-    pub(crate) line: Rc<Line>,
+    pub(crate) redirect_deadline: Cell<Option<Instant>>,
+    pub(crate) outbox: Rc<GrpcSendQueue>,
     /// The UDP socket for pushes to a connectionless client.
-    pub(crate) datagrams: RefCell<Option<Rc<Datagrams>>>,
+    pub(crate) datagrams: RefCell<Option<Rc<ConnectedUdpSocket>>>,
     /// Receives the connection's lists if its client is within this process.
-    pub(crate) reader: RefCell<Option<Rc<dyn Lists>>>,
-    pub(crate) heard_at: Cell<Instant>,
+    pub(crate) list_sink: RefCell<Option<Rc<dyn ListSink>>>,
+    pub(crate) active_at: Cell<Instant>,
     /// When the unanswered liveness probe was sent, if there is one.
     pub(crate) probed_at: Cell<Option<Instant>>,
     /// The events that the worker has yet to handle.
-    unheard: RefCell<VecDeque<Heard>>,
+    events: RefCell<VecDeque<GatewayEvent>>,
     /// The connection is in the gateway's queue, or waits for credit.
-    is_listed: Cell<bool>,
+    is_scheduled: Cell<bool>,
     /// The worker has handled the close event, so no more responses will come.
-    is_over: Cell<bool>,
-    numbers: Cell<u32>,
+    is_closed: Cell<bool>,
+    last_number: Cell<u32>,
     /// The requests that await the session's response, by request number.
-    answers: RefCell<BTreeMap<u32, oneshot::Sender<Answer>>>,
+    pending_responses: RefCell<BTreeMap<u32, oneshot::Sender<ClientResponse>>>,
     /// The calls that await the first list of a subscription.
-    lists: RefCell<BTreeMap<RegisterId, FirstList>>,
+    pending_lists: RefCell<BTreeMap<RegisterId, PendingList>>,
     /// The instances that the connection publishes, by service.
     published: RefCell<BTreeMap<DataInfoId, BTreeSet<RegisterId>>>,
 }
 
-struct FirstList {
-    tell: oneshot::Sender<Bytes>,
+struct PendingList {
+    sender: oneshot::Sender<Bytes>,
     /// The client wants only this list, and no push.
     is_once: bool,
 }
 
-impl Connection {
-    pub(super) fn new(id: ConnectId, peer: SocketAddr, line: Rc<Line>, now: Now) -> Self {
+impl GatewayConnection {
+    pub(super) fn new(
+        id: ConnectId,
+        peer: SocketAddr,
+        outbox: Rc<GrpcSendQueue>,
+        now: Now,
+    ) -> Self {
         Self {
             id,
             peer,
             name: format!("{}_{}_{}", now.wall_ms, peer.ip(), peer.port()),
             app: RefCell::new(Name::from("")),
-            who: RefCell::default(),
-            told: RefCell::default(),
-            place: RefCell::default(),
-            leaves_by: Cell::default(),
-            line,
+            principal: RefCell::default(),
+            client_info: RefCell::default(),
+            app_permit: RefCell::default(),
+            redirect_deadline: Cell::default(),
+            outbox,
             datagrams: RefCell::default(),
-            reader: RefCell::default(),
-            heard_at: Cell::new(now.monotonic),
+            list_sink: RefCell::default(),
+            active_at: Cell::new(now.monotonic),
             probed_at: Cell::default(),
-            unheard: RefCell::default(),
-            is_listed: Cell::default(),
-            is_over: Cell::default(),
-            numbers: Cell::default(),
-            answers: RefCell::default(),
-            lists: RefCell::default(),
+            events: RefCell::default(),
+            is_scheduled: Cell::default(),
+            is_closed: Cell::default(),
+            last_number: Cell::default(),
+            pending_responses: RefCell::default(),
+            pending_lists: RefCell::default(),
             published: RefCell::default(),
         }
     }
 
-    pub(crate) fn be_heard(&self, now: Instant) {
-        self.heard_at.set(now);
+    pub(crate) fn mark_active(&self, now: Instant) {
+        self.active_at.set(now);
         self.probed_at.set(None);
     }
 
     /// Returns a new request number.
     pub(crate) fn next_number(&self) -> u32 {
-        self.numbers.set(self.numbers.get().wrapping_add(1));
-        self.numbers.get()
+        self.last_number.set(self.last_number.get().wrapping_add(1));
+        self.last_number.get()
     }
 
     /// Fails all pending requests. This breaks a reference cycle: their tasks hold the connection,
     /// and it holds their senders.
     pub(super) fn end(&self) {
-        self.is_over.set(true);
-        self.answers.take();
-        self.lists.take();
-        if let Some(reader) = &*self.reader.borrow() {
-            reader.end();
+        self.is_closed.set(true);
+        self.pending_responses.take();
+        self.pending_lists.take();
+        if let Some(sink) = &*self.list_sink.borrow() {
+            sink.on_closed();
         }
     }
 
     /// Queues an event. Returns true if the caller must schedule the connection.
-    pub(super) fn note(&self, heard: Heard) -> bool {
-        if self.is_over.get() {
+    pub(super) fn push_event(&self, event: GatewayEvent) -> bool {
+        if self.is_closed.get() {
             return false;
         }
         // Bounded by the client's concurrent requests and its pushes.
-        self.unheard.borrow_mut().push_back(heard);
-        !self.is_listed.replace(true)
+        self.events.borrow_mut().push_back(event);
+        !self.is_scheduled.replace(true)
     }
 
-    pub(super) fn next_heard(&self) -> Option<Heard> {
-        let next = self.unheard.borrow_mut().pop_front();
-        self.is_listed.set(next.is_some());
+    pub(super) fn pop_event(&self) -> Option<GatewayEvent> {
+        let next = self.events.borrow_mut().pop_front();
+        self.is_scheduled.set(next.is_some());
         next
     }
 
-    pub(super) fn put_back(&self, heard: Heard) {
+    pub(super) fn put_back(&self, event: GatewayEvent) {
         // Bounded by the previous length: the event was just taken from this queue.
-        self.unheard.borrow_mut().push_front(heard);
+        self.events.borrow_mut().push_front(event);
     }
 
     /// Records the connection's instances of a service, and returns the previous ones.
-    pub(crate) fn replace(
+    pub(crate) fn replace_instances(
         &self,
         service: &DataInfoId,
         instances: BTreeSet<RegisterId>,
     ) -> BTreeSet<RegisterId> {
         let mut published = self.published.borrow_mut();
-        let former = if instances.is_empty() {
+        let previous = if instances.is_empty() {
             published.remove(service)
         } else {
             published.insert(service.clone(), instances)
         };
-        former.unwrap_or_default()
+        previous.unwrap_or_default()
     }
 
     /// Returns a receiver for the session's response to request `number`.
-    pub(super) fn await_answer(&self, number: u32) -> oneshot::Receiver<Answer> {
-        let (tell, told) = oneshot::channel();
-        if !self.is_over.get() {
-            self.answers.borrow_mut().insert(number, tell);
+    pub(super) fn await_response(&self, number: u32) -> oneshot::Receiver<ClientResponse> {
+        let (sender, receiver) = oneshot::channel();
+        if !self.is_closed.get() {
+            self.pending_responses.borrow_mut().insert(number, sender);
         }
-        told
+        receiver
     }
 
-    pub(crate) fn answered(&self, number: u32, answer: Answer) {
-        if let Some(waiting) = self.answers.borrow_mut().remove(&number) {
+    pub(crate) fn on_response(&self, number: u32, answer: ClientResponse) {
+        if let Some(waiting) = self.pending_responses.borrow_mut().remove(&number) {
             // The caller may have stopped waiting.
             let _ = waiting.send(answer);
         }
@@ -212,30 +217,30 @@ impl Connection {
         register_id: RegisterId,
         is_once: bool,
     ) -> oneshot::Receiver<Bytes> {
-        let (tell, told) = oneshot::channel();
-        let first = FirstList { tell, is_once };
-        self.lists.borrow_mut().insert(register_id, first);
-        told
+        let (sender, receiver) = oneshot::channel();
+        let pending = PendingList { sender, is_once };
+        self.pending_lists.borrow_mut().insert(register_id, pending);
+        receiver
     }
 
     /// Stops waiting for the first list of a subscription.
-    pub(crate) fn forget_list(&self, register_id: &RegisterId) {
-        self.lists.borrow_mut().remove(register_id);
+    pub(crate) fn cancel_list(&self, register_id: &RegisterId) {
+        self.pending_lists.borrow_mut().remove(register_id);
     }
 
     /// Completes the calls that wait for this list. Returns true if all were one-time queries, so
     /// that no push is needed. A subscriber needs the push as well: after a reconnect it discards
     /// the response and relies on the push.
-    pub(crate) fn give(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
-        let mut lists = self.lists.borrow_mut();
-        let mut is_all = true;
+    pub(crate) fn deliver_list(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
+        let mut lists = self.pending_lists.borrow_mut();
+        let mut are_all_queries = true;
         for register_id in register_ids {
-            is_all &= lists.remove(register_id).is_some_and(|first| {
+            are_all_queries &= lists.remove(register_id).is_some_and(|pending| {
                 // The caller may have stopped waiting.
-                let _ = first.tell.send(list.clone());
-                first.is_once
+                let _ = pending.sender.send(list.clone());
+                pending.is_once
             });
         }
-        is_all
+        are_all_queries
     }
 }

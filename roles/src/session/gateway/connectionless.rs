@@ -12,33 +12,40 @@ use std::rc::Rc;
 
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
-use rollcall_io::net::{EndedBy, Place};
+use rollcall_io::net::{ConnectionPermit, SocketEndedBy};
 
 use super::Gateway;
-use super::connection::{Connection, Endpoints};
+use super::connection::{Endpoints, GatewayConnection};
 
 impl Gateway {
     /// Opens a virtual connection that lasts until it is cut.
-    pub(crate) fn visit(self: &Rc<Self>, ends: Endpoints) -> Result<Rc<Connection>, String> {
-        self.visit_with(ends, async |connection: &Rc<Connection>| {
-            let Err(ended_by) = connection.line.unless_cut(pending::<Infallible>()).await;
+    pub(crate) fn open_connectionless(
+        self: &Rc<Self>,
+        endpoints: Endpoints,
+    ) -> Result<Rc<GatewayConnection>, String> {
+        self.open_connectionless_with(endpoints, async |connection: &Rc<GatewayConnection>| {
+            let Err(ended_by) = connection
+                .outbox
+                .unless_closed(pending::<Infallible>())
+                .await;
             ended_by
         })
     }
 
     /// Opens a virtual connection that ends when `serve` returns. `serve` must return once the
     /// connection is cut.
-    pub(crate) fn visit_with(
+    pub(crate) fn open_connectionless_with(
         self: &Rc<Self>,
-        ends: Endpoints,
-        serve: impl AsyncFnOnce(&Rc<Connection>) -> EndedBy + 'static,
-    ) -> Result<Rc<Connection>, String> {
-        let Endpoints { peer, local } = ends;
-        let place = Place::take(&self.admission, peer.ip()).map_err(|it| it.to_string())?;
+        endpoints: Endpoints,
+        serve: impl AsyncFnOnce(&Rc<GatewayConnection>) -> SocketEndedBy + 'static,
+    ) -> Result<Rc<GatewayConnection>, String> {
+        let Endpoints { peer, local } = endpoints;
+        let permit =
+            ConnectionPermit::acquire(&self.admission, peer.ip()).map_err(|it| it.to_string())?;
         {
-            let mut visitors = self.visitors.borrow_mut();
-            let of_address = visitors.entry(peer.ip()).or_default();
-            if *of_address >= limits::NACOS_VISITORS_PER_ADDRESS_MAX {
+            let mut counts = self.connectionless_counts.borrow_mut();
+            let of_address = counts.entry(peer.ip()).or_default();
+            if *of_address >= limits::NACOS_CONNECTIONLESS_PER_ADDRESS_MAX {
                 return Err(format!(
                     "too many HTTP clients from {}: limit is {of_address}",
                     peer.ip()
@@ -47,20 +54,20 @@ impl Gateway {
             *of_address += 1;
         }
         let connection = self.opened(peer, local, Rc::default());
-        let (gateway, visitor) = (Rc::clone(self), Rc::clone(&connection));
+        let (gateway, client) = (Rc::clone(self), Rc::clone(&connection));
         rt::spawn(async move {
-            let ended_by = serve(&visitor).await;
-            visitor.line.cut(ended_by);
-            gateway.closed(&visitor, ended_by);
-            gateway.forget(peer.ip());
-            drop(place);
+            let ended_by = serve(&client).await;
+            client.outbox.close(ended_by);
+            gateway.on_closed(&client, ended_by);
+            gateway.release_address(peer.ip());
+            drop(permit);
         });
         Ok(connection)
     }
 
-    fn forget(&self, address: IpAddr) {
-        let mut visitors = self.visitors.borrow_mut();
-        if let Entry::Occupied(mut of_address) = visitors.entry(address) {
+    fn release_address(&self, address: IpAddr) {
+        let mut counts = self.connectionless_counts.borrow_mut();
+        if let Entry::Occupied(mut of_address) = counts.entry(address) {
             *of_address.get_mut() -= 1;
             if *of_address.get() == 0 {
                 of_address.remove();

@@ -1,13 +1,13 @@
 //! The error type of the HTTP handlers. Each API renders it in its own response format.
 
 use hyper::StatusCode;
-use rollcall_core::protocol::nacos::request::Misunderstood;
+use rollcall_core::protocol::nacos::request::NacosRequestError;
 
 /// The status and the message of a failed request.
-pub(crate) struct Refused(pub(crate) StatusCode, pub(crate) String);
+pub(crate) struct HttpError(pub(crate) StatusCode, pub(crate) String);
 
-impl From<Misunderstood> for Refused {
-    fn from(misunderstood: Misunderstood) -> Self {
-        Self(StatusCode::BAD_REQUEST, misunderstood.to_string())
+impl From<NacosRequestError> for HttpError {
+    fn from(error: NacosRequestError) -> Self {
+        Self(StatusCode::BAD_REQUEST, error.to_string())
     }
 }

@@ -6,7 +6,7 @@ use rollcall_core::model::names::RegisterId;
 use rollcall_core::model::version::DatumVersion;
 
 /// One version of a service's provider list.
-pub(crate) struct List {
+pub(crate) struct ListUpdate {
     /// The push number, used to acknowledge the list to the session.
     pub(crate) number: u32,
     pub(crate) version: DatumVersion,
@@ -16,10 +16,10 @@ pub(crate) struct List {
 }
 
 /// Receives the lists of a virtual connection.
-pub(crate) trait Lists {
+pub(crate) trait ListSink {
     /// Receives the newest list of a service. Returns true to acknowledge it at once, so that the
     /// next one can follow.
-    fn put(&self, list: List) -> bool;
+    fn on_list(&self, list: ListUpdate) -> bool;
     /// Called when the connection has ended and no more lists will come.
-    fn end(&self);
+    fn on_closed(&self);
 }

@@ -8,11 +8,11 @@ pub(crate) struct RequestPermit<'a>(&'a Cell<usize>);
 
 impl<'a> RequestPermit<'a> {
     /// Returns a permit, unless `limit` permits are in use.
-    pub(crate) fn take(taken: &'a Cell<usize>, limit: usize) -> Option<Self> {
-        let is_free = taken.get() < limit;
+    pub(crate) fn acquire(in_use: &'a Cell<usize>, limit: usize) -> Option<Self> {
+        let is_free = in_use.get() < limit;
         is_free.then(|| {
-            taken.set(taken.get() + 1);
-            Self(taken)
+            in_use.set(in_use.get() + 1);
+            Self(in_use)
         })
     }
 }

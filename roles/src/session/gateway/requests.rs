@@ -6,103 +6,108 @@ use std::rc::Rc;
 use futures_channel::oneshot;
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
-use rollcall_core::protocol::dns::{Found, Sought};
-use rollcall_core::protocol::nacos::Service;
-use rollcall_core::session::Refusal;
-use rollcall_core::session::answer::Answer;
-use rollcall_core::session::request::{Declared, Request};
+use rollcall_core::protocol::dns::{NameMatch, NameSearch};
+use rollcall_core::protocol::nacos::NacosService;
+use rollcall_core::session::RefusalReason;
+use rollcall_core::session::answer::ClientResponse;
+use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_io::clock::Clock;
 
-use crate::runtime::messages::{Ask, AskResponse};
+use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
-use super::connection::{Connection, Heard};
+use super::connection::{GatewayConnection, GatewayEvent};
 use super::permit::RequestPermit;
 
 /// The reason why the session did not accept a request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegistrationError {
     #[error("{0}")]
-    Refused(Refusal),
+    Refused(RefusalReason),
     #[error("the connection is closed")]
     Closed,
 }
 
 impl Gateway {
     /// Publishes an instance on a connection.
-    pub(crate) fn put(
+    pub(crate) fn publish(
         &self,
-        connection: &Rc<Connection>,
+        connection: &Rc<GatewayConnection>,
         service: &DataInfoId,
         id: &RegisterId,
         text: &str,
-    ) -> oneshot::Receiver<Answer> {
-        let request = Request::Publisher {
-            declared: self.declared(connection, service, id.clone()),
+    ) -> oneshot::Receiver<ClientResponse> {
+        let request = ClientRequest::Publisher {
+            info: self.registration(connection, service, id.clone()),
             boxes: Some([text].into_iter().collect()),
         };
-        self.ask(connection, request)
+        self.submit(connection, request)
     }
 
     /// Unpublishes an instance.
-    pub(crate) fn withdraw(
+    pub(crate) fn unpublish(
         &self,
-        connection: &Rc<Connection>,
+        connection: &Rc<GatewayConnection>,
         service: &DataInfoId,
         id: &RegisterId,
-    ) -> oneshot::Receiver<Answer> {
-        let declared = self.declared(connection, service, id.clone());
-        self.ask(connection, Request::Withdraw(declared))
+    ) -> oneshot::Receiver<ClientResponse> {
+        let declared = self.registration(connection, service, id.clone());
+        self.submit(connection, ClientRequest::Withdraw(declared))
     }
 
     /// Awaits the response to a publish, and retries once if it was superseded.
-    pub(crate) async fn see_to(
+    pub(crate) async fn confirm_publish(
         &self,
-        connection: &Rc<Connection>,
+        connection: &Rc<GatewayConnection>,
         service: &DataInfoId,
         id: &RegisterId,
         text: &str,
-        answer: oneshot::Receiver<Answer>,
+        response: oneshot::Receiver<ClientResponse>,
     ) -> Result<(), RegistrationError> {
-        match taken(answer).await {
+        match accepted(response).await {
             // A removal stamped by a clock that runs ahead won. A new request is stamped later than
             // that removal.
-            Err(RegistrationError::Refused(Refusal::Superseded { .. })) => {
-                taken(self.put(connection, service, id, text)).await
+            Err(RegistrationError::Refused(RefusalReason::Superseded { .. })) => {
+                accepted(self.publish(connection, service, id, text)).await
             }
             result => result,
         }
     }
 
     /// The names of all services of a group that have instances, across the cluster.
-    pub(crate) async fn list_services(&self, group: &Service) -> Result<Vec<String>, String> {
-        let _seat = RequestPermit::take(&self.lists, limits::NACOS_LISTS_MAX)
-            .ok_or("too many concurrent service list requests; retry")?;
-        let of = group.data_info_id(&mut self.names.borrow_mut());
-        match self.control.ask_control(Ask::Services(of)).await {
-            Some(AskResponse::Services(names)) => Ok(names),
+    pub(crate) async fn list_services(&self, group: &NacosService) -> Result<Vec<String>, String> {
+        let _permit =
+            RequestPermit::acquire(&self.service_list_requests, limits::NACOS_SERVICE_SCANS_MAX)
+                .ok_or("too many concurrent service list requests; retry")?;
+        let group_id = group.data_info_id(&mut self.names.borrow_mut());
+        match self
+            .control
+            .request(ControlRequest::Services(group_id))
+            .await
+        {
+            Some(ControlResponse::Services(names)) => Ok(names),
             _ => Err("service list not available: a node did not respond; retry".to_owned()),
         }
     }
 
     /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless
     /// every node responds.
-    pub(crate) async fn seek(&self, names: Vec<Sought>) -> Option<Vec<Found>> {
-        match self.control.ask_control(Ask::Named(names)).await? {
-            AskResponse::Named(found) => Some(found),
+    pub(crate) async fn search_names(&self, names: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
+        match self.control.request(ControlRequest::Resolve(names)).await? {
+            ControlResponse::Resolve(found) => Some(found),
             _ => None,
         }
     }
 
-    pub(crate) fn declared(
+    pub(crate) fn registration(
         &self,
-        connection: &Connection,
+        connection: &GatewayConnection,
         data_info_id: &DataInfoId,
         register_id: RegisterId,
-    ) -> Declared {
-        let zone = self.worlds.zone_of(&register_id);
+    ) -> RegistrationInfo {
+        let zone = self.visibility.zone_of(&register_id);
         let zone = zone.map(|zone| self.names.borrow_mut().intern(zone));
-        Declared {
+        RegistrationInfo {
             data_info_id: data_info_id.clone(),
             register_id,
             // These protocols have no versions. The last write wins, from whichever connection.
@@ -114,21 +119,23 @@ impl Gateway {
     }
 
     /// Queues a request for the session and returns a receiver for the response.
-    pub(crate) fn ask(
+    pub(crate) fn submit(
         &self,
-        connection: &Rc<Connection>,
-        request: Request,
-    ) -> oneshot::Receiver<Answer> {
+        connection: &Rc<GatewayConnection>,
+        request: ClientRequest,
+    ) -> oneshot::Receiver<ClientResponse> {
         let number = connection.next_number();
-        let answer = connection.await_answer(number);
-        self.note(connection, Heard::Asked { number, request });
-        answer
+        let response = connection.await_response(number);
+        self.queue_event(connection, GatewayEvent::Request { number, request });
+        response
     }
 }
 
-pub(crate) async fn taken(answer: oneshot::Receiver<Answer>) -> Result<(), RegistrationError> {
-    match answer.await {
-        Ok(Answer::Refused(refused)) => Err(RegistrationError::Refused(refused.refusal)),
+pub(crate) async fn accepted(
+    response: oneshot::Receiver<ClientResponse>,
+) -> Result<(), RegistrationError> {
+    match response.await {
+        Ok(ClientResponse::Refused(refused)) => Err(RegistrationError::Refused(refused.refusal)),
         Ok(_) => Ok(()),
         Err(_) => Err(RegistrationError::Closed),
     }

@@ -4,28 +4,28 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::session::request::Request;
-use rollcall_io::net::EndedBy;
+use rollcall_core::session::request::ClientRequest;
+use rollcall_io::net::SocketEndedBy;
 
 use super::Gateway;
-use super::connection::{Connection, Endpoints};
-use super::list::Lists;
+use super::connection::{Endpoints, GatewayConnection};
+use super::list::ListSink;
 
 /// Subscribes to any number of services over one virtual connection, which ends on drop.
-pub(crate) struct Follower {
+pub(crate) struct ListWatcher {
     gateway: Rc<Gateway>,
-    connection: Rc<Connection>,
+    connection: Rc<GatewayConnection>,
 }
 
-impl Follower {
+impl ListWatcher {
     /// Creates a watcher that the admin API lists under `address`.
     pub(crate) fn new(
         gateway: &Rc<Gateway>,
         address: SocketAddr,
-        lists: Rc<dyn Lists>,
+        sink: Rc<dyn ListSink>,
     ) -> Result<Self, String> {
-        let connection = gateway.visit(Endpoints::both(address))?;
-        connection.reader.replace(Some(lists));
+        let connection = gateway.open_connectionless(Endpoints::both(address))?;
+        connection.list_sink.replace(Some(sink));
         Ok(Self {
             gateway: Rc::clone(gateway),
             connection,
@@ -33,19 +33,21 @@ impl Follower {
     }
 
     /// Subscribes to a service, or unsubscribes if `registers` is false.
-    pub(crate) fn follow(&self, service: &DataInfoId, id: &RegisterId, registers: bool) {
-        let declared = self.gateway.declared(&self.connection, service, id.clone());
-        let request = Request::Plain {
-            declared,
+    pub(crate) fn set_subscribed(&self, service: &DataInfoId, id: &RegisterId, registers: bool) {
+        let registration = self
+            .gateway
+            .registration(&self.connection, service, id.clone());
+        let request = ClientRequest::Json {
+            info: registration,
             registers,
         };
         // The response is not needed: callers have their own timeout for a list that never comes.
-        drop(self.gateway.ask(&self.connection, request));
+        drop(self.gateway.submit(&self.connection, request));
     }
 }
 
-impl Drop for Follower {
+impl Drop for ListWatcher {
     fn drop(&mut self) {
-        self.connection.line.cut(EndedBy::Peer);
+        self.connection.outbox.close(SocketEndedBy::Peer);
     }
 }

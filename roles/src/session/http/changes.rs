@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rollcall_core::protocol::json::{List, Provider};
+use rollcall_core::protocol::json::{JsonList, JsonProvider};
 use serde::Serialize;
 
 /// Longer lists are sent whole, because comparing them would block the core.
@@ -13,59 +13,62 @@ const COMPARED_BYTES_MAX: usize = 256 << 10;
 
 /// Caches the most recent result together with its inputs.
 #[derive(Default)]
-pub(super) struct Once(RefCell<Option<(Vec<Bytes>, Option<Bytes>)>>);
+pub(super) struct LastResultCache(RefCell<Option<(Vec<Bytes>, Option<Bytes>)>>);
 
-impl Once {
+impl LastResultCache {
     /// Returns the cached result if the inputs are the same buffers, and calls `make` otherwise.
-    pub(super) fn made(
+    pub(super) fn get_or_make(
         &self,
-        of: &[&Bytes],
+        inputs: &[&Bytes],
         make: impl FnOnce() -> Option<Bytes>,
     ) -> Option<Bytes> {
         // Address and length identify a shared buffer, because the cache keeps it alive.
-        let is_same = |known: &Vec<Bytes>| {
-            let place = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
-            known.iter().map(place).eq(of.iter().map(|it| place(it)))
+        let is_same = |cached: &Vec<Bytes>| {
+            let identity = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
+            cached
+                .iter()
+                .map(identity)
+                .eq(inputs.iter().map(|it| identity(it)))
         };
         let mut last = self.0.borrow_mut();
-        if let Some((_, made)) = last.as_ref().filter(|(known, _)| is_same(known)) {
+        if let Some((_, made)) = last.as_ref().filter(|(cached, _)| is_same(cached)) {
             return made.clone();
         }
         let made = make();
-        let of = of.iter().map(|&it| it.clone()).collect();
-        *last = Some((of, made.clone()));
+        let inputs = inputs.iter().map(|&it| it.clone()).collect();
+        *last = Some((inputs, made.clone()));
         made
     }
 
     /// Drops the entry, so that lists that are not requested again do not hold memory.
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         self.0.take();
     }
 }
 
 /// The providers that were added and removed between two versions.
 #[derive(Serialize)]
-struct Change<'a> {
+struct ListDiff<'a> {
     version: &'a str,
     after: &'a str,
-    came: Vec<&'a Provider<'a>>,
-    gone: Vec<&'a Provider<'a>>,
+    came: Vec<&'a JsonProvider<'a>>,
+    gone: Vec<&'a JsonProvider<'a>>,
 }
 
 /// The difference between two lists as JSON, or `None` if they are too long to compare.
-pub(super) fn between(before: &Bytes, now: &Bytes) -> Option<Bytes> {
+pub(super) fn diff(before: &Bytes, now: &Bytes) -> Option<Bytes> {
     if before.len().max(now.len()) > COMPARED_BYTES_MAX {
         return None;
     }
-    let (before, now) = (List::decode(before)?, List::decode(now)?);
-    let mut change = Change {
+    let (before, now) = (JsonList::decode(before)?, JsonList::decode(now)?);
+    let mut change = ListDiff {
         version: &now.version,
         after: &before.version,
         came: Vec::new(),
         gone: Vec::new(),
     };
     // A list may contain the same provider several times.
-    let mut counts: BTreeMap<&Provider<'_>, i64> = BTreeMap::new();
+    let mut counts: BTreeMap<&JsonProvider<'_>, i64> = BTreeMap::new();
     for provider in &before.providers {
         *counts.entry(provider).or_default() += 1;
     }
@@ -102,10 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn a_change_names_who_came_and_who_went_as_often_as_they_did() {
+    fn a_diff_lists_added_and_removed_providers_with_duplicates() {
         let change = |before: &[&str], now: &[&str]| {
-            let told = between(&list(1, before), &list(2, now)).expect("short lists");
-            String::from_utf8(told.to_vec()).expect("text")
+            let json = diff(&list(1, before), &list(2, now)).expect("short lists");
+            String::from_utf8(json.to_vec()).expect("text")
         };
 
         assert_eq!(
@@ -117,26 +120,26 @@ mod tests {
             r#"{"version":"2","after":"1","came":[{"value":"a","zone":"z","app":""}],"gone":[]}"#
         );
         let long = "x".repeat(COMPARED_BYTES_MAX);
-        assert_eq!(between(&list(1, &[]), &list(2, &[&long])), None);
+        assert_eq!(diff(&list(1, &[]), &list(2, &[&long])), None);
     }
 
     #[test]
-    fn what_many_want_is_made_once() {
+    fn the_cache_computes_once_for_the_same_buffers() {
         let (one, other) = (list(1, &["a"]), list(1, &["a"]));
-        let (once, made) = (Once::default(), Cell::new(0));
+        let (cache, made) = (LastResultCache::default(), Cell::new(0));
         let make = || {
             made.set(made.get() + 1);
             Some(Bytes::new())
         };
 
-        once.made(&[&one], make);
-        once.made(&[&one.clone()], make);
+        cache.get_or_make(&[&one], make);
+        cache.get_or_make(&[&one.clone()], make);
         assert_eq!(made.get(), 1);
 
-        once.made(&[&other], make);
-        once.made(&[&other, &one], make);
-        once.forget();
-        once.made(&[&other, &one], make);
+        cache.get_or_make(&[&other], make);
+        cache.get_or_make(&[&other, &one], make);
+        cache.clear();
+        cache.get_or_make(&[&other, &one], make);
         assert_eq!(made.get(), 4);
     }
 }

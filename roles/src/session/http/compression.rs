@@ -10,21 +10,21 @@ use hyper::HeaderMap;
 use hyper::header::ACCEPT_ENCODING;
 use rollcall_core::limits;
 
-use super::changes::Once;
+use super::changes::LastResultCache;
 
 /// Shorter responses are not compressed.
-const PACKED_FROM_BYTES: usize = 1 << 10;
+const COMPRESSED_BYTES_MIN: usize = 1 << 10;
 /// The fastest level, as for gzip.
 const ZSTD_LEVEL: i32 = 1;
 
 /// A supported content encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Packing {
+pub(super) enum ContentEncoding {
     Zstd,
     Gzip,
 }
 
-impl Packing {
+impl ContentEncoding {
     /// The name in HTTP headers.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -35,42 +35,44 @@ impl Packing {
 
     /// The encoding that the client prefers, or `None` if it accepts neither or prefers `identity`.
     /// On a tie zstd wins, because it costs both sides less.
-    fn liked(head: &HeaderMap) -> Option<Self> {
+    fn preferred(head: &HeaderMap) -> Option<Self> {
         let lines = head.get_all(ACCEPT_ENCODING).iter();
         let lines = lines.filter_map(|line| line.to_str().ok());
-        let said: Vec<_> = lines
+        let accepted: Vec<_> = lines
             .flat_map(|line| line.split(','))
-            .map(weighted)
+            .map(parse_weighted)
             .collect();
         let weight = |name: &str| {
-            let named = said.iter().find(|(it, _)| it.eq_ignore_ascii_case(name));
+            let named = accepted
+                .iter()
+                .find(|(it, _)| it.eq_ignore_ascii_case(name));
             named.map(|(_, weight)| *weight)
         };
-        let of_others = weight("*").unwrap_or(0.0);
-        let of_plain = weight("identity").unwrap_or(0.0);
-        let of = |packing: Self| weight(packing.name()).unwrap_or(of_others);
-        let liked = if of(Self::Gzip) > of(Self::Zstd) {
+        let wildcard_weight = weight("*").unwrap_or(0.0);
+        let identity_weight = weight("identity").unwrap_or(0.0);
+        let weight_of = |encoding: Self| weight(encoding.name()).unwrap_or(wildcard_weight);
+        let preferred = if weight_of(Self::Gzip) > weight_of(Self::Zstd) {
             Self::Gzip
         } else {
             Self::Zstd
         };
-        (of(liked) > 0.0 && of(liked) >= of_plain).then_some(liked)
+        (weight_of(preferred) > 0.0 && weight_of(preferred) >= identity_weight).then_some(preferred)
     }
 
-    fn pack(self, text: &[u8]) -> io::Result<Vec<u8>> {
+    fn compress(self, text: &[u8]) -> io::Result<Vec<u8>> {
         match self {
             Self::Zstd => zstd::bulk::compress(text, ZSTD_LEVEL),
             Self::Gzip => {
-                let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-                packed.write_all(text)?;
-                packed.finish()
+                let mut compressed = GzEncoder::new(Vec::new(), Compression::fast());
+                compressed.write_all(text)?;
+                compressed.finish()
             }
         }
     }
 }
 
 /// Parses an item such as `gzip;q=0.5` into its name and weight.
-fn weighted(item: &str) -> (&str, f32) {
+fn parse_weighted(item: &str) -> (&str, f32) {
     let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
     let weight = parameters.trim().strip_prefix("q=");
     let weight = weight.map_or(1.0, |weight| weight.trim().parse().unwrap_or(0.0));
@@ -79,29 +81,33 @@ fn weighted(item: &str) -> (&str, f32) {
 
 /// The most recent response in each encoding.
 #[derive(Default)]
-pub(super) struct Packed {
-    zstd: Once,
-    gzip: Once,
+pub(super) struct CompressionCache {
+    zstd: LastResultCache,
+    gzip: LastResultCache,
 }
 
-impl Packed {
+impl CompressionCache {
     /// Compresses `text` in the client's preferred encoding. Returns `None` if the client wants
     /// none, or if the text is too short to gain from it or so long that it would block the core.
-    pub(super) fn liked(&self, head: &HeaderMap, text: &Bytes) -> Option<(Packing, Bytes)> {
-        let range = PACKED_FROM_BYTES..=limits::LIST_PACKED_BYTES_MAX;
-        let packing = Packing::liked(head).filter(|_| range.contains(&text.len()))?;
-        let once = match packing {
-            Packing::Zstd => &self.zstd,
-            Packing::Gzip => &self.gzip,
+    pub(super) fn compress_for(
+        &self,
+        head: &HeaderMap,
+        text: &Bytes,
+    ) -> Option<(ContentEncoding, Bytes)> {
+        let range = COMPRESSED_BYTES_MIN..=limits::LIST_COMPRESS_BYTES_MAX;
+        let encoding = ContentEncoding::preferred(head).filter(|_| range.contains(&text.len()))?;
+        let cache = match encoding {
+            ContentEncoding::Zstd => &self.zstd,
+            ContentEncoding::Gzip => &self.gzip,
         };
-        let packed = once.made(&[text], || Some(packing.pack(text).ok()?.into()));
-        Some((packing, packed?))
+        let compressed = cache.get_or_make(&[text], || Some(encoding.compress(text).ok()?.into()));
+        Some((encoding, compressed?))
     }
 
     /// Drops the cached responses, so that they do not hold memory.
-    pub(super) fn forget(&self) {
-        self.zstd.forget();
-        self.gzip.forget();
+    pub(super) fn clear(&self) {
+        self.zstd.clear();
+        self.gzip.clear();
     }
 }
 
@@ -118,14 +124,16 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_told_in_the_packing_that_it_likes_best() {
-        let liked = |lines: &[&'static str]| Packing::liked(&head(lines)).map(Packing::name);
+    fn the_preferred_encoding_is_chosen() {
+        let preferred = |lines: &[&'static str]| {
+            ContentEncoding::preferred(&head(lines)).map(ContentEncoding::name)
+        };
 
-        assert_eq!(liked(&["gzip, deflate, br, zstd"]), Some("zstd"));
-        assert_eq!(liked(&["deflate, GZIP"]), Some("gzip"));
-        assert_eq!(liked(&["zstd;q=0.5", "gzip; q=0.8"]), Some("gzip"));
-        assert_eq!(liked(&["zstd;q=0, *"]), Some("gzip"));
-        assert_eq!(liked(&["*;q=0.1"]), Some("zstd"));
+        assert_eq!(preferred(&["gzip, deflate, br, zstd"]), Some("zstd"));
+        assert_eq!(preferred(&["deflate, GZIP"]), Some("gzip"));
+        assert_eq!(preferred(&["zstd;q=0.5", "gzip; q=0.8"]), Some("gzip"));
+        assert_eq!(preferred(&["zstd;q=0, *"]), Some("gzip"));
+        assert_eq!(preferred(&["*;q=0.1"]), Some("zstd"));
         for plain in [
             &[][..],
             &["br"],
@@ -134,14 +142,17 @@ mod tests {
             &["identity, gzip;q=0.5"],
             &["gzip;q=much"],
         ] {
-            assert_eq!(liked(plain), None, "{plain:?}");
+            assert_eq!(preferred(plain), None, "{plain:?}");
         }
     }
 
     #[test]
-    fn a_long_text_is_packed_once_for_each_packing() {
-        let (packed, long) = (Packed::default(), Bytes::from("10.0.0.1:80 ".repeat(1_000)));
-        let made = |accepts, text| packed.liked(&head(&[accepts]), text);
+    fn a_long_text_is_compressed_once_per_encoding() {
+        let (compressed, long) = (
+            CompressionCache::default(),
+            Bytes::from("10.0.0.1:80 ".repeat(1_000)),
+        );
+        let made = |accepts, text| compressed.compress_for(&head(&[accepts]), text);
 
         let first = made("zstd", &long).expect("a long text");
         made("gzip", &long).expect("a long text");

@@ -7,80 +7,93 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use rollcall_core::auth::Right;
+use rollcall_core::auth::Permission;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::net::EndedBy;
+use rollcall_io::net::SocketEndedBy;
 
-use crate::session::gateway::requests::taken;
-use crate::session::gateway::{Connection, Endpoints, Refused, access};
+use crate::session::gateway::requests::accepted;
+use crate::session::gateway::{Endpoints, GatewayConnection, HttpError, access};
 
 use super::HttpApi;
 
 /// The TTL if the request names none.
-const USUAL: Duration = Duration::from_secs(30);
-const LONGEST: Duration = Duration::from_secs(3_600);
+const TTL_DEFAULT: Duration = Duration::from_secs(30);
+const TTL_MAX: Duration = Duration::from_secs(3_600);
 
 /// The leases of a core, by service and provider.
-pub(super) type Leases = RefCell<BTreeMap<(DataInfoId, RegisterId), Lease>>;
+pub(super) type ProviderLeases = RefCell<BTreeMap<(DataInfoId, RegisterId), ProviderLease>>;
 
-pub(super) struct Lease {
-    connection: Rc<Connection>,
+pub(super) struct ProviderLease {
+    connection: Rc<GatewayConnection>,
     value: String,
-    said_at: Instant,
+    renewed_at: Instant,
     ttl: Duration,
 }
 
 impl HttpApi {
     /// Registers a provider with `value`, or renews its lease. Returns the TTL.
-    pub(super) async fn lease(
+    pub(super) async fn put_lease(
         self: &Rc<Self>,
         service: DataInfoId,
         provider: &str,
         value: &str,
         form: &Form,
-        ends: Endpoints,
-    ) -> Result<Duration, Refused> {
-        self.gateway.allow_id(form, Right::Publish, &service)?;
+        endpoints: Endpoints,
+    ) -> Result<Duration, HttpError> {
+        self.gateway
+            .authorize(form, Permission::Publish, &service)?;
         let ttl = match form.value("ttl").map(str::parse) {
-            None => USUAL,
-            Some(Ok(seconds)) if (1..=LONGEST.as_secs()).contains(&seconds) => {
+            None => TTL_DEFAULT,
+            Some(Ok(seconds)) if (1..=TTL_MAX.as_secs()).contains(&seconds) => {
                 Duration::from_secs(seconds)
             }
             Some(_) => {
-                let why = format!("ttl must be 1 to {} seconds", LONGEST.as_secs());
-                return Err(Refused(StatusCode::BAD_REQUEST, why));
+                let reason = format!("ttl must be 1 to {} seconds", TTL_MAX.as_secs());
+                return Err(HttpError(StatusCode::BAD_REQUEST, reason));
             }
         };
-        let key = (service, self.provider_id(provider, access::shown_by(form)));
-        let known = self.leases.borrow().get(&key).map(|lease| {
-            let is_over = lease.connection.line.is_cut();
-            (Rc::clone(&lease.connection), is_over, lease.value == value)
+        let key = (
+            service,
+            self.provider_id(provider, access::principal_of(form)),
+        );
+        let existing = self.leases.borrow().get(&key).map(|lease| {
+            let has_ended = lease.connection.outbox.is_closed();
+            (
+                Rc::clone(&lease.connection),
+                has_ended,
+                lease.value == value,
+            )
         });
-        let unable = |why| Refused(StatusCode::SERVICE_UNAVAILABLE, why);
-        let (connection, is_said) = match known {
+        let unavailable = |reason| HttpError(StatusCode::SERVICE_UNAVAILABLE, reason);
+        let (connection, is_published) = match existing {
             Some((connection, false, is_same)) => (connection, is_same),
-            _ => (self.gateway.visit(ends).map_err(unable)?, false),
+            _ => (
+                self.gateway
+                    .open_connectionless(endpoints)
+                    .map_err(unavailable)?,
+                false,
+            ),
         };
-        if !is_said {
+        if !is_published {
             let (service, id) = &key;
-            let answer = self.gateway.put(&connection, service, id, value);
-            let seen = self
+            let response = self.gateway.publish(&connection, service, id, value);
+            let confirmed = self
                 .gateway
-                .see_to(&connection, service, id, value, answer)
+                .confirm_publish(&connection, service, id, value, response)
                 .await;
-            if let Err(why) = seen {
-                connection.line.cut(EndedBy::Peer);
-                return Err(unable(why.to_string()));
+            if let Err(reason) = confirmed {
+                connection.outbox.close(SocketEndedBy::Peer);
+                return Err(unavailable(reason.to_string()));
             }
         }
-        let lease = Lease {
+        let lease = ProviderLease {
             connection,
             value: value.to_owned(),
-            said_at: Clock::monotonic(),
+            renewed_at: Clock::monotonic(),
             ttl,
         };
         // Bounded by the limit on connectionless clients per address.
@@ -94,39 +107,48 @@ impl HttpApi {
         service: DataInfoId,
         provider: &str,
         form: &Form,
-    ) -> Result<(), Refused> {
-        self.gateway.allow_id(form, Right::Publish, &service)?;
-        let key = (service, self.provider_id(provider, access::shown_by(form)));
+    ) -> Result<(), HttpError> {
+        self.gateway
+            .authorize(form, Permission::Publish, &service)?;
+        let key = (
+            service,
+            self.provider_id(provider, access::principal_of(form)),
+        );
         let Some(lease) = self.leases.borrow_mut().remove(&key) else {
-            let why = "provider not found: it was not registered on this node with this access key, or its TTL expired";
-            return Err(Refused(StatusCode::NOT_FOUND, why.to_owned()));
+            let reason = "provider not found: it was not registered on this node with this access key, or its TTL expired";
+            return Err(HttpError(StatusCode::NOT_FOUND, reason.to_owned()));
         };
         let (service, id) = &key;
-        self.take_out(service, id, &lease.connection).await;
+        self.remove_provider(service, id, &lease.connection).await;
         Ok(())
     }
 
-    async fn take_out(&self, service: &DataInfoId, id: &RegisterId, by: &Rc<Connection>) {
+    async fn remove_provider(
+        &self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        connection: &Rc<GatewayConnection>,
+    ) {
         // If this fails, the registration ends with the connection.
-        let _ = taken(self.gateway.withdraw(by, service, id)).await;
-        by.line.cut(EndedBy::Peer);
+        let _ = accepted(self.gateway.unpublish(connection, service, id)).await;
+        connection.outbox.close(SocketEndedBy::Peer);
     }
 
     /// Removes the providers whose leases have expired.
-    pub(super) fn look_at_leases(self: &Rc<Self>, now: Instant) {
+    pub(super) fn expire_leases(self: &Rc<Self>, now: Instant) {
         // No client could renew a lease while this core was stalled.
-        let heard_all_since = self.gateway.last_stall();
+        let last_stall = self.gateway.last_stall();
         self.leases.borrow_mut().retain(|key, lease| {
             let connection = &lease.connection;
             // The TTL decides when the lease ends, not the connection's idle timeout.
-            connection.be_heard(now);
-            let is_over = now.since(lease.said_at.max(heard_all_since)) >= lease.ttl;
-            if is_over {
-                let (api, (service, id), by) =
+            connection.mark_active(now);
+            let has_ended = now.since(lease.renewed_at.max(last_stall)) >= lease.ttl;
+            if has_ended {
+                let (api, (service, id), holder) =
                     (Rc::clone(self), key.clone(), Rc::clone(connection));
-                rt::spawn(async move { api.take_out(&service, &id, &by).await });
+                rt::spawn(async move { api.remove_provider(&service, &id, &holder).await });
             }
-            !is_over && !connection.line.is_cut()
+            !has_ended && !connection.outbox.is_closed()
         });
     }
 }

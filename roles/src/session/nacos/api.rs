@@ -10,13 +10,13 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 use rollcall_core::protocol::nacos::{Form, service_info};
-use rollcall_io::http::Response;
+use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::reply;
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
-pub(super) const UNKNOWN: u32 = 20_404;
+pub(super) const HEARTBEAT_UNKNOWN: u32 = 20_404;
 /// The same in v2 and v3, where it also answers a query for an instance that does not exist.
 const NO_INSTANCE: (u32, &str) = (21_003, "instance not found");
 /// The path that lists the instances of a service.
@@ -25,50 +25,53 @@ pub(super) const INSTANCE_LIST: &str = "/nacos/v1/ns/instance/list";
 const SUCCESS_PREFIX: &[u8] = br#"{"code":0,"message":"success","data":"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Api {
-    One,
-    Two,
-    Three,
+enum ApiVersion {
+    V1,
+    V2,
+    V3,
 }
 
 /// A request translated to v1, and the version that the client used.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Call {
-    api: Api,
+pub(super) struct NacosHttpCall {
+    api: ApiVersion,
     pub(super) method: String,
     pub(super) path: String,
 }
 
 /// A v1 response, before it is wrapped.
-pub(super) struct Answer {
+pub(super) struct NacosHttpResult {
     pub(super) status: StatusCode,
     pub(super) is_json: bool,
     pub(super) body: Bytes,
 }
 
 #[derive(Serialize)]
-struct Wrapped<'a, T> {
+struct Envelope<'a, T> {
     code: u32,
     message: &'a str,
     data: T,
 }
 
-impl Call {
+impl NacosHttpCall {
     /// Translates a method and a path to v1.
-    pub(super) fn of(method: &str, path: &str, form: &Form) -> Self {
-        let later = [(Api::Two, "/nacos/v2"), (Api::Three, "/nacos/v3/client")];
+    pub(super) fn parse(method: &str, path: &str, form: &Form) -> Self {
+        let later = [
+            (ApiVersion::V2, "/nacos/v2"),
+            (ApiVersion::V3, "/nacos/v3/client"),
+        ];
         let mut later = later.into_iter();
-        let spoken = later.find_map(|(api, prefix)| Some((api, path.strip_prefix(prefix)?)));
-        let is_beat = method == "POST" && form.value("heartBeat") == Some("true");
-        let (api, method, path) = match spoken {
-            Some((Api::Three, rest)) if is_beat => {
-                (Api::Three, "PUT", format!("/nacos/v1{rest}/beat"))
+        let matched = later.find_map(|(api, prefix)| Some((api, path.strip_prefix(prefix)?)));
+        let is_heartbeat = method == "POST" && form.value("heartBeat") == Some("true");
+        let (api, method, path) = match matched {
+            Some((ApiVersion::V3, rest)) if is_heartbeat => {
+                (ApiVersion::V3, "PUT", format!("/nacos/v1{rest}/beat"))
             }
             Some((api, rest)) => (api, method, format!("/nacos/v1{rest}")),
             None if path == "/nacos/v3/auth/user/login" => {
-                (Api::One, method, "/nacos/v1/auth/login".to_owned())
+                (ApiVersion::V1, method, "/nacos/v1/auth/login".to_owned())
             }
-            None => (Api::One, method, path.to_owned()),
+            None => (ApiVersion::V1, method, path.to_owned()),
         };
         Self {
             api,
@@ -78,28 +81,28 @@ impl Call {
     }
 
     /// Chooses a field's name: `first` in v1, `later` in v2 and v3.
-    pub(super) fn name(&self, first: &'static str, later: &'static str) -> &'static str {
+    pub(super) fn field_name(&self, first: &'static str, later: &'static str) -> &'static str {
         match self.api {
-            Api::One => first,
-            Api::Two | Api::Three => later,
+            ApiVersion::V1 => first,
+            ApiVersion::V2 | ApiVersion::V3 => later,
         }
     }
 
     /// Renders a response in the client's API version.
-    pub(super) fn response(&self, answer: Answer) -> Response {
-        let Answer {
+    pub(super) fn response(&self, result: NacosHttpResult) -> HttpResponse {
+        let NacosHttpResult {
             status,
             is_json,
             body,
-        } = answer;
+        } = result;
         let kind = if is_json { reply::JSON } else { reply::TEXT };
         let mut response = match (self.api, status) {
-            (Api::One, _) => reply::typed(kind, body),
+            (ApiVersion::V1, _) => reply::typed(kind, body),
             (_, StatusCode::OK) => self.wrap(is_json, &body),
             _ => {
                 let (code, message) = self.failure(status);
                 let data = String::from_utf8_lossy(&body);
-                reply::json(&Wrapped {
+                reply::json(&Envelope {
                     code,
                     message,
                     data,
@@ -110,14 +113,14 @@ impl Call {
         response
     }
 
-    fn wrap(&self, is_json: bool, body: &[u8]) -> Response {
+    fn wrap(&self, is_json: bool, body: &[u8]) -> HttpResponse {
         if !is_json {
             return success(String::from_utf8_lossy(body));
         }
         let data = match (self.api, self.path.as_str()) {
-            (Api::Three, path) if path.ends_with("/beat") => return beaten(body),
+            (ApiVersion::V3, path) if path.ends_with("/beat") => return heartbeat_response(body),
             // Nacos 3 clients get the instances without the service around them.
-            (Api::Three, INSTANCE_LIST) => service_info::hosts(body).unwrap_or(body),
+            (ApiVersion::V3, INSTANCE_LIST) => service_info::hosts(body).unwrap_or(body),
             _ => body,
         };
         reply::typed(reply::JSON, [SUCCESS_PREFIX, data, b"}"].concat())
@@ -136,15 +139,17 @@ impl Call {
 
 /// The response to a heartbeat. It comes from the home node of the instance, which may be a peer.
 #[derive(Deserialize)]
-struct Beaten {
+struct HeartbeatResult {
     code: u32,
 }
 
-fn beaten(json: &[u8]) -> Response {
+fn heartbeat_response(json: &[u8]) -> HttpResponse {
     match serde_json::from_slice(json) {
-        Ok(Beaten { code: UNKNOWN }) => {
+        Ok(HeartbeatResult {
+            code: HEARTBEAT_UNKNOWN,
+        }) => {
             let (code, message) = NO_INSTANCE;
-            reply::json(&Wrapped {
+            reply::json(&Envelope {
                 code,
                 message,
                 data: (),
@@ -154,8 +159,8 @@ fn beaten(json: &[u8]) -> Response {
     }
 }
 
-fn success(data: impl Serialize) -> Response {
-    reply::json(&Wrapped {
+fn success(data: impl Serialize) -> HttpResponse {
+    reply::json(&Envelope {
         code: 0,
         message: "success",
         data,
@@ -166,38 +171,49 @@ fn success(data: impl Serialize) -> Response {
 mod tests {
     use super::*;
 
-    fn call(method: &str, path: &str, form: &[(&str, &str)]) -> (Api, String, String) {
-        let Call { api, method, path } = Call::of(method, path, &Form::new(form.iter().copied()));
+    fn call(method: &str, path: &str, form: &[(&str, &str)]) -> (ApiVersion, String, String) {
+        let NacosHttpCall { api, method, path } =
+            NacosHttpCall::parse(method, path, &Form::new(form.iter().copied()));
         (api, method, path)
     }
 
     #[test]
-    fn each_api_means_what_the_first_one_says() {
+    fn later_versions_translate_to_v1() {
         let instance = "/nacos/v1/ns/instance";
         let beat = [("heartBeat", "true")];
-        for (method, path, form, meant) in [
-            ("POST", instance, &beat[..], (Api::One, "POST", instance)),
+        for (method, path, form, translated) in [
+            (
+                "POST",
+                instance,
+                &beat[..],
+                (ApiVersion::V1, "POST", instance),
+            ),
             (
                 "POST",
                 "/nacos/v2/ns/instance",
                 &[],
-                (Api::Two, "POST", instance),
+                (ApiVersion::V2, "POST", instance),
             ),
             (
                 "DELETE",
                 "/nacos/v3/client/ns/instance",
                 &[],
-                (Api::Three, "DELETE", instance),
+                (ApiVersion::V3, "DELETE", instance),
             ),
             (
                 "POST",
                 "/nacos/v3/client/ns/instance",
                 &beat,
-                (Api::Three, "PUT", "/nacos/v1/ns/instance/beat"),
+                (ApiVersion::V3, "PUT", "/nacos/v1/ns/instance/beat"),
             ),
-            ("GET", "/nacos/v20", &[], (Api::Two, "GET", "/nacos/v10")),
+            (
+                "GET",
+                "/nacos/v20",
+                &[],
+                (ApiVersion::V2, "GET", "/nacos/v10"),
+            ),
         ] {
-            let (api, as_method, as_path) = meant;
+            let (api, as_method, as_path) = translated;
             let expected = (api, as_method.to_owned(), as_path.to_owned());
             assert_eq!(call(method, path, form), expected);
         }

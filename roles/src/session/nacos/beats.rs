@@ -9,64 +9,73 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::form::Beat;
-use rollcall_core::protocol::nacos::{Form, Instance, Service};
+use rollcall_core::protocol::nacos::form::NacosHeartbeat;
+use rollcall_core::protocol::nacos::{Form, Instance, NacosService};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::net::EndedBy;
+use rollcall_io::net::SocketEndedBy;
 
-use crate::session::gateway::{Connection, Endpoints, access};
+use crate::session::gateway::{Endpoints, GatewayConnection, access};
 
 use super::Nacos;
 use super::calls::encode_instance;
 
 /// The heartbeat clients by host and port, which is how Nacos identifies them.
-pub(super) type Providers = RefCell<BTreeMap<(String, u16), Rc<Provider>>>;
+pub(super) type HeartbeatClients = RefCell<BTreeMap<(String, u16), Rc<HeartbeatClient>>>;
 
-pub(super) struct Provider {
-    connection: Rc<Connection>,
+pub(super) struct HeartbeatClient {
+    connection: Rc<GatewayConnection>,
     /// The access key that registered this address; empty if there was none.
-    who: Box<str>,
+    principal: Box<str>,
     /// The client's instance of each service.
-    instances: RefCell<BTreeMap<DataInfoId, Beating>>,
+    instances: RefCell<BTreeMap<DataInfoId, HeartbeatInstance>>,
 }
 
 #[derive(Clone)]
-struct Beating {
-    service: Service,
+struct HeartbeatInstance {
+    service: NacosService,
     /// The instance as the client registered it.
     instance: Instance,
-    heard_at: Instant,
+    heartbeat_at: Instant,
     /// The heartbeat is overdue, so the instance is published as unhealthy.
-    is_missed: bool,
+    is_overdue: bool,
 }
 
-impl Beating {
+impl HeartbeatInstance {
     /// The instance as subscribers see it.
-    fn shown(&self) -> Instance {
+    fn visible(&self) -> Instance {
         Instance {
-            healthy: self.instance.healthy && !self.is_missed,
+            healthy: self.instance.healthy && !self.is_overdue,
             ..self.instance.clone()
         }
     }
 
     /// The timeout that the metadata sets under `key`, in milliseconds, or else `default`.
-    fn patience(&self, key: &str, usual: Duration) -> Duration {
-        let said = self
+    fn timeout(&self, key: &str, default: Duration) -> Duration {
+        let configured = self
             .instance
             .metadata
             .get(key)
             .and_then(|it| it.parse().ok());
-        said.map_or(usual, Duration::from_millis)
-            .min(limits::NACOS_BEAT_GONE_MAX)
+        configured
+            .map_or(default, Duration::from_millis)
+            .min(limits::NACOS_HEARTBEAT_EXPIRY_MAX)
     }
 
-    fn is_gone(&self, silence: Duration) -> bool {
-        silence >= self.patience("preserved.ip.delete.timeout", limits::NACOS_BEAT_GONE)
+    fn is_expired(&self, silence: Duration) -> bool {
+        silence
+            >= self.timeout(
+                "preserved.ip.delete.timeout",
+                limits::NACOS_HEARTBEAT_EXPIRY,
+            )
     }
 
     fn is_late(&self, silence: Duration) -> bool {
-        silence >= self.patience("preserved.heart.beat.timeout", limits::NACOS_BEAT_MAX)
+        silence
+            >= self.timeout(
+                "preserved.heart.beat.timeout",
+                limits::NACOS_HEARTBEAT_TIMEOUT,
+            )
     }
 }
 
@@ -75,43 +84,45 @@ impl Nacos {
     /// address becomes the property of `principal`.
     pub(super) async fn register(
         self: &Rc<Self>,
-        ends: Endpoints,
-        service: Service,
+        endpoints: Endpoints,
+        service: NacosService,
         instance: Instance,
-        who: &str,
+        principal: &str,
     ) -> Result<(), String> {
-        let provider = self.provider(ends, &instance, who)?;
+        let client = self.heartbeat_client(endpoints, &instance, principal)?;
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        let beating = Beating {
+        let tracked = HeartbeatInstance {
             service: service.clone(),
             instance: instance.clone(),
-            heard_at: Clock::monotonic(),
-            is_missed: false,
+            heartbeat_at: Clock::monotonic(),
+            is_overdue: false,
         };
-        provider.instances.borrow_mut().insert(id.clone(), beating);
+        client.instances.borrow_mut().insert(id.clone(), tracked);
         let published = self
-            .publish(&provider.connection, &service, &[instance])
+            .publish(&client.connection, &service, &[instance])
             .await;
         if published.is_err() {
-            provider.instances.borrow_mut().remove(&id);
+            client.instances.borrow_mut().remove(&id);
         }
         published
     }
 
     /// Updates an instance from the parameters. Returns false if no such heartbeat instance exists.
-    pub(super) async fn change(
+    pub(super) async fn update_instance(
         self: &Rc<Self>,
-        ends: Endpoints,
-        service: Service,
+        endpoints: Endpoints,
+        service: NacosService,
         form: &Form,
     ) -> Result<bool, String> {
-        let Some((_, known)) = self.find_beating(&service, &Instance::of_form(form)?) else {
+        let Some((_, existing)) =
+            self.find_heartbeat_instance(&service, &Instance::from_form(form)?)
+        else {
             return Ok(false);
         };
-        let changed = known.instance.changed(form)?;
+        let changed = existing.instance.updated(form)?;
         // Checked here as well, so that a refused update leaves the instance registered.
         encode_instance(&changed)?;
-        self.register(ends, service, changed, access::shown_by(form))
+        self.register(endpoints, service, changed, access::principal_of(form))
             .await?;
         Ok(true)
     }
@@ -119,86 +130,88 @@ impl Nacos {
     /// Unpublishes an instance, if it exists.
     pub(super) async fn deregister(
         &self,
-        service: &Service,
+        service: &NacosService,
         instance: &Instance,
     ) -> Result<(), String> {
-        let Some((provider, _)) = self.find_beating(service, instance) else {
+        let Some((client, _)) = self.find_heartbeat_instance(service, instance) else {
             return Ok(());
         };
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        provider.instances.borrow_mut().remove(&id);
-        self.publish(&provider.connection, service, &[]).await
+        client.instances.borrow_mut().remove(&id);
+        self.publish(&client.connection, service, &[]).await
     }
 
     /// Whether `principal` may change an address: it is unknown, its own, or was registered without
     /// a key.
-    pub(super) fn is_left_to(&self, instance: &Instance, who: &str) -> bool {
-        let providers = self.providers.borrow();
-        let provider = providers.get(&(instance.ip.clone(), instance.port));
-        provider.is_none_or(|it| it.who.is_empty() || *it.who == *who)
+    pub(super) fn may_change_address(&self, instance: &Instance, principal: &str) -> bool {
+        let clients = self.heartbeat_clients.borrow();
+        let client = clients.get(&(instance.ip.clone(), instance.port));
+        client.is_none_or(|it| it.principal.is_empty() || *it.principal == *principal)
     }
 
     /// Handles a heartbeat. Returns false if the instance is unknown and the heartbeat does not
     /// describe it in full.
-    pub(super) async fn beat(
+    pub(super) async fn on_heartbeat(
         self: &Rc<Self>,
-        ends: Endpoints,
-        service: Service,
-        beat: Beat,
-        who: &str,
+        endpoints: Endpoints,
+        service: NacosService,
+        beat: NacosHeartbeat,
+        principal: &str,
     ) -> Result<bool, String> {
-        let Some((provider, mut known)) = self.find_beating(&service, &beat.instance) else {
-            if beat.is_whole {
-                self.register(ends, service, beat.instance, who).await?;
+        let Some((client, mut existing)) = self.find_heartbeat_instance(&service, &beat.instance)
+        else {
+            if beat.is_full {
+                self.register(endpoints, service, beat.instance, principal)
+                    .await?;
             }
-            return Ok(beat.is_whole);
+            return Ok(beat.is_full);
         };
-        let was_missed = std::mem::take(&mut known.is_missed);
-        known.heard_at = Clock::monotonic();
-        let shown = known.shown();
+        let was_overdue = std::mem::take(&mut existing.is_overdue);
+        existing.heartbeat_at = Clock::monotonic();
+        let visible = existing.visible();
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        provider.instances.borrow_mut().insert(id, known);
-        if was_missed {
-            self.publish(&provider.connection, &service, &[shown])
+        client.instances.borrow_mut().insert(id, existing);
+        if was_overdue {
+            self.publish(&client.connection, &service, &[visible])
                 .await?;
         }
         Ok(true)
     }
 
     /// Marks instances with overdue heartbeats as unhealthy, and removes those that have expired.
-    pub(super) fn look_at_providers(self: &Rc<Self>, now: Instant) {
-        let heard_all_since = self.gateway.last_stall();
-        self.providers.borrow_mut().retain(|_, provider| {
+    pub(super) fn expire_heartbeats(self: &Rc<Self>, now: Instant) {
+        let last_stall = self.gateway.last_stall();
+        self.heartbeat_clients.borrow_mut().retain(|_, client| {
             // Heartbeats decide liveness, not the connection's idle timeout.
-            provider.connection.be_heard(now);
-            provider.instances.borrow_mut().retain(|_, beating| {
-                let silence = now.since(beating.heard_at.max(heard_all_since));
-                let is_late = beating.is_late(silence);
+            client.connection.mark_active(now);
+            client.instances.borrow_mut().retain(|_, tracked| {
+                let silence = now.since(tracked.heartbeat_at.max(last_stall));
+                let is_late = tracked.is_late(silence);
                 // If the home has moved to another node, the heartbeats go there.
-                let is_gone = beating.is_gone(silence)
-                    || is_late && self.home_of(&beating.instance).is_some();
-                let is_newly_late = !beating.is_missed && is_late;
-                if is_gone || is_newly_late {
-                    beating.is_missed = true;
-                    let shown = (!is_gone).then(|| beating.shown());
-                    self.tell(&provider.connection, &beating.service, shown);
+                let is_expired = tracked.is_expired(silence)
+                    || is_late && self.home_of(&tracked.instance).is_some();
+                let is_newly_late = !tracked.is_overdue && is_late;
+                if is_expired || is_newly_late {
+                    tracked.is_overdue = true;
+                    let visible = (!is_expired).then(|| tracked.visible());
+                    self.spawn_publish(&client.connection, &tracked.service, visible);
                 }
-                !is_gone
+                !is_expired
             });
-            let is_over = provider.connection.line.is_cut();
-            let has_left = provider.instances.borrow().is_empty();
+            let is_closed = client.connection.outbox.is_closed();
+            let has_left = client.instances.borrow().is_empty();
             if has_left {
-                provider.connection.line.cut(EndedBy::Peer);
+                client.connection.outbox.close(SocketEndedBy::Peer);
             }
-            !is_over && !has_left
+            !is_closed && !has_left
         });
     }
 
     /// Publishes the new state of an instance, or removes it, in a background task.
-    fn tell(
+    fn spawn_publish(
         self: &Rc<Self>,
-        connection: &Rc<Connection>,
-        service: &Service,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
         instance: Option<Instance>,
     ) {
         let (nacos, connection) = (Rc::clone(self), Rc::clone(connection));
@@ -211,39 +224,39 @@ impl Nacos {
         });
     }
 
-    fn find_beating(
+    fn find_heartbeat_instance(
         &self,
-        service: &Service,
+        service: &NacosService,
         instance: &Instance,
-    ) -> Option<(Rc<Provider>, Beating)> {
+    ) -> Option<(Rc<HeartbeatClient>, HeartbeatInstance)> {
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        let providers = self.providers.borrow();
-        let provider = providers.get(&(instance.ip.clone(), instance.port))?;
-        let instances = provider.instances.borrow();
-        let known = instances.get(&id)?;
-        let is_meant =
-            !provider.connection.line.is_cut() && known.instance.cluster == instance.cluster;
-        is_meant.then(|| (Rc::clone(provider), known.clone()))
+        let clients = self.heartbeat_clients.borrow();
+        let client = clients.get(&(instance.ip.clone(), instance.port))?;
+        let instances = client.instances.borrow();
+        let existing = instances.get(&id)?;
+        let is_match =
+            !client.connection.outbox.is_closed() && existing.instance.cluster == instance.cluster;
+        is_match.then(|| (Rc::clone(client), existing.clone()))
     }
 
-    fn provider(
+    fn heartbeat_client(
         self: &Rc<Self>,
-        ends: Endpoints,
+        endpoints: Endpoints,
         instance: &Instance,
-        who: &str,
-    ) -> Result<Rc<Provider>, String> {
+        principal: &str,
+    ) -> Result<Rc<HeartbeatClient>, String> {
         let key = (instance.ip.clone(), instance.port);
-        let mut providers = self.providers.borrow_mut();
-        let known = providers.get(&key);
-        if let Some(known) = known.filter(|it| !it.connection.line.is_cut()) {
-            return Ok(Rc::clone(known));
+        let mut clients = self.heartbeat_clients.borrow_mut();
+        let existing = clients.get(&key);
+        if let Some(existing) = existing.filter(|it| !it.connection.outbox.is_closed()) {
+            return Ok(Rc::clone(existing));
         }
-        let provider = Rc::new(Provider {
-            connection: self.gateway.visit(ends)?,
-            who: who.into(),
+        let client = Rc::new(HeartbeatClient {
+            connection: self.gateway.open_connectionless(endpoints)?,
+            principal: principal.into(),
             instances: RefCell::default(),
         });
-        providers.insert(key, Rc::clone(&provider));
-        Ok(provider)
+        clients.insert(key, Rc::clone(&client));
+        Ok(client)
     }
 }

@@ -7,15 +7,17 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
-use rollcall_core::protocol::nacos::request::{Asked, Request as Call};
-use rollcall_core::protocol::nacos::response::Answer;
-use rollcall_core::protocol::nacos::{Instance, Message, Service, Wanted, register_id};
-use rollcall_core::session::answer::Answer as SessionResponse;
-use rollcall_core::session::request::Request;
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
+use rollcall_core::protocol::nacos::response::NacosResponse;
+use rollcall_core::protocol::nacos::{
+    GrpcMessage, Instance, InstanceFilter, NacosService, register_id,
+};
+use rollcall_core::session::answer::ClientResponse as SessionResponse;
+use rollcall_core::session::request::ClientRequest;
 use rollcall_io::executor::rt;
 
-use crate::session::gateway::Connection;
-use crate::session::gateway::requests::taken;
+use crate::session::gateway::GatewayConnection;
+use crate::session::gateway::requests::accepted;
 
 use super::Nacos;
 
@@ -29,42 +31,52 @@ const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRA
 
 impl Nacos {
     /// Handles a call. A malformed one gets an error response.
-    pub(super) async fn call(&self, connection: &Rc<Connection>, message: &[u8]) -> Message {
-        let asked = match Asked::of(message) {
-            Ok(asked) => asked,
-            Err(misunderstood) => {
+    pub(super) async fn on_call(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        message: &[u8],
+    ) -> GrpcMessage {
+        let call = match NacosCall::decode(message) {
+            Ok(call) => call,
+            Err(error) => {
                 self.gateway.count_refused();
                 let connection = connection.id;
-                tracing::debug!(target: "rollcall::nacos::calls", %connection, reason = %misunderstood, "Nacos request refused");
-                return Answer::from(misunderstood).message("");
+                tracing::debug!(target: "rollcall::nacos::calls", %connection, reason = %error, "Nacos request refused");
+                return NacosResponse::from(error).encode("");
             }
         };
-        self.trace(connection, &asked.request);
-        if let Err(denied) = self.allow_call(connection, &asked) {
-            return denied.message(&asked.request_id);
+        self.trace(connection, &call.request);
+        if let Err(denied) = self.authorize_call(connection, &call) {
+            return denied.encode(&call.request_id);
         }
-        let answer = match asked.request {
-            Call::ServerCheck => Ok(Answer::ServerCheck(connection.name.clone())),
-            Call::HealthCheck => Ok(Answer::HealthCheck),
+        let response = match call.request {
+            Call::ServerCheck => Ok(NacosResponse::ServerCheck(connection.name.clone())),
+            Call::HealthCheck => Ok(NacosResponse::HealthCheck),
             Call::Publish {
                 service,
                 instances,
-                word,
+                operation,
                 is_batch,
             } => {
                 let published = self.publish(connection, &service, &instances).await;
-                published.map(|()| Answer::Published { word, is_batch })
+                published.map(|()| NacosResponse::Published {
+                    operation,
+                    is_batch,
+                })
             }
             Call::Persist {
                 persistent,
-                is_over,
-                word,
+                is_removal,
+                operation,
             } => {
                 let is_batch = false;
                 let stored = self
-                    .persist(&persistent, is_over, connection.peer.ip())
+                    .persist(&persistent, is_removal, connection.peer.ip())
                     .await;
-                stored.map(|()| Answer::Published { word, is_batch })
+                stored.map(|()| NacosResponse::Published {
+                    operation,
+                    is_batch,
+                })
             }
             Call::Subscribe {
                 service,
@@ -79,32 +91,32 @@ impl Nacos {
                 clusters,
                 only_healthy,
             } => {
-                let wanted = self.wanted(&clusters, only_healthy, false);
-                let list = self.query(connection, &service, wanted);
-                list.await.map(Answer::Queried)
+                let filter = self.instance_filter(&clusters, only_healthy, false);
+                let list = self.query(connection, &service, filter);
+                list.await.map(NacosResponse::Queried)
             }
-            Call::Configuration(wanted) => Ok(Answer::Unconfigured(wanted)),
+            Call::Configuration(filter) => Ok(NacosResponse::ConfigUnsupported(filter)),
             Call::List { group, page } => self.gateway.list_services(&group).await.map(|names| {
                 let count = names.len();
-                let names = page.of(&names).to_vec();
-                Answer::Listed { count, names }
+                let names = page.slice(&names).to_vec();
+                NacosResponse::Listed { count, names }
             }),
         };
-        let refused = |message| Answer::Refused {
+        let refused = |message| NacosResponse::Refused {
             code: SERVER_ERROR,
             message,
         };
-        answer.unwrap_or_else(refused).message(&asked.request_id)
+        response.unwrap_or_else(refused).encode(&call.request_id)
     }
 
     /// Logs a request if its client's address is traced.
-    fn trace(&self, connection: &Connection, request: &Call) {
-        if self.traced.contains(&connection.peer.ip()) {
+    fn trace(&self, connection: &GatewayConnection, request: &Call) {
+        if self.traced_clients.contains(&connection.peer.ip()) {
             let client = &connection.name;
             tracing::info!(
                 target: "rollcall::nacos::calls",
                 client,
-                asks = shortened(request),
+                asks = describe(request),
                 "request from a traced Nacos client"
             );
         }
@@ -114,125 +126,134 @@ impl Nacos {
     /// removed, so subscribers never see a shorter list in between.
     pub(super) async fn publish(
         &self,
-        connection: &Rc<Connection>,
-        service: &Service,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
         instances: &[Instance],
     ) -> Result<(), String> {
         let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let texts = instances.iter().map(encode_instance);
         let texts = texts.collect::<Result<BTreeMap<_, _>, _>>()?;
-        let former = connection.replace(&data_info_id, texts.keys().cloned().collect());
-        let asked = texts.iter().map(|(id, text)| {
-            let answer = self.gateway.put(connection, &data_info_id, id, text);
-            (id, text, answer)
+        let previous = connection.replace_instances(&data_info_id, texts.keys().cloned().collect());
+        let pending = texts.iter().map(|(id, text)| {
+            let response = self.gateway.publish(connection, &data_info_id, id, text);
+            (id, text, response)
         });
-        let asked: Vec<_> = asked.collect();
-        let gone = former.iter().filter(|id| !texts.contains_key(id));
-        let gone: Vec<_> = gone
-            .map(|id| self.gateway.withdraw(connection, &data_info_id, id))
+        let pending: Vec<_> = pending.collect();
+        let removed = previous.iter().filter(|id| !texts.contains_key(id));
+        let removed: Vec<_> = removed
+            .map(|id| self.gateway.unpublish(connection, &data_info_id, id))
             .collect();
-        for (id, text, answer) in asked {
-            let confirmed = self
-                .gateway
-                .see_to(connection, &data_info_id, id, text, answer);
+        for (id, text, response) in pending {
+            let confirmed =
+                self.gateway
+                    .confirm_publish(connection, &data_info_id, id, text, response);
             confirmed.await.map_err(|error| error.to_string())?;
         }
-        for answer in gone {
-            taken(answer).await.map_err(|error| error.to_string())?;
+        for response in removed {
+            accepted(response)
+                .await
+                .map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
     async fn subscribe(
         &self,
-        connection: &Rc<Connection>,
-        service: &Service,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
         clusters: &str,
         subscribes: bool,
-    ) -> Result<Answer, String> {
+    ) -> Result<NacosResponse, String> {
         let register_id = RegisterId::new(&format!("{}#{clusters}", connection.name));
-        let wanted = self.wanted(clusters, false, false);
+        let filter = self.instance_filter(clusters, false, false);
         if subscribes {
-            let list = self.follow(connection, service, register_id, wanted, false);
-            return list.await.map(Answer::Subscribed);
+            let list = self.subscribe_and_wait(connection, service, register_id, filter, false);
+            return list.await.map(NacosResponse::Subscribed);
         }
-        let answer = self.unfollow(connection, service, register_id, wanted);
-        taken(answer).await.map_err(|error| error.to_string())?;
-        Ok(Answer::Unsubscribed)
+        let response = self.unsubscribe(connection, service, register_id, filter);
+        accepted(response)
+            .await
+            .map_err(|error| error.to_string())?;
+        Ok(NacosResponse::Unsubscribed)
     }
 
     /// Returns the current list, by subscribing until the first push.
     pub(super) async fn query(
         &self,
-        connection: &Rc<Connection>,
-        service: &Service,
-        wanted: Wanted,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
+        filter: InstanceFilter,
     ) -> Result<Bytes, String> {
         let number = connection.next_number();
         let register_id = RegisterId::new(&format!("{}?{number}", connection.name));
-        let list = self.follow(
+        let list = self.subscribe_and_wait(
             connection,
             service,
             register_id.clone(),
-            wanted.clone(),
+            filter.clone(),
             true,
         );
         let list = list.await;
-        drop(self.unfollow(connection, service, register_id, wanted));
+        drop(self.unsubscribe(connection, service, register_id, filter));
         list
     }
 
     /// Subscribes and waits for the first list.
-    pub(super) async fn follow(
+    pub(super) async fn subscribe_and_wait(
         &self,
-        connection: &Rc<Connection>,
-        service: &Service,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
         register_id: RegisterId,
-        wanted: Wanted,
+        filter: InstanceFilter,
         is_once: bool,
     ) -> Result<Bytes, String> {
         let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let list = connection.await_list(register_id.clone(), is_once);
-        let request = Request::Instances {
-            declared: self
+        let request = ClientRequest::Instances {
+            info: self
                 .gateway
-                .declared(connection, &data_info_id, register_id.clone()),
-            wanted,
+                .registration(connection, &data_info_id, register_id.clone()),
+            filter,
             registers: true,
         };
-        let list = match taken(self.gateway.ask(connection, request)).await {
-            Ok(()) => rt::within(limits::NACOS_LIST_MAX, list).await,
-            Err(untaken) => {
-                connection.forget_list(&register_id);
-                return Err(untaken.to_string());
+        let list = match accepted(self.gateway.submit(connection, request)).await {
+            Ok(()) => rt::timeout(limits::NACOS_LIST_TIMEOUT, list).await,
+            Err(error) => {
+                connection.cancel_list(&register_id);
+                return Err(error.to_string());
             }
         };
         list.and_then(Result::ok).ok_or_else(|| {
-            connection.forget_list(&register_id);
+            connection.cancel_list(&register_id);
             "instance list not available yet; retry".to_owned()
         })
     }
 
-    pub(super) fn unfollow(
+    pub(super) fn unsubscribe(
         &self,
-        connection: &Rc<Connection>,
-        service: &Service,
+        connection: &Rc<GatewayConnection>,
+        service: &NacosService,
         register_id: RegisterId,
-        wanted: Wanted,
+        filter: InstanceFilter,
     ) -> oneshot::Receiver<SessionResponse> {
         let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        let request = Request::Instances {
-            declared: self
+        let request = ClientRequest::Instances {
+            info: self
                 .gateway
-                .declared(connection, &data_info_id, register_id),
-            wanted,
+                .registration(connection, &data_info_id, register_id),
+            filter,
             registers: false,
         };
-        self.gateway.ask(connection, request)
+        self.gateway.submit(connection, request)
     }
 
-    pub(super) fn wanted(&self, clusters: &str, only_healthy: bool, is_grouped: bool) -> Wanted {
-        Wanted {
+    pub(super) fn instance_filter(
+        &self,
+        clusters: &str,
+        only_healthy: bool,
+        is_grouped: bool,
+    ) -> InstanceFilter {
+        InstanceFilter {
             clusters: self.gateway.names.borrow_mut().intern(clusters),
             only_healthy,
             is_grouped,
@@ -256,8 +277,8 @@ pub(super) fn encode_instance(instance: &Instance) -> Result<(RegisterId, String
 }
 
 /// Describes a request for the log.
-fn shortened(request: &Call) -> String {
-    let name = |it: &Service| {
+fn describe(request: &Call) -> String {
+    let name = |it: &NacosService| {
         format!(
             "service={:?} group={:?} namespace={:?}",
             it.name, it.group, it.namespace
@@ -278,10 +299,14 @@ fn shortened(request: &Call) -> String {
         }
         Call::Persist {
             persistent,
-            is_over,
+            is_removal,
             ..
         } => {
-            let action = if *is_over { "deregister" } else { "register" };
+            let action = if *is_removal {
+                "deregister"
+            } else {
+                "register"
+            };
             let (service, instance) = (name(&persistent.service), &persistent.instance);
             format!("{action} persistent instance {service} instance={instance}")
         }

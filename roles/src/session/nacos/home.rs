@@ -16,17 +16,19 @@ use rollcall_core::protocol::nacos::Instance;
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::messages::{Ask, AskResponse, Ticket, ToControl, Visit};
+use crate::runtime::messages::{
+    ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
+};
 use crate::session::gateway::Endpoints;
 
 use super::Nacos;
 
 /// The port that Nacos clients assume for a server address without one.
-const USUAL_PORT: u16 = 8848;
+const DEFAULT_PORT: u16 = 8848;
 
 /// The response to a request that may have been forwarded.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Reply {
+pub(crate) struct ForwardedResponse {
     pub(super) status: u16,
     pub(super) is_json: bool,
     pub(super) text: String,
@@ -35,62 +37,68 @@ pub(crate) struct Reply {
 impl Nacos {
     /// The home node of an instance, or `None` if it is this node.
     pub(super) fn home_of(&self, instance: &Instance) -> Option<NodeId> {
-        let neighbours = self.neighbours.borrow();
-        let neighbours = neighbours.as_ref()?;
+        let peers = self.peers.borrow();
+        let peers = peers.as_ref()?;
         let Instance { ip, port, .. } = instance;
-        let sessions = neighbours.table.sessions().iter();
+        let sessions = peers.table.sessions().iter();
         // Rendezvous hashing: every node computes the same home, and most clients keep theirs when
         // nodes join or leave.
         let home = sessions.map(|session| session.node).max_by_key(|node| {
-            let place = format!("{ip}:{port} {}", node.0);
-            (crc32fast::hash(place.as_bytes()), node.0)
+            let key = format!("{ip}:{port} {}", node.0);
+            (crc32fast::hash(key.as_bytes()), node.0)
         })?;
-        let is_elsewhere = neighbours.others.iter().any(|(other, ..)| *other == home);
+        let is_elsewhere = peers.peers.iter().any(|(other, ..)| *other == home);
         is_elsewhere.then_some(home)
     }
 
     /// The server list for Nacos clients, with this node first. The default port is omitted.
-    pub(super) fn servers(&self, here: SocketAddr) -> Vec<String> {
-        let neighbours = self.neighbours.borrow();
-        let sessions = neighbours.iter().flat_map(|neighbours| {
-            let sessions = neighbours.table.sessions();
-            let others = neighbours.others.iter();
+    pub(super) fn server_list(&self, local: SocketAddr) -> Vec<String> {
+        let peers = self.peers.borrow();
+        let sessions = peers.iter().flat_map(|peers| {
+            let sessions = peers.table.sessions();
+            let others = peers.peers.iter();
             let others =
                 others.filter(|(node, ..)| sessions.iter().any(|session| session.node == *node));
             others.map(|(_, address, _)| address.rsplit_once(':').map_or(&**address, |it| it.0))
         });
-        let own = here.ip().to_string();
+        let own = local.ip().to_string();
         let hosts = std::iter::once(own.as_str()).chain(sessions);
-        let port = match here.port() {
-            USUAL_PORT => String::new(),
+        let port = match local.port() {
+            DEFAULT_PORT => String::new(),
             port => format!(":{port}"),
         };
         hosts.map(|host| format!("{host}{port}")).collect()
     }
 
     /// Forwards a request to its home node. Returns `None` if that node does not respond.
-    pub(super) async fn pass_on(&self, home: NodeId, visit: &Visit) -> Option<Reply> {
+    pub(super) async fn forward(
+        &self,
+        home: NodeId,
+        request: &ForwardedRequest,
+    ) -> Option<ForwardedResponse> {
         match self
             .gateway
             .control
-            .ask_control(Ask::Visit(home, visit.clone()))
+            .request(ControlRequest::Forward(home, request.clone()))
             .await?
         {
-            AskResponse::Visit(reply) => serde_json::from_slice(&reply).ok(),
+            ControlResponse::Forward(reply) => serde_json::from_slice(&reply).ok(),
             _ => None,
         }
     }
 
     /// Handles a request that another node forwarded.
-    pub(crate) fn receive(self: &Rc<Self>, ticket: Ticket, visit: Visit) {
+    pub(crate) fn on_forwarded(self: &Rc<Self>, ticket: Ticket, request: ForwardedRequest) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {
-            let reply = nacos.keep(&visit, Endpoints::both(visit.peer)).await;
+            let reply = nacos
+                .write_instance(&request, Endpoints::both(request.peer))
+                .await;
             let reply = serde_json::to_vec(&reply).expect("texts and numbers");
             nacos
                 .gateway
                 .control
-                .tell_control(ToControl::Visited(ticket, reply));
+                .send(ToControl::ForwardedResponse(ticket, reply));
         });
     }
 }

@@ -12,59 +12,61 @@ use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::{MetaState, Side};
+use rollcall_core::meta::{MetaState, RegistrationSide};
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::settings::Check;
-use rollcall_core::protocol::nacos::{Form, Instance, Persistent, Service, Settings, register_id};
+use rollcall_core::protocol::nacos::settings::InstanceCheck;
+use rollcall_core::protocol::nacos::{
+    Form, Instance, NacosService, PersistentInstance, ServiceSettings, register_id,
+};
 use rollcall_io::executor::rt;
 use rollcall_io::reach;
 
-use crate::runtime::messages::{Ask, AskResponse};
-use crate::session::gateway::{Connection, Endpoints, RequestPermit};
+use crate::runtime::messages::{ControlRequest, ControlResponse};
+use crate::session::gateway::{Endpoints, GatewayConnection, RequestPermit};
 
 use super::Nacos;
 
 /// The placeholder address of the connection that publishes persistent instances.
-const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+const PLACEHOLDER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The persistent instances whose home is this node.
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct PersistentInstances {
     /// The virtual connection that publishes them, opened on first use.
-    connection: RefCell<Option<Rc<Connection>>>,
+    connection: RefCell<Option<Rc<GatewayConnection>>>,
     /// The instances, by the id under which they are stored.
-    instances: RefCell<BTreeMap<DataInfoId, Looked>>,
+    instances: RefCell<BTreeMap<DataInfoId, CheckedInstance>>,
     /// The number of health checks in progress.
-    looks: Cell<usize>,
+    running_checks: Cell<usize>,
     /// The number of writes in progress.
-    stores: Cell<usize>,
+    running_writes: Cell<usize>,
     /// The node is shutting down.
-    is_over: Cell<bool>,
+    is_stopping: Cell<bool>,
 }
 
 /// A persistent instance and the state of its health check.
-struct Looked {
-    persistent: Persistent,
+struct CheckedInstance {
+    persistent: PersistentInstance,
     is_unreachable: bool,
     /// The number of consecutive checks that contradicted `is_unreachable`.
-    otherwise: u32,
-    looked_at: Instant,
+    contrary_results: u32,
+    checked_at: Instant,
 }
 
-impl Looked {
-    fn new(persistent: Persistent) -> Self {
+impl CheckedInstance {
+    fn new(persistent: PersistentInstance) -> Self {
         Self {
             persistent,
             is_unreachable: false,
-            otherwise: 0,
-            looked_at: Instant::default(),
+            contrary_results: 0,
+            checked_at: Instant::default(),
         }
     }
 
     /// The instance as subscribers see it.
-    fn shown(&self) -> Persistent {
+    fn visible(&self) -> PersistentInstance {
         let instance = self.persistent.instance.clone();
-        Persistent {
+        PersistentInstance {
             instance: Instance {
                 healthy: instance.healthy && !self.is_unreachable,
                 ..instance
@@ -74,17 +76,17 @@ impl Looked {
     }
 
     /// Records the result of a check. Returns true if the health changed.
-    fn note(&mut self, answers: bool) -> bool {
-        if answers != self.is_unreachable {
-            self.otherwise = 0;
+    fn record_check(&mut self, is_reachable: bool) -> bool {
+        if is_reachable != self.is_unreachable {
+            self.contrary_results = 0;
             return false;
         }
-        self.otherwise += 1;
-        let is_sure = self.otherwise >= limits::NACOS_LOOKS_AGREE;
-        if is_sure {
-            (self.is_unreachable, self.otherwise) = (!answers, 0);
+        self.contrary_results += 1;
+        let is_confirmed = self.contrary_results >= limits::NACOS_HEALTH_CHECK_THRESHOLD;
+        if is_confirmed {
+            (self.is_unreachable, self.contrary_results) = (!is_reachable, 0);
         }
-        is_sure
+        is_confirmed
     }
 }
 
@@ -92,11 +94,11 @@ impl Nacos {
     /// Stores an instance on behalf of `client`, or removes it.
     pub(super) async fn persist(
         &self,
-        persistent: &Persistent,
-        is_over: bool,
+        persistent: &PersistentInstance,
+        is_removal: bool,
         client: IpAddr,
     ) -> Result<(), String> {
-        let value = (!is_over).then(|| persistent.value());
+        let value = (!is_removal).then(|| persistent.value());
         self.store(persistent.id(), value, client).await
     }
 
@@ -107,157 +109,173 @@ impl Nacos {
         value: Option<Arc<str>>,
         client: IpAddr,
     ) -> Result<(), String> {
-        let bytes_max = limits::NACOS_PERSISTENT_ONE_BYTES_MAX;
+        let bytes_max = limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX;
         // A removal has no value, but its id goes into the Raft log all the same.
         if value.as_deref().unwrap_or(id.data_id()).len() > bytes_max {
             return Err(format!(
                 "persistent instance or service settings too large: limit is {bytes_max} bytes"
             ));
         }
-        let _seat = RequestPermit::take(&self.kept.stores, limits::NACOS_STORES_MAX).ok_or(
-            "too many concurrent writes of persistent instances or service settings; retry",
-        )?;
-        let ask = Ask::Store(client, id, value);
-        match self.gateway.control.ask_control(ask).await {
-            Some(AskResponse::Store(stored)) => stored,
+        let _permit = RequestPermit::acquire(
+            &self.persistent_instances.running_writes,
+            limits::NACOS_PERSISTENT_WRITES_MAX,
+        )
+        .ok_or("too many concurrent writes of persistent instances or service settings; retry")?;
+        let request = ControlRequest::Store(client, id, value);
+        match self.gateway.control.request(request).await {
+            Some(ControlResponse::Store(stored)) => stored,
             _ => Err("the node is too busy to store the change; retry".to_owned()),
         }
     }
 
     /// The stored instance that the form names, with the form's changes applied.
-    pub(super) fn persistent(
+    pub(super) fn updated_persistent(
         &self,
-        service: Service,
+        service: NacosService,
         form: &Form,
-    ) -> Result<Option<Persistent>, String> {
-        let instance = Instance::of_form(form)?;
-        let id = Persistent { service, instance }.id();
-        let instances = self.kept.instances.borrow();
-        let Some(known) = instances.get(&id) else {
+    ) -> Result<Option<PersistentInstance>, String> {
+        let instance = Instance::from_form(form)?;
+        let id = PersistentInstance { service, instance }.id();
+        let instances = self.persistent_instances.instances.borrow();
+        let Some(existing) = instances.get(&id) else {
             return Ok(None);
         };
-        let Persistent { service, instance } = known.persistent.clone();
-        let instance = instance.changed(form)?;
-        Ok(Some(Persistent { service, instance }))
+        let PersistentInstance { service, instance } = existing.persistent.clone();
+        let instance = instance.updated(form)?;
+        Ok(Some(PersistentInstance { service, instance }))
     }
 
     /// Reloads everything, after the meta state was replaced or home nodes changed.
-    pub(crate) fn follow_all_stored(self: &Rc<Self>, stored: &MetaState) {
-        let known: Vec<_> = self.kept.instances.borrow().keys().cloned().collect();
-        let gone = known.iter().filter(|&id| stored.provided(id).is_none());
-        for id in gone {
-            self.follow_stored(id, stored);
+    pub(crate) fn reload_all_stored(self: &Rc<Self>, stored: &MetaState) {
+        let existing: Vec<_> = self
+            .persistent_instances
+            .instances
+            .borrow()
+            .keys()
+            .cloned()
+            .collect();
+        let removed = existing.iter().filter(|&id| stored.provided(id).is_none());
+        for id in removed {
+            self.reload_stored(id, stored);
         }
         self.settings.take();
         let all = stored.all_provided().map(|(id, _)| id);
-        for id in all.filter(|id| is_of_nacos(id)) {
-            self.follow_stored(id, stored);
+        for id in all.filter(|id| is_nacos_value(id)) {
+            self.reload_stored(id, stored);
         }
     }
 
     /// Reloads the stored value `id`, which may have changed.
-    pub(crate) fn follow_stored(self: &Rc<Self>, id: &DataInfoId, stored: &MetaState) {
-        if let Some(service) = Settings::service(id) {
-            return self.follow_settings(service, stored);
+    pub(crate) fn reload_stored(self: &Rc<Self>, id: &DataInfoId, stored: &MetaState) {
+        if let Some(service) = ServiceSettings::service(id) {
+            return self.reload_settings(service, stored);
         }
         let value = stored.provided(id).and_then(|it| it.value.as_deref());
-        let persistent = value.and_then(|value| Persistent::stored(id, value));
+        let persistent = value.and_then(|value| PersistentInstance::from_stored(id, value));
         let persistent = persistent.filter(|it| self.home_of(&it.instance).is_none());
-        let mut instances = self.kept.instances.borrow_mut();
-        let known = instances.get(id).map(|it| &it.persistent);
-        if known == persistent.as_ref() {
+        let mut instances = self.persistent_instances.instances.borrow_mut();
+        let existing = instances.get(id).map(|it| &it.persistent);
+        if existing == persistent.as_ref() {
             return;
         }
         match persistent {
             Some(persistent) => {
-                let looked = Looked::new(persistent);
-                self.show(&looked.shown(), false);
-                instances.insert(id.clone(), looked);
+                let checked = CheckedInstance::new(persistent);
+                self.publish_persistent(&checked.visible(), false);
+                instances.insert(id.clone(), checked);
             }
             None => {
-                if let Some(gone) = instances.remove(id) {
-                    self.show(&gone.persistent, true);
+                if let Some(removed) = instances.remove(id) {
+                    self.publish_persistent(&removed.persistent, true);
                 }
             }
         }
     }
 
     /// Starts the health checks that are due, within the concurrency limits.
-    pub(super) fn look_at_kept(self: &Rc<Self>, now: Instant) {
-        let connection = self.kept.connection.borrow().clone();
+    pub(super) fn start_health_checks(self: &Rc<Self>, now: Instant) {
+        let connection = self.persistent_instances.connection.borrow().clone();
         let Some(connection) = connection else {
             return;
         };
-        let mut instances = self.kept.instances.borrow_mut();
-        if connection.line.is_cut() {
-            self.kept.connection.take();
+        let mut instances = self.persistent_instances.instances.borrow_mut();
+        if connection.outbox.is_closed() {
+            self.persistent_instances.connection.take();
             // The connection was closed like any client's. Publish again, unless the node is
             // shutting down.
-            let again = instances.values().filter(|_| !self.kept.is_over.get());
-            return again.for_each(|looked| self.show(&looked.shown(), false));
+            let again = instances
+                .values()
+                .filter(|_| !self.persistent_instances.is_stopping.get());
+            return again.for_each(|checked| self.publish_persistent(&checked.visible(), false));
         }
         // The idle timeout does not apply to this connection.
-        connection.be_heard(now);
-        let is_due = |it: &Looked| now.since(it.looked_at) >= limits::NACOS_LOOK_AT_EACH;
+        connection.mark_active(now);
+        let is_due =
+            |it: &CheckedInstance| now.since(it.checked_at) >= limits::NACOS_HEALTH_CHECK_INTERVAL;
         let due = instances.iter_mut().filter(|(_, it)| is_due(it));
         let mut due: Vec<_> = due.collect();
-        due.sort_by_key(|(_, it)| it.looked_at);
+        due.sort_by_key(|(_, it)| it.checked_at);
         let mut hosts: BTreeMap<IpAddr, usize> = BTreeMap::new();
-        for (id, looked) in due {
-            let Instance { ip, port, .. } = &looked.persistent.instance;
+        for (id, checked) in due {
+            let Instance { ip, port, .. } = &checked.persistent.instance;
             // Host names are not resolved, so such instances are not checked.
             let Ok(ip) = ip.parse() else {
                 continue;
             };
-            let check = self.check_of(&looked.persistent);
-            if check == Check::None {
-                if std::mem::take(&mut looked.is_unreachable) {
-                    self.show(&looked.shown(), false);
+            let check = self.health_check_of(&checked.persistent);
+            if check == InstanceCheck::None {
+                if std::mem::take(&mut checked.is_unreachable) {
+                    self.publish_persistent(&checked.visible(), false);
                 }
                 continue;
             }
-            if self.kept.looks.get() >= limits::NACOS_LOOKS_MAX {
+            if self.persistent_instances.running_checks.get() >= limits::NACOS_HEALTH_CHECKS_MAX {
                 return;
             }
             let of_host = hosts.entry(ip).or_default();
-            if *of_host >= limits::NACOS_LOOKS_PER_HOST_MAX {
+            if *of_host >= limits::NACOS_HEALTH_CHECKS_PER_HOST_MAX {
                 continue;
             }
             *of_host += 1;
-            looked.looked_at = now;
-            self.kept.looks.set(self.kept.looks.get() + 1);
+            checked.checked_at = now;
+            self.persistent_instances
+                .running_checks
+                .set(self.persistent_instances.running_checks.get() + 1);
             let (nacos, id) = (Rc::clone(self), id.clone());
             let address = SocketAddr::new(ip, *port);
             rt::spawn(async move {
-                let answers = match &check {
-                    Check::Http { path } => {
-                        reach::answers_at(address, path, limits::NACOS_LOOK_MAX).await
+                let is_reachable = match &check {
+                    InstanceCheck::Http { path } => {
+                        reach::probe_http(address, path, limits::NACOS_HEALTH_CHECK_TIMEOUT).await
                     }
-                    Check::Tcp | Check::None => {
-                        reach::answers(address, limits::NACOS_LOOK_MAX).await
+                    InstanceCheck::Tcp | InstanceCheck::None => {
+                        reach::probe_tcp(address, limits::NACOS_HEALTH_CHECK_TIMEOUT).await
                     }
                 };
-                nacos.kept.looks.set(nacos.kept.looks.get() - 1);
-                nacos.looked(&id, address, answers);
+                nacos
+                    .persistent_instances
+                    .running_checks
+                    .set(nacos.persistent_instances.running_checks.get() - 1);
+                nacos.on_health_check(&id, address, is_reachable);
             });
         }
     }
 
-    fn looked(self: &Rc<Self>, id: &DataInfoId, address: SocketAddr, answers: bool) {
-        let mut instances = self.kept.instances.borrow_mut();
-        if let Some(looked) = instances.get_mut(id)
-            && looked.note(answers)
+    fn on_health_check(self: &Rc<Self>, id: &DataInfoId, address: SocketAddr, is_reachable: bool) {
+        let mut instances = self.persistent_instances.instances.borrow_mut();
+        if let Some(checked) = instances.get_mut(id)
+            && checked.record_check(is_reachable)
         {
-            let service = &looked.persistent.service.name;
-            tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers, "health of a persistent instance changed");
-            self.show(&looked.shown(), false);
+            let service = &checked.persistent.service.name;
+            tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers = is_reachable, "health of a persistent instance changed");
+            self.publish_persistent(&checked.visible(), false);
         }
     }
 
     /// Publishes or unpublishes an instance without waiting for the result.
-    fn show(self: &Rc<Self>, persistent: &Persistent, is_over: bool) {
-        let Persistent { service, instance } = persistent;
-        let connection = match self.keeper() {
+    fn publish_persistent(self: &Rc<Self>, persistent: &PersistentInstance, is_removal: bool) {
+        let PersistentInstance { service, instance } = persistent;
+        let connection = match self.persistent_connection() {
             Ok(connection) => connection,
             Err(reason) => {
                 return tracing::warn!(target: "rollcall::nacos::persistent", reason, "cannot publish persistent instances");
@@ -265,16 +283,17 @@ impl Nacos {
         };
         let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let (id, text) = (register_id(instance), instance.to_string());
-        if is_over {
-            return drop(self.gateway.withdraw(&connection, &service, &id));
+        if is_removal {
+            return drop(self.gateway.unpublish(&connection, &service, &id));
         }
-        let answer = self.gateway.put(&connection, &service, &id, &text);
+        let response = self.gateway.publish(&connection, &service, &id, &text);
         let nacos = Rc::clone(self);
         rt::spawn(async move {
-            let shown = nacos
-                .gateway
-                .see_to(&connection, &service, &id, &text, answer);
-            if let Err(error) = shown.await {
+            let confirmed =
+                nacos
+                    .gateway
+                    .confirm_publish(&connection, &service, &id, &text, response);
+            if let Err(error) = confirmed.await {
                 let reason = error.to_string();
                 tracing::warn!(target: "rollcall::nacos::persistent", reason, text, "cannot publish a persistent instance");
             }
@@ -282,35 +301,37 @@ impl Nacos {
     }
 
     /// Stops republishing, because the node is shutting down and others will take over.
-    pub(super) fn let_go(&self) {
-        self.kept.is_over.set(true);
+    pub(super) fn release_persistent(&self) {
+        self.persistent_instances.is_stopping.set(true);
     }
 
     /// The connection that publishes this node's persistent instances.
-    fn keeper(self: &Rc<Self>) -> Result<Rc<Connection>, String> {
-        let mut connection = self.kept.connection.borrow_mut();
-        if let Some(known) = connection.as_ref() {
-            return Ok(Rc::clone(known));
+    fn persistent_connection(self: &Rc<Self>) -> Result<Rc<GatewayConnection>, String> {
+        let mut connection = self.persistent_instances.connection.borrow_mut();
+        if let Some(existing) = connection.as_ref() {
+            return Ok(Rc::clone(existing));
         }
-        let ends = Endpoints::both(NOBODY);
-        Ok(Rc::clone(connection.insert(self.gateway.visit(ends)?)))
+        let endpoints = Endpoints::both(PLACEHOLDER_ADDRESS);
+        Ok(Rc::clone(
+            connection.insert(self.gateway.open_connectionless(endpoints)?),
+        ))
     }
 }
 
 /// Whether a stored value is a persistent instance or the settings of a Nacos service.
-pub(crate) fn is_of_nacos(id: &DataInfoId) -> bool {
-    Persistent::is_stored_as(id) || Settings::service(id).is_some()
+pub(crate) fn is_nacos_value(id: &DataInfoId) -> bool {
+    PersistentInstance::is_stored_as(id) || ServiceSettings::service(id).is_some()
 }
 
 /// Checks that `client` may store or remove this value: it is not blocked, and the storage limits
 /// hold.
-pub(crate) fn check(
+pub(crate) fn check_write(
     stored: &MetaState,
     client: IpAddr,
     id: &DataInfoId,
     value: Option<&str>,
 ) -> Result<(), String> {
-    let side = Side::Publisher;
+    let side = RegistrationSide::Publisher;
     if stored.is_blacklisted(side, client) || stored.is_client_off(side, client, "") {
         return Err(format!("an operator has disabled publishing from {client}"));
     }
@@ -318,12 +339,12 @@ pub(crate) fn check(
         return Ok(());
     };
     let others = stored.all_provided().filter(|&(other, _)| other != id);
-    let others = others.filter(|(other, _)| is_of_nacos(other));
+    let others = others.filter(|(other, _)| is_nacos_value(other));
     let others = others.filter_map(|(_, it)| it.value.as_deref());
     let (count, bytes) = others.fold((1, value.len()), |(count, bytes), it| {
         (count + 1, bytes + it.len())
     });
-    let is_room =
+    let has_room =
         count <= limits::NACOS_PERSISTENT_MAX && bytes <= limits::NACOS_PERSISTENT_BYTES_MAX;
     let full = || {
         format!(
@@ -332,7 +353,7 @@ pub(crate) fn check(
             limits::NACOS_PERSISTENT_BYTES_MAX
         )
     };
-    is_room.then_some(()).ok_or_else(full)
+    has_room.then_some(()).ok_or_else(full)
 }
 
 #[cfg(test)]
@@ -342,28 +363,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_look_that_fails_says_nothing_and_three_in_a_row_do() {
+    fn health_changes_after_three_consecutive_results() {
         let instance = Instance::parse("10.0.0.7:80?nacos.ephemeral=false").expect("one");
-        let service = Service::default();
-        let mut looked = Looked::new(Persistent { service, instance });
+        let service = NacosService::default();
+        let mut checked = CheckedInstance::new(PersistentInstance { service, instance });
 
-        let noted = [
+        let results = [
             true, false, false, true, false, false, false, false, true, true, true,
         ];
-        let noted = noted.map(|answers| looked.note(answers));
+        let results = results.map(|is_reachable| checked.record_check(is_reachable));
 
-        let changes: Vec<_> = (0..noted.len()).filter(|&at| noted[at]).collect();
+        let changes: Vec<_> = (0..results.len()).filter(|&at| results[at]).collect();
         assert_eq!(changes, [6, 10]);
-        assert!(looked.shown().instance.healthy);
+        assert!(checked.visible().instance.healthy);
     }
 
     #[test]
-    fn clients_that_are_off_store_nothing_and_the_others_not_without_end() {
+    fn disabled_clients_cannot_store_and_storage_is_limited() {
         let client = IpAddr::from([10, 0, 0, 7]);
         let persistent = |port: usize| {
             let text = format!("10.0.0.7:{port}?nacos.ephemeral=false");
-            Persistent {
-                service: Service::default(),
+            PersistentInstance {
+                service: NacosService::default(),
                 instance: Instance::parse(&text).expect("one"),
             }
         };
@@ -371,7 +392,7 @@ mod tests {
         for port in 0..limits::NACOS_PERSISTENT_MAX {
             let one = persistent(port);
             assert_eq!(
-                check(&MetaState::default(), client, &one.id(), Some("")),
+                check_write(&MetaState::default(), client, &one.id(), Some("")),
                 Ok(())
             );
             let put = MetaCommand::Put {
@@ -381,11 +402,11 @@ mod tests {
             };
             stored.apply(put).expect("there is room");
         }
-        let (known, other) = (persistent(0).id(), persistent(60_000).id());
+        let (existing, other) = (persistent(0).id(), persistent(60_000).id());
 
-        assert_eq!(check(&stored, client, &known, Some("")), Ok(()));
-        assert!(check(&stored, client, &other, Some("")).is_err());
-        assert_eq!(check(&stored, client, &known, None), Ok(()));
+        assert_eq!(check_write(&stored, client, &existing, Some("")), Ok(()));
+        assert!(check_write(&stored, client, &other, Some("")).is_err());
+        assert_eq!(check_write(&stored, client, &existing, None), Ok(()));
         let off = OffClient {
             ip: client,
             publishers: true,
@@ -393,6 +414,6 @@ mod tests {
         };
         let off = MetaCommand::ClientsOff(vec![off]);
         stored.apply(off).expect("one client");
-        assert!(check(&stored, client, &known, None).is_err());
+        assert!(check_write(&stored, client, &existing, None).is_err());
     }
 }

@@ -4,14 +4,14 @@
 //! the client sends with each request.
 
 use hyper::StatusCode;
-use rollcall_core::auth::Right;
-use rollcall_core::protocol::nacos::request::{Asked, Request};
-use rollcall_core::protocol::nacos::response::Answer;
-use rollcall_core::protocol::nacos::{Form, Service};
+use rollcall_core::auth::Permission;
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest};
+use rollcall_core::protocol::nacos::response::NacosResponse;
+use rollcall_core::protocol::nacos::{Form, NacosService};
 use rollcall_io::clock::Clock;
 
-use crate::session::gateway::access::WHO;
-use crate::session::gateway::{Connection, Refused};
+use crate::session::gateway::access::PRINCIPAL_PARAMETER;
+use crate::session::gateway::{GatewayConnection, HttpError};
 
 use super::Nacos;
 
@@ -20,70 +20,85 @@ const FORBIDDEN: u16 = 403;
 
 impl Nacos {
     /// Checks a permission on a service. The error is the message for the client.
-    fn judge(&self, who: Option<&str>, right: Right, service: &Service) -> Result<(), String> {
-        if self.gateway.keys().borrow().are_none() {
+    fn check_permission(
+        &self,
+        principal: Option<&str>,
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<(), String> {
+        if self.gateway.keys().borrow().is_disabled() {
             return Ok(());
         }
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        self.gateway.judge_id(who, right, &id)
+        self.gateway.check_permission(principal, permission, &id)
     }
 
     /// Authenticates a gRPC call by its token, and checks its permission.
-    pub(super) fn allow_call(&self, connection: &Connection, asked: &Asked) -> Result<(), Answer> {
+    pub(super) fn authorize_call(
+        &self,
+        connection: &GatewayConnection,
+        call: &NacosCall,
+    ) -> Result<(), NacosResponse> {
         let keys = self.gateway.keys().borrow();
-        if let Some(token) = &asked.token
-            && let Some(name) = keys.bearer(token, Clock::now().wall_ms)
-            && connection.who.borrow().as_deref() != Some(name)
+        if let Some(token) = &call.token
+            && let Some(name) = keys.verify_token(token, Clock::now().wall_ms)
+            && connection.principal.borrow().as_deref() != Some(name)
         {
-            connection.who.replace(Some(name.into()));
+            connection.principal.replace(Some(name.into()));
         }
-        let Some((right, service)) = required_permission(&asked.request) else {
+        let Some((permission, service)) = required_permission(&call.request) else {
             return Ok(());
         };
-        let judged = self.judge(connection.who.borrow().as_deref(), right, service);
-        judged.map_err(|message| {
+        let checked = self.check_permission(
+            connection.principal.borrow().as_deref(),
+            permission,
+            service,
+        );
+        checked.map_err(|message| {
             self.gateway.count_refused();
             let code = FORBIDDEN;
-            Answer::Refused { code, message }
+            NacosResponse::Refused { code, message }
         })
     }
 
-    pub(super) fn allow(
+    pub(super) fn authorize(
         &self,
         form: &Form,
-        right: Right,
-        service: &Service,
-    ) -> Result<(), Refused> {
-        let judged = self.judge(form.value(WHO), right, service);
-        judged.map_err(|why| Refused(StatusCode::FORBIDDEN, why))
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<(), HttpError> {
+        let checked = self.check_permission(form.value(PRINCIPAL_PARAMETER), permission, service);
+        checked.map_err(|message| HttpError(StatusCode::FORBIDDEN, message))
     }
 
     /// Exchanges a user name and a password for a token that expires.
-    pub(super) fn log_in(&self, form: &Form) -> Result<String, Refused> {
+    pub(super) fn log_in(&self, form: &Form) -> Result<String, HttpError> {
         let keys = self.gateway.keys().borrow();
-        if keys.are_none() {
+        if keys.is_disabled() {
             return Ok("no-rights-are-checked".to_owned());
         }
         let [name, password] =
             ["username", "password"].map(|it| form.value(it).unwrap_or_default());
         let token = keys.log_in(name, password, Clock::now().wall_ms);
         let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
-        token.ok_or_else(|| Refused(StatusCode::FORBIDDEN, wrong.to_owned()))
+        token.ok_or_else(|| HttpError(StatusCode::FORBIDDEN, wrong.to_owned()))
     }
 }
 
 /// The permission that a request needs, and the service it applies to. Service names are not
 /// secret, so listing them needs none.
-fn required_permission(request: &Request) -> Option<(Right, &Service)> {
+fn required_permission(request: &NacosRequest) -> Option<(Permission, &NacosService)> {
     match request {
-        Request::Publish { service, .. } => Some((Right::Publish, service)),
-        Request::Persist { persistent, .. } => Some((Right::Publish, &persistent.service)),
-        Request::Subscribe {
+        NacosRequest::Publish { service, .. } => Some((Permission::Publish, service)),
+        NacosRequest::Persist { persistent, .. } => {
+            Some((Permission::Publish, &persistent.service))
+        }
+        NacosRequest::Subscribe {
             service,
             subscribes: true,
             ..
         }
-        | Request::Query { service, .. } => Some((Right::Subscribe, service)),
+        | NacosRequest::Query { service, .. } => Some((Permission::Subscribe, service)),
         _ => None,
     }
 }

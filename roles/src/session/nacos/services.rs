@@ -9,9 +9,9 @@ use std::rc::Rc;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::nacos::instance::{DEFAULT_CLUSTER, metadata_of};
-use rollcall_core::protocol::nacos::settings::Check;
-use rollcall_core::protocol::nacos::{Form, Persistent, Service, Settings};
+use rollcall_core::protocol::nacos::instance::{DEFAULT_CLUSTER, parse_metadata};
+use rollcall_core::protocol::nacos::settings::InstanceCheck;
+use rollcall_core::protocol::nacos::{Form, NacosService, PersistentInstance, ServiceSettings};
 use rollcall_io::executor::rt;
 use serde::Deserialize;
 
@@ -19,13 +19,13 @@ use super::Nacos;
 
 impl Nacos {
     /// The settings of a service, or `None` if none are stored.
-    pub(super) fn settings_of(&self, service: &Service) -> Option<Settings> {
+    pub(super) fn settings_of(&self, service: &NacosService) -> Option<ServiceSettings> {
         let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
         self.settings.borrow().get(&service).cloned()
     }
 
     /// The health check for a persistent instance.
-    pub(super) fn check_of(&self, persistent: &Persistent) -> Check {
+    pub(super) fn health_check_of(&self, persistent: &PersistentInstance) -> InstanceCheck {
         let settings = self.settings_of(&persistent.service);
         let checks = settings.map_or_else(BTreeMap::new, |settings| settings.checks);
         let check = checks.get(&persistent.instance.cluster);
@@ -33,40 +33,43 @@ impl Nacos {
     }
 
     /// Reloads the settings of a service.
-    pub(super) fn follow_settings(&self, service: DataInfoId, stored: &MetaState) {
-        let held = stored.provided(&Settings::id(&service));
+    pub(super) fn reload_settings(&self, service: DataInfoId, stored: &MetaState) {
+        let entry = stored.provided(&ServiceSettings::id(&service));
         let mut all = self.settings.borrow_mut();
-        match held.and_then(|held| held.value.as_ref()) {
-            Some(_) => drop(all.insert(service.clone(), Settings::of(&service, stored))),
+        match entry.and_then(|entry| entry.value.as_ref()) {
+            Some(_) => drop(all.insert(service.clone(), ServiceSettings::load(&service, stored))),
             None => drop(all.remove(&service)),
         }
     }
 
     /// Schedules a new push of a service's list, after a delay in which all nodes learn its
     /// settings.
-    pub(crate) fn renew_later(self: &Rc<Self>, service: DataInfoId) {
+    pub(crate) fn schedule_refresh(self: &Rc<Self>, service: DataInfoId) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {
-            rt::sleep(limits::NACOS_SETTINGS_KNOWN_AFTER).await;
+            rt::sleep(limits::NACOS_SETTINGS_PUSH_DELAY).await;
             // Bounded by the stored settings, which are limited.
-            nacos.renewed.borrow_mut().push(service);
-            nacos.gateway.ringer.ring_if_asleep();
+            nacos.pending_refreshes.borrow_mut().push(service);
+            nacos.gateway.wake_handle.wake_if_asleep();
         });
     }
 
     /// Whether some lists must be pushed again.
-    pub(crate) fn has_renewed(&self) -> bool {
-        !self.renewed.borrow().is_empty()
+    pub(crate) fn has_refreshes(&self) -> bool {
+        !self.pending_refreshes.borrow().is_empty()
     }
 
     /// Takes the services whose lists must be pushed again.
-    pub(crate) fn take_renewed(&self) -> Vec<DataInfoId> {
-        self.renewed.take()
+    pub(crate) fn take_refreshes(&self) -> Vec<DataInfoId> {
+        self.pending_refreshes.take()
     }
 }
 
 /// Applies the form's changes to `settings`.
-pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, String> {
+pub(super) fn apply_form(
+    mut settings: ServiceSettings,
+    form: &Form,
+) -> Result<ServiceSettings, String> {
     if let Some(threshold) = form.value("protectThreshold") {
         let number = threshold.parse().ok();
         let number = number.filter(|number| (0.0..=1.0).contains(number));
@@ -75,17 +78,19 @@ pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, S
         })?;
     }
     if let Some(metadata) = form.value("metadata") {
-        settings.metadata = metadata_of(metadata)?.into_iter().collect();
+        settings.metadata = parse_metadata(metadata)?.into_iter().collect();
     }
     if let Some(checker) = form.value("healthChecker") {
         let cluster = form.value("clusterName").unwrap_or(DEFAULT_CLUSTER);
-        settings.checks.insert(cluster.to_owned(), check(checker)?);
+        settings
+            .checks
+            .insert(cluster.to_owned(), parse_health_check(checker)?);
     }
     Ok(settings)
 }
 
 /// Parses a `healthChecker` parameter, such as `{"type":"HTTP","path":"/health"}`.
-fn check(text: &str) -> Result<Check, String> {
+fn parse_health_check(text: &str) -> Result<InstanceCheck, String> {
     #[derive(Deserialize)]
     struct Checker {
         r#type: String,
@@ -97,9 +102,9 @@ fn check(text: &str) -> Result<Check, String> {
     let is_path =
         checker.path.starts_with('/') && checker.path.bytes().all(|it| it.is_ascii_graphic());
     match checker.r#type.to_ascii_uppercase().as_str() {
-        "TCP" => Ok(Check::Tcp),
-        "NONE" => Ok(Check::None),
-        "HTTP" if is_path => Ok(Check::Http { path: checker.path }),
+        "TCP" => Ok(InstanceCheck::Tcp),
+        "NONE" => Ok(InstanceCheck::None),
+        "HTTP" if is_path => Ok(InstanceCheck::Http { path: checker.path }),
         "HTTP" => Err(format!(
             "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
             checker.path
@@ -114,12 +119,15 @@ fn check(text: &str) -> Result<Check, String> {
 mod tests {
     use super::*;
 
-    fn set(pairs: &[(&str, &str)]) -> Result<Settings, String> {
-        changed(Settings::default(), &Form::new(pairs.iter().copied()))
+    fn set(pairs: &[(&str, &str)]) -> Result<ServiceSettings, String> {
+        apply_form(
+            ServiceSettings::default(),
+            &Form::new(pairs.iter().copied()),
+        )
     }
 
     #[test]
-    fn parameters_say_what_is_set() {
+    fn parameters_change_the_settings() {
         let checker = r#"{"type":"Http","path":"/health?a=b","headers":""}"#;
         let settings = set(&[
             ("protectThreshold", "0.5"),
@@ -133,7 +141,7 @@ mod tests {
         assert_eq!(settings.protect_threshold, 0.5);
         assert_eq!(settings.metadata["a"], "b");
         let path = "/health?a=b".to_owned();
-        assert_eq!(settings.checks["EAST"], Check::Http { path });
+        assert_eq!(settings.checks["EAST"], InstanceCheck::Http { path });
         for wrong in [
             ("protectThreshold", "2"),
             ("protectThreshold", "NaN"),

@@ -1,6 +1,6 @@
 //! Tests of successful handshakes, and of each way to fail one.
 
-use super::super::hello::{Advertised, Identity, Protocols, Purpose, Roles};
+use super::super::hello::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
 use super::*;
 use crate::model::names::NodeId;
 
@@ -9,7 +9,7 @@ const SECRET: &[u8] = b"correct-horse-battery";
 
 fn hello(node: u64) -> Hello {
     Hello {
-        identity: Identity {
+        identity: NodeIdentity {
             cluster: "prod".into(),
             cluster_id: Some(77),
             generation: 3,
@@ -17,14 +17,14 @@ fn hello(node: u64) -> Hello {
             name: format!("n{node}").into(),
             incarnation: node * 100,
             roles: Roles::ALL,
-            protocols: Protocols::OURS,
+            protocols: ProtocolRange::SUPPORTED,
             advertised: Advertised {
                 links: format!("10.0.0.{node}:9614").into(),
                 clients: None,
             },
         },
-        meant: Meant::Address("10.0.0.2:9614".into()),
-        purpose: Purpose::RAFT,
+        target: DialTarget::Address("10.0.0.2:9614".into()),
+        purpose: LinkPurpose::RAFT,
         highest_stamp: 7,
         wall_ms: WALL_MS,
     }
@@ -42,7 +42,7 @@ struct Pair {
     to_dialler: Vec<u8>,
 }
 
-type Outcome = Result<Option<Peer>, Failed>;
+type Outcome = Result<Option<Peer>, HandshakeError>;
 
 impl Pair {
     fn new(dialler: Hello, dialled: Hello) -> Self {
@@ -53,7 +53,7 @@ impl Pair {
         let mut to_dialled = Vec::new();
         Self {
             dialler: Handshake::dial(dialler.0, dialler.1, [1; 32], &mut to_dialled),
-            dialled: Handshake::answer(dialled.0, dialled.1, [2; 32]),
+            dialled: Handshake::accept(dialled.0, dialled.1, [2; 32]),
             to_dialled,
             to_dialler: Vec::new(),
         }
@@ -107,18 +107,20 @@ fn deliver(
 }
 
 /// Returns one side's refusal and the reason that the other side received.
-fn refused([dialler, dialled]: [Outcome; 2]) -> (Refusal, Reason) {
+fn refused([dialler, dialled]: [Outcome; 2]) -> (LinkRefusal, LinkRefusalReason) {
     match (dialler, dialled) {
-        (Err(Failed::Refused(refusal)), Err(Failed::RefusedByPeer(reason)))
-        | (Err(Failed::RefusedByPeer(reason)), Err(Failed::Refused(refusal))) => (refusal, reason),
+        (Err(HandshakeError::Refused(refusal)), Err(HandshakeError::RefusedByPeer(reason)))
+        | (Err(HandshakeError::RefusedByPeer(reason)), Err(HandshakeError::Refused(refusal))) => {
+            (refusal, reason)
+        }
         others => panic!("not refused by one side: {others:?}"),
     }
 }
 
-fn reason(pair: Pair) -> Reason {
-    let (refusal, told) = refused(pair.outcomes());
-    assert_eq!(refusal.reason(), told);
-    told
+fn reason(pair: Pair) -> LinkRefusalReason {
+    let (refusal, received) = refused(pair.outcomes());
+    assert_eq!(refusal.reason(), received);
+    received
 }
 
 #[test]
@@ -130,24 +132,26 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
     assert_eq!(seen.hello.identity, hello(2).identity);
     assert_eq!(seen_by.hello, hello(1));
     assert_eq!((seen.protocol, seen.clock_ahead_ms), (1, None));
-    assert_eq!(seen.hello.purpose, Purpose::RAFT);
+    assert_eq!(seen.hello.purpose, LinkPurpose::RAFT);
 }
 
 #[test]
-fn bytes_that_come_one_by_one_are_as_good_and_what_is_behind_them_is_left() {
+fn bytes_may_arrive_one_by_one_and_trailing_bytes_are_left() {
     let mut first = Vec::new();
     let mut dialler = Handshake::dial(hello(1), secret(SECRET), [1; 32], &mut first);
-    let mut dialled = Handshake::answer(hello(2), secret(SECRET), [2; 32]);
+    let mut dialled = Handshake::accept(hello(2), secret(SECRET), [2; 32]);
     let drip = |side: &mut Handshake, bytes: Vec<u8>| {
-        let (mut held, mut out) = (Vec::new(), Vec::new());
+        let (mut buffer, mut out) = (Vec::new(), Vec::new());
         let mut peer = None;
         for byte in bytes {
-            held.push(byte);
-            let progress = side.receive(WALL_MS, &held, &mut out).expect("no refusal");
-            held.drain(..progress.used);
+            buffer.push(byte);
+            let progress = side
+                .receive(WALL_MS, &buffer, &mut out)
+                .expect("no refusal");
+            buffer.drain(..progress.used);
             peer = peer.or(progress.peer);
         }
-        (peer, out, held)
+        (peer, out, buffer)
     };
 
     let (_, challenge, _) = drip(&mut dialled, first);
@@ -155,7 +159,7 @@ fn bytes_that_come_one_by_one_are_as_good_and_what_is_behind_them_is_left() {
     let (_, welcome, _) = drip(&mut dialled, proof);
     let (seen, mut confirm, _) = drip(&mut dialler, welcome);
     let mut request = Vec::new();
-    Frame::bare(1, Kind::Request).encode(&mut request);
+    LinkFrame::bare(1, LinkFrameKind::Request).encode(&mut request);
     confirm.extend(&request);
     let mut out = Vec::new();
     let seen_by = dialled
@@ -167,7 +171,7 @@ fn bytes_that_come_one_by_one_are_as_good_and_what_is_behind_them_is_left() {
 }
 
 #[test]
-fn without_any_secret_nothing_is_proved_and_one_alone_is_not_enough() {
+fn secrets_must_be_absent_on_both_sides_or_equal() {
     let none = Pair::with_secrets((hello(1), None), (hello(2), None));
     let theirs = Pair::with_secrets((hello(1), secret(SECRET)), (hello(2), None));
     let ours = Pair::with_secrets((hello(1), None), (hello(2), secret(SECRET)));
@@ -180,66 +184,84 @@ fn without_any_secret_nothing_is_proved_and_one_alone_is_not_enough() {
             .all(|side| matches!(side, Ok(Some(_))))
     );
     for pair in [theirs, ours, differing] {
-        assert_eq!(reason(pair), Reason::Secret);
+        assert_eq!(reason(pair), LinkRefusalReason::Secret);
     }
 }
 
 #[test]
 fn a_side_that_cannot_prove_itself_learns_no_name_and_no_address() {
     let mut pair = Pair::with_secrets((hello(1), None), (hello(2), secret(SECRET)));
-    let mut heard = Vec::new();
-    let _ = pair.run(|bytes| heard.extend_from_slice(bytes));
+    let mut received = Vec::new();
+    let _ = pair.run(|bytes| received.extend_from_slice(bytes));
 
-    let tells = |name: &[u8]| heard.windows(name.len()).any(|window| window == name);
-    assert!(tells(b"10.0.0.1:9614"), "the dialler says who it is");
-    assert!(!tells(b"n2") && !heard[..].ends_with(b"10.0.0.2:9614"));
+    let contains = |name: &[u8]| received.windows(name.len()).any(|window| window == name);
+    assert!(contains(b"10.0.0.1:9614"), "the dialler says who it is");
+    assert!(!contains(b"n2") && !received[..].ends_with(b"10.0.0.2:9614"));
 }
 
 #[test]
-fn each_that_we_may_not_have_is_refused_with_its_reason() {
+fn each_invalid_peer_is_refused_with_its_reason() {
     let changed = |change: fn(&mut Hello)| {
         let mut dialler = hello(1);
         change(&mut dialler);
         reason(Pair::new(dialler, hello(2)))
     };
-    let meant = |node, incarnation| Meant::Node {
+    let target = |node, incarnation| DialTarget::Node {
         node: NodeId(node),
         incarnation,
     };
 
-    let newer = Protocols {
+    let newer = ProtocolRange {
         lowest: 9,
         highest: 9,
     };
     assert_eq!(
         changed(|one| one.identity.cluster = "test".into()),
-        Reason::Cluster
+        LinkRefusalReason::Cluster
     );
     assert_eq!(
         changed(|one| one.identity.cluster_id = Some(78)),
-        Reason::Cluster
+        LinkRefusalReason::Cluster
     );
-    assert_eq!(changed(|one| one.identity.generation = 2), Reason::Cluster);
-    assert_eq!(changed(|one| one.identity.node = NodeId(2)), Reason::Twin);
-    assert_eq!(changed(|one| one.wall_ms += 600_001), Reason::Clock);
-    assert_eq!(changed(|one| one.wall_ms -= 600_001), Reason::Clock);
-    for (meant, is_refused) in [
-        (meant(2, None), false),
-        (meant(2, Some(200)), false),
-        (meant(2, Some(199)), true),
-        (meant(3, None), true),
+    assert_eq!(
+        changed(|one| one.identity.generation = 2),
+        LinkRefusalReason::Cluster
+    );
+    assert_eq!(
+        changed(|one| one.identity.node = NodeId(2)),
+        LinkRefusalReason::DuplicateNodeId
+    );
+    assert_eq!(
+        changed(|one| one.wall_ms += 600_001),
+        LinkRefusalReason::Clock
+    );
+    assert_eq!(
+        changed(|one| one.wall_ms -= 600_001),
+        LinkRefusalReason::Clock
+    );
+    for (target, is_refused) in [
+        (target(2, None), false),
+        (target(2, Some(200)), false),
+        (target(2, Some(199)), true),
+        (target(3, None), true),
     ] {
         let dialler = Hello {
-            meant: meant.clone(),
+            target: target.clone(),
             ..hello(1)
         };
         let outcomes = Pair::new(dialler, hello(2)).outcomes();
-        assert_eq!(outcomes[0].is_err(), is_refused, "{meant}");
+        assert_eq!(outcomes[0].is_err(), is_refused, "{target}");
     }
     let mut dialler = hello(1);
     dialler.identity.protocols = newer;
-    assert_eq!(reason(Pair::new(dialler, hello(2))), Reason::Version);
-    assert_eq!(reason(Pair::new(hello(2), hello(2))), Reason::Myself);
+    assert_eq!(
+        reason(Pair::new(dialler, hello(2))),
+        LinkRefusalReason::Version
+    );
+    assert_eq!(
+        reason(Pair::new(hello(2), hello(2))),
+        LinkRefusalReason::SelfConnection
+    );
 }
 
 #[test]
@@ -248,13 +270,16 @@ fn a_meta_node_of_an_earlier_generation_is_refused_and_learns_it_when_it_is_dial
     early.identity.generation = 2;
 
     let [_, dialled] = Pair::new(early.clone(), hello(1)).outcomes();
-    let refusal = Refusal::OldGeneration { theirs: 2, ours: 3 };
-    assert_eq!(dialled, Err(Failed::Refused(refusal)));
+    let refusal = LinkRefusal::OldGeneration { theirs: 2, ours: 3 };
+    assert_eq!(dialled, Err(HandshakeError::Refused(refusal)));
 
     let [dialler, dialled] = Pair::new(hello(1), early.clone()).outcomes();
-    let refusal = Refusal::LaterGeneration { theirs: 3, ours: 2 };
-    assert_eq!(dialled, Err(Failed::Refused(refusal)));
-    assert_eq!(dialler, Err(Failed::RefusedByPeer(Reason::Cluster)));
+    let refusal = LinkRefusal::LaterGeneration { theirs: 3, ours: 2 };
+    assert_eq!(dialled, Err(HandshakeError::Refused(refusal)));
+    assert_eq!(
+        dialler,
+        Err(HandshakeError::RefusedByPeer(LinkRefusalReason::Cluster))
+    );
 
     early.identity.roles.meta = false;
     let outcomes = Pair::new(hello(1), early).outcomes();
@@ -262,7 +287,7 @@ fn a_meta_node_of_an_earlier_generation_is_refused_and_learns_it_when_it_is_dial
 }
 
 #[test]
-fn a_node_before_the_foundation_of_its_cluster_is_taken_by_one_after_it() {
+fn a_node_without_a_cluster_id_is_accepted() {
     let mut fresh = hello(1);
     fresh.identity.cluster_id = None;
     fresh.identity.generation = 0;
@@ -273,7 +298,7 @@ fn a_node_before_the_foundation_of_its_cluster_is_taken_by_one_after_it() {
 }
 
 #[test]
-fn clocks_that_are_seconds_apart_are_told_of() {
+fn a_clock_skew_of_seconds_is_reported() {
     let early = Hello {
         wall_ms: WALL_MS - 1_001,
         ..hello(1)
@@ -286,15 +311,15 @@ fn clocks_that_are_seconds_apart_are_told_of() {
 }
 
 #[test]
-fn what_was_said_in_another_handshake_proves_nothing_in_this_one() {
-    let mut said = Vec::new();
-    let recorded = Pair::new(hello(1), hello(2)).run(|bytes| said.push(bytes.clone()));
+fn a_replayed_handshake_fails() {
+    let mut transcript = Vec::new();
+    let recorded = Pair::new(hello(1), hello(2)).run(|bytes| transcript.push(bytes.clone()));
     assert!(recorded.iter().all(|side| matches!(side, Ok(Some(_)))));
-    let [first, _challenge, proof, _welcome, confirm] = &said[..] else {
-        panic!("{} deliveries", said.len());
+    let [first, _challenge, proof, _welcome, confirm] = &transcript[..] else {
+        panic!("{} deliveries", transcript.len());
     };
 
-    let mut dialled = Handshake::answer(hello(2), secret(SECRET), [3; 32]);
+    let mut dialled = Handshake::accept(hello(2), secret(SECRET), [3; 32]);
     let mut out = Vec::new();
     dialled
         .receive(WALL_MS, first, &mut out)
@@ -302,8 +327,8 @@ fn what_was_said_in_another_handshake_proves_nothing_in_this_one() {
     let replayed = [&proof[..], confirm].concat();
     let replayed = dialled.receive(WALL_MS, &replayed, &mut out);
 
-    let refusal = Refusal::Secret(SecretFault::Differs);
-    assert_eq!(replayed, Err(Failed::Refused(refusal)));
+    let refusal = LinkRefusal::Secret(SecretMismatch::Differs);
+    assert_eq!(replayed, Err(HandshakeError::Refused(refusal)));
 }
 
 #[test]
@@ -323,11 +348,11 @@ fn every_truncation_waits_and_every_flipped_bit_on_the_way_fails_or_waits() {
             let both = outcomes.iter().all(|side| matches!(side, Ok(Some(_))));
             assert!(!both, "delivery {delivery}, bit {bit}: {outcomes:?}");
         }
-        for kept in 0..length {
+        for prefix in 0..length {
             let mut number = 0;
             let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {
                 if number == delivery {
-                    bytes.truncate(kept);
+                    bytes.truncate(prefix);
                 }
                 number += 1;
             });
@@ -338,7 +363,7 @@ fn every_truncation_waits_and_every_flipped_bit_on_the_way_fails_or_waits() {
 }
 
 #[test]
-fn whoever_changes_a_word_on_the_way_and_sums_anew_is_found_out() {
+fn tampering_is_detected_despite_a_valid_checksum() {
     // The checksum detects corruption; the proofs detect a man in the middle.
     for delivery in 0..5 {
         let mut number = 0;
@@ -350,7 +375,7 @@ fn whoever_changes_a_word_on_the_way_and_sums_anew_is_found_out() {
                 let mut body = seen.body.to_vec();
                 *body.last_mut().expect("a body") ^= 1;
                 let mut forged = Vec::new();
-                Frame {
+                LinkFrame {
                     body: &body,
                     ..seen
                 }
@@ -365,23 +390,23 @@ fn whoever_changes_a_word_on_the_way_and_sums_anew_is_found_out() {
 }
 
 #[test]
-fn rubbish_and_what_comes_out_of_turn_is_answered_with_nothing() {
+fn garbage_and_unexpected_frames_get_no_response() {
     let mut magic = Vec::new();
-    frame(Kind::Hello, &[0; 200]).encode(&mut magic);
+    frame(LinkFrameKind::Hello, &[0; 200]).encode(&mut magic);
     let mut early = Vec::new();
-    frame(Kind::Proof, &[0; 32]).encode(&mut early);
+    frame(LinkFrameKind::Proof, &[0; 32]).encode(&mut early);
     let http = b"GET / HTTP/1.1\r\nHost: n2\r\n\r\n".to_vec();
     let mut long = vec![0; 20];
     long[..4].copy_from_slice(&(LINK_HELLO_BYTES_MAX as u32 + 1).to_le_bytes());
 
     for bytes in [magic, early, http, long] {
-        let mut dialled = Handshake::answer(hello(2), secret(SECRET), [2; 32]);
+        let mut dialled = Handshake::accept(hello(2), secret(SECRET), [2; 32]);
         let mut out = Vec::new();
         let failed = dialled
             .receive(WALL_MS, &bytes, &mut out)
             .expect_err("rubbish");
         assert!(
-            matches!(failed, Failed::Refused(Refusal::Rubbish(_))),
+            matches!(failed, HandshakeError::Refused(LinkRefusal::Protocol(_))),
             "{failed}"
         );
         assert!(out.is_empty(), "{out:?}");
@@ -390,15 +415,15 @@ fn rubbish_and_what_comes_out_of_turn_is_answered_with_nothing() {
 
 #[test]
 fn dialling_an_overlong_address_fails_the_handshake() {
-    let meant = Meant::Address("x".repeat(LINK_HELLO_BYTES_MAX).into());
-    assert_eq!(Meant::decode(&meant.encode()).as_ref(), Some(&meant));
+    let target = DialTarget::Address("x".repeat(LINK_HELLO_BYTES_MAX).into());
+    assert_eq!(DialTarget::decode(&target.encode()).as_ref(), Some(&target));
 
-    let [_, dialled] = Pair::new(Hello { meant, ..hello(1) }, hello(2)).outcomes();
+    let [_, dialled] = Pair::new(Hello { target, ..hello(1) }, hello(2)).outcomes();
 
     assert!(matches!(
         dialled,
-        Err(Failed::Refused(Refusal::Rubbish(
-            FrameError::TooLong { .. }
+        Err(HandshakeError::Refused(LinkRefusal::Protocol(
+            LinkFrameError::TooLong { .. }
         )))
     ));
 }

@@ -11,27 +11,27 @@ use super::Candidate;
 /// If the total capacity is too small.
 pub(super) fn quotas(
     nodes: &[Candidate],
-    present: &[usize],
-    may_have: &[usize],
-    seats: usize,
+    current: &[usize],
+    capacity: &[usize],
+    assignments: usize,
 ) -> Vec<usize> {
-    let mut quotas = may_have.to_vec();
-    let (mut left, mut weight) = (seats, total(nodes.iter()));
+    let mut quotas = capacity.to_vec();
+    let (mut left, mut weight) = (assignments, total(nodes.iter()));
     let mut sharing: Vec<usize> = (0..nodes.len()).collect();
     // A node that cannot take its share leaves more for the others, which may fill another node.
     while let Some(full) = sharing
         .iter()
-        .position(|&node| may_have[node] * weight <= left * usize::from(nodes[node].weight))
+        .position(|&node| capacity[node] * weight <= left * usize::from(nodes[node].weight))
     {
         let node = sharing.swap_remove(full);
-        left = left.checked_sub(may_have[node]).expect("enough may be had");
+        left = left.checked_sub(capacity[node]).expect("enough may be had");
         weight -= usize::from(nodes[node].weight);
     }
     let whole = |node: usize| left * usize::from(nodes[node].weight) / weight;
-    let beyond = |node: usize| left * usize::from(nodes[node].weight) % weight;
+    let remainder = |node: usize| left * usize::from(nodes[node].weight) % weight;
     sharing.sort_by_key(|&node| {
-        let has_it = present[node] > whole(node) && beyond(node) > 0;
-        (Reverse(has_it), Reverse(beyond(node)), node)
+        let has_it = current[node] > whole(node) && remainder(node) > 0;
+        (Reverse(has_it), Reverse(remainder(node)), node)
     });
     let over = left - sharing.iter().map(|&node| whole(node)).sum::<usize>();
     for (rank, &node) in sharing.iter().enumerate() {
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_by_weight_and_what_is_over_stays_where_it_is() {
+    fn quotas_follow_weights_and_remainders_stay() {
         let three = nodes(&[1, 1, 1]);
         assert_eq!(quotas(&three, &[0; 3], &[16; 3], 16), [6, 5, 5]);
         assert_eq!(quotas(&three, &[0, 0, 6], &[16; 3], 16), [5, 5, 6]);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_full_leaves_its_part_to_the_others() {
+    fn a_full_node_leaves_its_share_to_the_others() {
         assert_eq!(
             quotas(&nodes(&[8, 1, 1]), &[0; 3], &[10; 3], 20),
             [10, 5, 5]

@@ -10,14 +10,14 @@ use crate::model::names::{NodeId, mix};
 const POINTS: u64 = 64;
 
 /// Nodes on a circle of 64-bit hashes.
-pub(super) struct Ring {
+pub(super) struct HashRing {
     /// The sorted points, each with its node's index among the candidates.
     points: Vec<(u64, usize)>,
     /// The sorted points of each node.
     of_node: Vec<Vec<u64>>,
 }
 
-impl Ring {
+impl HashRing {
     pub(super) fn new(nodes: &[Candidate]) -> Self {
         let of_node: Vec<_> = nodes.iter().map(points_of).collect();
         let points = of_node.iter().enumerate();
@@ -31,8 +31,8 @@ impl Ring {
     pub(super) fn clockwise(&self, slot: Slot) -> impl Iterator<Item = usize> + '_ {
         let position = position(slot);
         let start = self.points.partition_point(|&(at, _)| at < position);
-        let (before, behind) = self.points.split_at(start);
-        behind.iter().chain(before).map(|&(_, node)| node)
+        let (before, after) = self.points.split_at(start);
+        after.iter().chain(before).map(|&(_, node)| node)
     }
 
     /// Returns the clockwise distance from a slot to a node's nearest point.

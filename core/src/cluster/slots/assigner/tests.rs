@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::cluster::link::Roles;
-use crate::cluster::slots::{Epoch, Slot};
+use crate::cluster::slots::{Slot, TableVersion};
 use crate::model::names::{Incarnation, mix};
 
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 
-fn node(id: u64, weight: u16) -> Node {
-    Node {
+fn node(id: u64, weight: u16) -> SlotTableNode {
+    SlotTableNode {
         id: NodeId(id),
         incarnation: Incarnation(id),
         roles: Roles {
@@ -21,11 +21,11 @@ fn node(id: u64, weight: u16) -> Node {
         },
         weight,
         state: NodeState::Working,
-        remembers: true,
+        has_previous_data: true,
     }
 }
 
-fn nodes(weights: &[u16]) -> Vec<Node> {
+fn nodes(weights: &[u16]) -> Vec<SlotTableNode> {
     weights
         .iter()
         .zip(1..)
@@ -34,50 +34,50 @@ fn nodes(weights: &[u16]) -> Vec<Node> {
 }
 
 /// Returns the same assignment with these nodes up.
-fn with_nodes(table: &Table, nodes: Vec<Node>) -> Table {
+fn with_nodes(table: &SlotTable, nodes: Vec<SlotTableNode>) -> SlotTable {
     let rows = table.rows().map(|(_, row)| row.clone());
-    Table::new(Epoch::default(), nodes, Vec::new(), rows.collect())
+    SlotTable::new(TableVersion::default(), nodes, Vec::new(), rows.collect())
 }
 
-fn founded(weights: &[u16], count: SlotCount) -> Table {
+fn initial_table(weights: &[u16], count: SlotCount) -> SlotTable {
     let nodes = nodes(weights);
-    let wanted = found(&nodes, count, COPIES);
-    Table::founded(nodes, Vec::new(), &wanted)
+    let target = assign_initial(&nodes, count, REPLICAS);
+    SlotTable::from_targets(nodes, Vec::new(), &target)
 }
 
 /// Returns how many slots each node owns, and how many it replicates.
-fn parts(wanted: &[Wanted]) -> BTreeMap<NodeId, (usize, usize)> {
-    let mut parts = BTreeMap::<_, (usize, usize)>::new();
-    for wanted in wanted {
-        parts.entry(wanted.owner).or_default().0 += 1;
-        for &copy in &wanted.copies {
-            parts.entry(copy).or_default().1 += 1;
+fn shares(target: &[TargetAssignment]) -> BTreeMap<NodeId, (usize, usize)> {
+    let mut shares = BTreeMap::<_, (usize, usize)>::new();
+    for target in target {
+        shares.entry(target.owner).or_default().0 += 1;
+        for &replica in &target.replicas {
+            shares.entry(replica).or_default().1 += 1;
         }
     }
-    parts
+    shares
 }
 
 /// Returns the number of owner changes, and the number of slots that must be transferred to a new
 /// node.
-fn moved(before: &Table, after: &[Wanted]) -> (usize, usize) {
+fn moved(before: &SlotTable, after: &[TargetAssignment]) -> (usize, usize) {
     let pairs = || before.rows().map(|(_, row)| row).zip(after);
     let owners = pairs()
-        .filter(|(row, wanted)| row.owner != wanted.owner)
+        .filter(|(row, target)| row.owner != target.owner)
         .count();
-    let copied = pairs().map(|(row, wanted)| {
+    let replicated = pairs().map(|(row, target)| {
         let has: BTreeSet<_> = row.holders().collect();
-        let wants = wanted.copies.iter().chain([&wanted.owner]);
+        let wants = target.replicas.iter().chain([&target.owner]);
         wants.filter(|node| !has.contains(node)).count()
     });
-    (owners, copied.sum())
+    (owners, replicated.sum())
 }
 
-fn assert_on_distinct_nodes(wanted: &[Wanted], copies: usize) {
-    for (slot, wanted) in wanted.iter().enumerate() {
-        let holders: BTreeSet<_> = wanted.copies.iter().chain([&wanted.owner]).collect();
+fn assert_on_distinct_nodes(target: &[TargetAssignment], replicas: usize) {
+    for (slot, target) in target.iter().enumerate() {
+        let holders: BTreeSet<_> = target.replicas.iter().chain([&target.owner]).collect();
         assert_eq!(
-            (holders.len(), wanted.copies.len() + 1),
-            (copies, copies),
+            (holders.len(), target.replicas.len() + 1),
+            (replicas, replicas),
             "slot {slot}"
         );
     }
@@ -92,13 +92,13 @@ fn weights(seed: u64) -> Vec<u16> {
 }
 
 #[test]
-fn each_node_owns_its_part_by_weight_to_within_one_slot() {
+fn each_node_owns_its_share_by_weight_to_within_one_slot() {
     for seed in 1..40 {
         for count in [8, 16, 1 << 10] {
             let weights = weights(seed);
-            let wanted = found(&nodes(&weights), SlotCount::new(count), COPIES);
+            let target = assign_initial(&nodes(&weights), SlotCount::new(count), REPLICAS);
 
-            let parts = parts(&wanted);
+            let parts = shares(&target);
             let all: u32 = weights.iter().map(|&weight| u32::from(weight)).sum();
             for (&weight, id) in weights.iter().zip(1..) {
                 let fair = f64::from(u32::from(count) * u32::from(weight)) / f64::from(all);
@@ -113,38 +113,38 @@ fn each_node_owns_its_part_by_weight_to_within_one_slot() {
 }
 
 #[test]
-fn copies_are_on_as_many_nodes_as_there_are_and_in_equal_parts() {
+fn replicas_are_on_distinct_nodes_in_equal_shares() {
     for nodes_up in 1..=8 {
         let nodes = nodes(&vec![2; nodes_up]);
-        let wanted = found(&nodes, SlotCount::DEFAULT, COPIES);
+        let target = assign_initial(&nodes, SlotCount::DEFAULT, REPLICAS);
 
-        let copies = COPIES.min(nodes_up);
-        assert_on_distinct_nodes(&wanted, copies);
-        let fair = (copies - 1) as f64 * 16_384.0 / nodes_up as f64;
-        for (node, (_, copied)) in parts(&wanted) {
+        let replicas = REPLICAS.min(nodes_up);
+        assert_on_distinct_nodes(&target, replicas);
+        let fair = (replicas - 1) as f64 * 16_384.0 / nodes_up as f64;
+        for (node, (_, replicated)) in shares(&target) {
             assert!(
-                (copied as f64 - fair).abs() <= 1.0 + fair / 100.0,
-                "{node:?}: {copied} of {fair}"
+                (replicated as f64 - fair).abs() <= 1.0 + fair / 100.0,
+                "{node:?}: {replicated} of {fair}"
             );
         }
     }
 }
 
 #[test]
-fn a_heavy_node_among_light_ones_leaves_their_copies_to_them() {
-    let wanted = found(&nodes(&[16, 1, 1]), SlotCount::DEFAULT, COPIES);
+fn a_heavy_node_never_has_a_slot_twice() {
+    let target = assign_initial(&nodes(&[16, 1, 1]), SlotCount::DEFAULT, REPLICAS);
 
-    assert_on_distinct_nodes(&wanted, 3);
+    assert_on_distinct_nodes(&target, 3);
 }
 
 #[test]
 fn the_cores_of_a_node_have_equal_parts() {
     for weights in [[2, 2, 2, 2], [1, 3, 4, 16], [5, 6, 7, 8]] {
-        let wanted = found(&nodes(&weights), SlotCount::DEFAULT, COPIES);
+        let target = assign_initial(&nodes(&weights), SlotCount::DEFAULT, REPLICAS);
         for (&weight, id) in weights.iter().zip(1..) {
             let mut of_core = vec![0; usize::from(weight)];
-            for (slot, wanted) in SlotCount::DEFAULT.slots().zip(&wanted) {
-                if wanted.owner == NodeId(id) {
+            for (slot, target) in SlotCount::DEFAULT.slots().zip(&target) {
+                if target.owner == NodeId(id) {
                     of_core[slot.core(weight).index()] += 1;
                 }
             }
@@ -159,26 +159,26 @@ fn the_cores_of_a_node_have_equal_parts() {
 fn a_node_that_joins_moves_its_own_part_and_no_more() {
     for seed in 1..30 {
         let weights = weights(seed);
-        let before = founded(&weights, SlotCount::new(1 << 10));
+        let before = initial_table(&weights, SlotCount::new(1 << 10));
         let mut more = before.nodes().to_vec();
-        more.push(Node {
+        more.push(SlotTableNode {
             state: NodeState::Join,
             ..node(100, 1 + (seed % 5) as u16)
         });
         let before = with_nodes(&before, more);
 
-        let wanted = assign(&before, COPIES);
+        let target = assign(&before, REPLICAS);
 
-        let (owned, copied) = parts(&wanted)[&NodeId(100)];
-        let (owners_moved, copies_made) = moved(&before, &wanted);
+        let (owned, replicated) = shares(&target)[&NodeId(100)];
+        let (owners_moved, transfers) = moved(&before, &target);
         let slack = weights.len();
         assert!(
             owners_moved <= owned + slack,
             "{seed}: {owners_moved} for {owned}"
         );
         assert!(
-            copies_made <= owned + copied + slack + copied / 10,
-            "{seed}: {copies_made} for {owned} and {copied} of {weights:?}"
+            transfers <= owned + replicated + slack + replicated / 10,
+            "{seed}: {transfers} for {owned} and {replicated} of {weights:?}"
         );
     }
 }
@@ -188,44 +188,44 @@ fn a_node_that_leaves_moves_only_what_it_had() {
     for seed in 1..30 {
         let mut weights = weights(seed);
         weights.push(3);
-        let before = founded(&weights, SlotCount::new(1 << 10));
+        let before = initial_table(&weights, SlotCount::new(1 << 10));
         let mut nodes = before.nodes().to_vec();
         nodes[0].state = NodeState::Leaving;
-        let (owned, copied) = {
+        let (owned, replicated) = {
             let rows = before
                 .rows()
-                .map(|(_, row)| Wanted::as_is(row))
+                .map(|(_, row)| TargetAssignment::from_row(row))
                 .collect::<Vec<_>>();
-            parts(&rows).get(&NodeId(1)).copied().unwrap_or_default()
+            shares(&rows).get(&NodeId(1)).copied().unwrap_or_default()
         };
         let before = with_nodes(&before, nodes);
 
-        let wanted = assign(&before, COPIES);
+        let target = assign(&before, REPLICAS);
 
-        assert!(!parts(&wanted).contains_key(&NodeId(1)), "it gets nothing");
-        assert_on_distinct_nodes(&wanted, COPIES.min(weights.len() - 1));
-        let (owners_moved, copies_made) = moved(&before, &wanted);
+        assert!(!shares(&target).contains_key(&NodeId(1)), "it gets nothing");
+        assert_on_distinct_nodes(&target, REPLICAS.min(weights.len() - 1));
+        let (owners_moved, transfers) = moved(&before, &target);
         let slack = weights.len();
         assert!(
             owners_moved <= owned + slack,
             "{seed}: {owners_moved} for {owned}"
         );
         assert!(
-            copies_made <= owned + copied + slack + (owned + copied) / 5,
-            "{seed}: {copies_made} for {owned} and {copied} of {weights:?}"
+            transfers <= owned + replicated + slack + (owned + replicated) / 5,
+            "{seed}: {transfers} for {owned} and {replicated} of {weights:?}"
         );
     }
 }
 
 #[test]
-fn what_was_carried_out_is_wanted_again() {
+fn an_applied_target_is_stable() {
     for seed in 1..60 {
         for count in [8, 1 << 10] {
-            let mut table = founded(&weights(seed), SlotCount::new(count));
+            let mut table = initial_table(&weights(seed), SlotCount::new(count));
             for change in 0..4 {
-                let wanted = assign(&table, COPIES);
-                table = Table::founded(table.nodes().to_vec(), Vec::new(), &wanted);
-                assert_eq!(assign(&table, COPIES), wanted, "{seed}, change {change}");
+                let target = assign(&table, REPLICAS);
+                table = SlotTable::from_targets(table.nodes().to_vec(), Vec::new(), &target);
+                assert_eq!(assign(&table, REPLICAS), target, "{seed}, change {change}");
 
                 let mut nodes = table.nodes().to_vec();
                 match change % 2 {
@@ -239,15 +239,15 @@ fn what_was_carried_out_is_wanted_again() {
 }
 
 #[test]
-fn a_node_that_joins_leaves_to_the_first_replicas_what_they_have() {
-    let before = founded(&[2, 2, 2, 2], SlotCount::DEFAULT);
+fn a_join_chooses_first_replicas_that_have_the_slot() {
+    let before = initial_table(&[2, 2, 2, 2], SlotCount::DEFAULT);
     let mut nodes = before.nodes().to_vec();
     nodes.push(node(5, 2));
 
-    let wanted = assign(&with_nodes(&before, nodes), COPIES);
+    let target = assign(&with_nodes(&before, nodes), REPLICAS);
 
-    for ((slot, row), wanted) in before.rows().zip(&wanted) {
-        let first = wanted.copies[0];
+    for ((slot, row), target) in before.rows().zip(&target) {
+        let first = target.replicas[0];
         let had_it = row.holders().any(|holder| holder == first);
         assert!(
             had_it,
@@ -262,54 +262,54 @@ fn the_order_in_which_nodes_are_named_does_not_matter() {
     let reversed: Vec<_> = nodes.iter().rev().cloned().collect();
 
     assert_eq!(
-        found(&nodes, SlotCount::DEFAULT, COPIES),
-        found(&reversed, SlotCount::DEFAULT, COPIES)
+        assign_initial(&nodes, SlotCount::DEFAULT, REPLICAS),
+        assign_initial(&reversed, SlotCount::DEFAULT, REPLICAS)
     );
 }
 
 #[test]
-fn an_owner_that_leaves_is_followed_by_a_node_that_has_a_copy() {
-    let before = founded(&[2, 2, 2, 2], SlotCount::DEFAULT);
+fn a_leaving_owner_is_succeeded_by_a_replica() {
+    let before = initial_table(&[2, 2, 2, 2], SlotCount::DEFAULT);
     let mut nodes = before.nodes().to_vec();
     nodes[2].state = NodeState::Leaving;
     let before = with_nodes(&before, nodes);
 
-    let wanted = assign(&before, COPIES);
+    let target = assign(&before, REPLICAS);
 
     let rows = before
         .rows()
-        .zip(&wanted)
+        .zip(&target)
         .filter(|((_, row), _)| row.owner == NodeId(3));
-    let copied = rows.map(|((_, row), wanted)| row.is_copied_by(wanted.owner));
-    let (all, with_copy) = copied.fold((0, 0), |(all, with), has| {
+    let replicated = rows.map(|((_, row), target)| row.has_replica_on(target.owner));
+    let (all, with_replica) = replicated.fold((0, 0), |(all, with), has| {
         (all + 1, with + usize::from(has))
     });
-    assert!(with_copy * 10 > all * 9, "{with_copy} of {all}");
+    assert!(with_replica * 10 > all * 9, "{with_replica} of {all}");
 }
 
 #[test]
-fn where_no_node_may_have_slots_all_stays() {
-    let before = founded(&[2, 2], SlotCount::new(8));
-    let leaving = before.nodes().iter().map(|node| Node {
+fn nothing_moves_without_an_eligible_node() {
+    let before = initial_table(&[2, 2], SlotCount::new(8));
+    let leaving = before.nodes().iter().map(|node| SlotTableNode {
         state: NodeState::Leaving,
         ..node.clone()
     });
     let rows: Vec<_> = before.rows().map(|(_, row)| row.clone()).collect();
-    let table = Table::new(
-        Epoch::default(),
+    let table = SlotTable::new(
+        TableVersion::default(),
         leaving.collect(),
         Vec::new(),
         rows.clone(),
     );
 
-    let as_is: Vec<_> = rows.iter().map(Wanted::as_is).collect();
-    assert_eq!(assign(&table, COPIES), as_is);
+    let as_is: Vec<_> = rows.iter().map(TargetAssignment::from_row).collect();
+    assert_eq!(assign(&table, REPLICAS), as_is);
     assert_eq!(before.row(Slot(0)), &rows[0]);
 }
 
 #[test]
 fn a_weight_counts_as_the_largest_number_of_cores_at_most() {
-    let wanted = found(&nodes(&[u16::MAX, 256]), SlotCount::new(64), 1);
+    let target = assign_initial(&nodes(&[u16::MAX, 256]), SlotCount::new(64), 1);
 
-    assert_eq!(Vec::from_iter(parts(&wanted).into_values()), [(32, 0); 2]);
+    assert_eq!(Vec::from_iter(shares(&target).into_values()), [(32, 0); 2]);
 }

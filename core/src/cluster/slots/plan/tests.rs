@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::super::assigner::Wanted;
-use super::super::{Complete, Epoch, Level, Node, SlotCount};
+use super::super::assigner::TargetAssignment;
+use super::super::{InSyncReport, SlotCount, SlotTableNode, TableVersion, TakeoverReport};
 use super::*;
 use crate::cluster::link::Roles;
 use crate::model::names::{Incarnation, mix};
 
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 const SLOTS: SlotCount = SlotCount::new(256);
 
-fn node(id: u64, life: u64) -> Node {
-    Node {
+fn node(id: u64, incarnation: u64) -> SlotTableNode {
+    SlotTableNode {
         id: NodeId(id),
-        incarnation: Incarnation(life),
+        incarnation: Incarnation(incarnation),
         roles: Roles {
             session: true,
             data: true,
@@ -22,57 +22,57 @@ fn node(id: u64, life: u64) -> Node {
         },
         weight: 1 + (id % 3) as u16,
         state: NodeState::Join,
-        remembers: true,
+        has_previous_data: true,
     }
 }
 
-fn apply(table: &mut Table, change: &Change) -> bool {
-    table.apply(change, table.epoch().next())
+fn apply(table: &mut SlotTable, change: &TableChange) -> bool {
+    table.apply(change, table.version().next())
 }
 
-fn join(table: &mut Table, node: Node) {
-    table.join(node, table.epoch().next());
+fn join(table: &mut SlotTable, node: SlotTableNode) {
+    table.join(node, table.version().next());
 }
 
 /// Returns the reports of all owners for this table.
-fn reports(table: &Table) -> [Change; 2] {
+fn reports(table: &SlotTable) -> [TableChange; 2] {
     let incomplete = table.rows().filter(|(_, row)| !row.is_complete);
-    let complete = incomplete.map(|(slot, row)| Complete {
+    let complete = incomplete.map(|(slot, row)| TakeoverReport {
         slot,
-        counter: row.counter,
+        epoch: row.epoch,
     });
-    let level = table.rows().filter_map(|(slot, row)| {
+    let in_sync = table.rows().filter_map(|(slot, row)| {
         let learner = row.learner()?;
-        Some(Level {
+        Some(InSyncReport {
             slot,
-            counter: row.counter,
+            epoch: row.epoch,
             learner: learner.node,
             incarnation: table.node(learner.node)?.incarnation,
             since: learner.since,
         })
     });
     [
-        Change::Complete(complete.collect()),
-        Change::Level(level.collect()),
+        TableChange::Complete(complete.collect()),
+        TableChange::InSync(in_sync.collect()),
     ]
 }
 
 /// Returns the highest number of slots being transferred to one node.
-fn most_under_way(table: &Table) -> usize {
+fn most_transfers(table: &SlotTable) -> usize {
     let counts = table.nodes().iter().map(|node| {
         let rows = table.rows();
-        rows.filter(|(_, row)| under_way(row).any(|it| it == node.id))
+        rows.filter(|(_, row)| transfer_targets(row).any(|it| it == node.id))
             .count()
     });
     counts.max().unwrap_or(0)
 }
 
 /// Applies plans until there is nothing left to plan.
-fn carry_out(table: &mut Table, refill: Refill) {
+fn run_plans(table: &mut SlotTable, refill: Refill) {
     for _ in 0..2_000 {
-        let changes = next(table, COPIES, refill);
+        let changes = next(table, REPLICAS, refill);
         // A follower becomes a learner without a plan when the first replica is lost.
-        let bound = limits::SLOTS_UNDER_WAY_MAX.max(most_under_way(table));
+        let bound = limits::SLOT_TRANSFERS_MAX.max(most_transfers(table));
         let before: Vec<BTreeSet<_>> = table
             .rows()
             .map(|(_, row)| row.holders().collect())
@@ -80,11 +80,11 @@ fn carry_out(table: &mut Table, refill: Refill) {
         for change in &changes {
             assert!(apply(table, change), "planned and does not fit: {change:?}");
         }
-        assert!(most_under_way(table) <= bound);
+        assert!(most_transfers(table) <= bound);
         for ((_, row), before) in table.rows().zip(before) {
-            let full = COPIES.min(table.nodes().len());
-            let kept = row.holders().filter(|node| before.contains(node)).count();
-            assert!(kept >= before.len().min(full), "a copy went too early");
+            let full = REPLICAS.min(table.nodes().len());
+            let retained = row.holders().filter(|node| before.contains(node)).count();
+            assert!(retained >= before.len().min(full), "a copy went too early");
         }
         let reported = reports(table).map(|report| apply(table, &report));
         if changes.is_empty() && reported == [false, false] {
@@ -94,52 +94,56 @@ fn carry_out(table: &mut Table, refill: Refill) {
     panic!("the plans have no end");
 }
 
-fn assert_as_wanted(table: &Table) {
-    for ((slot, row), wanted) in table.rows().zip(assigner::assign(table, COPIES)) {
-        let Wanted { owner, copies } = wanted;
+fn assert_at_target(table: &SlotTable) {
+    for ((slot, row), target) in table.rows().zip(assigner::assign(table, REPLICAS)) {
+        let TargetAssignment { owner, replicas } = target;
         assert_eq!(row.owner, owner, "{slot:?}");
         let has: BTreeSet<_> = row.holders().skip(1).collect();
-        assert_eq!(has, copies.into_iter().collect(), "{slot:?}");
+        assert_eq!(has, replicas.into_iter().collect(), "{slot:?}");
         assert!(row.first_replica.is_some() || table.nodes().len() == 1);
         assert!(row.is_complete && row.learner().is_none());
     }
 }
 
 #[test]
-fn while_operators_want_it_nothing_moves_but_a_slot_that_one_node_has_is_copied() {
+fn while_paused_only_slots_with_one_holder_are_replicated() {
     let mut table = cluster(2);
     join(&mut table, node(3, 3));
-    assert!(next(&table, COPIES, Refill::LastOnly).is_empty());
+    assert!(next(&table, REPLICAS, Refill::LastOnly).is_empty());
 
-    table.lose(NodeId(2), Incarnation(2), table.epoch().next());
-    carry_out(&mut table, Refill::LastOnly);
+    table.mark_down(NodeId(2), Incarnation(2), table.version().next());
+    run_plans(&mut table, Refill::LastOnly);
 
     assert!(table.rows().all(|(_, row)| row.holders().count() == 2));
     assert!(table.rows().all(|(_, row)| row.owner == NodeId(1)));
 }
 
 #[test]
-fn a_node_that_leaves_for_good_hands_everything_over_and_nobody_is_short() {
+fn a_leaving_node_hands_everything_over_without_losing_replicas() {
     let mut table = cluster(4);
-    let leaves = Change::State {
+    let leaves = TableChange::State {
         node: NodeId(2),
         state: NodeState::Leaving,
     };
     assert!(apply(&mut table, &leaves));
 
-    carry_out(&mut table, Refill::All);
+    run_plans(&mut table, Refill::All);
 
-    let has = |row: &Row| row.holders().any(|node| node == NodeId(2));
+    let has = |row: &SlotRow| row.holders().any(|node| node == NodeId(2));
     assert!(!table.rows().any(|(_, row)| has(row)));
-    assert!(table.rows().all(|(_, row)| row.holders().count() == COPIES));
+    assert!(
+        table
+            .rows()
+            .all(|(_, row)| row.holders().count() == REPLICAS)
+    );
 }
 
-fn cluster(nodes: u64) -> Table {
-    let mut table = Table::first(Epoch::default(), SLOTS, node(1, 1));
+fn cluster(nodes: u64) -> SlotTable {
+    let mut table = SlotTable::first(TableVersion::default(), SLOTS, node(1, 1));
     for id in 2..=nodes {
         join(&mut table, node(id, id));
     }
-    carry_out(&mut table, Refill::All);
+    run_plans(&mut table, Refill::All);
     table
 }
 
@@ -148,7 +152,7 @@ fn nodes_that_join_get_their_part_in_batches() {
     for nodes in 1..=6 {
         let table = cluster(nodes);
 
-        assert_as_wanted(&table);
+        assert_at_target(&table);
         let states = table.nodes().iter().map(|node| node.state);
         assert!(states.into_iter().all(|state| state == NodeState::Working));
     }
@@ -159,11 +163,11 @@ fn a_node_that_leaves_hands_everything_over_also_while_others_are_missing() {
     for refill in [Refill::All, Refill::Last] {
         let mut table = cluster(4);
         let (node, state) = (NodeId(2), NodeState::Leaving);
-        apply(&mut table, &Change::State { node, state });
+        apply(&mut table, &TableChange::State { node, state });
 
-        carry_out(&mut table, refill);
+        run_plans(&mut table, refill);
 
-        assert_as_wanted(&table);
+        assert_at_target(&table);
         assert!(
             table
                 .rows()
@@ -173,57 +177,57 @@ fn a_node_that_leaves_hands_everything_over_also_while_others_are_missing() {
 }
 
 #[test]
-fn what_a_lost_node_had_is_not_copied_before_its_time_unless_it_is_the_last() {
+fn a_lost_replica_is_not_rebuilt_early_unless_one_holder_remains() {
     let mut table = cluster(4);
-    let lose = |table: &mut Table, id: u64| {
-        let epoch = table.epoch().next();
-        assert!(table.lose(NodeId(id), Incarnation(id), epoch));
+    let lose = |table: &mut SlotTable, id: u64| {
+        let version = table.version().next();
+        assert!(table.mark_down(NodeId(id), Incarnation(id), version));
     };
     lose(&mut table, 2);
     let holders =
-        |table: &Table| -> usize { table.rows().map(|(_, row)| row.holders().count()).sum() };
+        |table: &SlotTable| -> usize { table.rows().map(|(_, row)| row.holders().count()).sum() };
     for report in reports(&table) {
         apply(&mut table, &report);
     }
     let left = holders(&table);
 
-    carry_out(&mut table, Refill::Last);
+    run_plans(&mut table, Refill::Last);
 
     assert_eq!(holders(&table), left);
     lose(&mut table, 3);
-    carry_out(&mut table, Refill::Last);
+    run_plans(&mut table, Refill::Last);
     assert!(table.rows().all(|(_, row)| row.holders().count() >= 2));
-    carry_out(&mut table, Refill::All);
-    assert_as_wanted(&table);
+    run_plans(&mut table, Refill::All);
+    assert_at_target(&table);
 }
 
 #[test]
-fn whatever_happens_on_the_way_the_plans_lead_to_what_is_wanted() {
+fn plans_converge_despite_joins_and_failures() {
     for seed in 0..30 {
         let mut table = cluster(3);
         for step in 0..12 {
             let number = mix(seed << 32 | step);
             let id = 1 + number % 5;
-            let life = table.node(NodeId(id)).map(|node| node.incarnation);
-            match (number / 8 % 3, life) {
+            let current = table.node(NodeId(id)).map(|node| node.incarnation);
+            match (number / 8 % 3, current) {
                 (0, Some(incarnation)) if table.nodes().len() > 1 => {
-                    let epoch = table.epoch().next();
-                    table.lose(NodeId(id), incarnation, epoch);
+                    let version = table.version().next();
+                    table.mark_down(NodeId(id), incarnation, version);
                 }
                 _ => {
                     join(&mut table, node(id, number));
                 }
             }
-            for change in next(&table, COPIES, Refill::All) {
+            for change in next(&table, REPLICAS, Refill::All) {
                 apply(&mut table, &change);
             }
-            let [complete, level] = reports(&table);
-            let report = if number & 64 == 0 { complete } else { level };
+            let [complete, in_sync] = reports(&table);
+            let report = if number & 64 == 0 { complete } else { in_sync };
             apply(&mut table, &report);
         }
 
-        carry_out(&mut table, Refill::All);
+        run_plans(&mut table, Refill::All);
 
-        assert_as_wanted(&table);
+        assert_at_target(&table);
     }
 }

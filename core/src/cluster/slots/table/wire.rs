@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Counter, Epoch, Follower, InvalidSlotTable, Keeper, Kept, Node, Row, SessionNode, Table,
+    Completeness, Epoch, InvalidSlotTable, PreviousReplica, SessionNode, SlotFollower, SlotRow,
+    SlotTable, SlotTableNode, TableVersion,
 };
 use crate::model::names::NodeId;
 
@@ -12,120 +13,128 @@ use crate::model::names::NodeId;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename = "Parts")]
 pub(super) struct WireTable {
-    epoch: Epoch,
-    nodes: Vec<Node>,
+    #[serde(rename = "epoch")]
+    version: TableVersion,
+    nodes: Vec<SlotTableNode>,
     sessions: Vec<SessionNode>,
     /// All nodes that appear in rows, including those that are down, sorted by id.
-    named: Vec<NodeId>,
-    rows: Vec<PackedRow>,
+    #[serde(rename = "named")]
+    node_ids: Vec<NodeId>,
+    rows: Vec<WireRow>,
 }
 
 /// A row whose nodes are indexes into the list of node ids.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct PackedRow {
+struct WireRow {
     owner: u16,
-    counter: Counter,
-    is_whole: bool,
+    #[serde(rename = "counter")]
+    epoch: Epoch,
+    #[serde(rename = "is_whole")]
+    is_clean_takeover: bool,
     is_complete: bool,
-    from: Option<u16>,
+    #[serde(rename = "from")]
+    handoff_from: Option<u16>,
     first_replica: Option<u16>,
-    followers: Vec<(u16, Epoch, bool)>,
-    keepers: Vec<(u16, Kept)>,
+    followers: Vec<(u16, TableVersion, bool)>,
+    #[serde(rename = "keepers")]
+    previous_replicas: Vec<(u16, Completeness)>,
 }
 
-impl From<Table> for WireTable {
-    fn from(table: Table) -> Self {
-        let Table {
-            epoch,
+impl From<SlotTable> for WireTable {
+    fn from(table: SlotTable) -> Self {
+        let SlotTable {
+            version,
             nodes,
             sessions,
             count: _,
             rows,
         } = table;
         let rows = || rows.iter().flat_map(|part| &**part);
-        let mut named: Vec<_> = rows()
+        let mut node_ids: Vec<_> = rows()
             .flat_map(|row| {
-                let keepers = row.keepers.iter().map(|keeper| keeper.node);
-                row.holders().chain(row.from).chain(keepers)
+                let previous_replicas = row.previous_replicas.iter().map(|previous| previous.node);
+                row.holders()
+                    .chain(row.handoff_from)
+                    .chain(previous_replicas)
             })
             .collect();
-        named.sort_unstable();
-        named.dedup();
-        let place = |node: NodeId| {
-            let place = named
+        node_ids.sort_unstable();
+        node_ids.dedup();
+        let index = |node: NodeId| {
+            let index = node_ids
                 .binary_search(&node)
                 .expect("every node of a row is named");
-            u16::try_from(place).expect("few nodes")
+            u16::try_from(index).expect("few nodes")
         };
-        let rows = rows().map(|row| PackedRow {
-            owner: place(row.owner),
-            counter: row.counter,
-            is_whole: row.is_whole,
+        let rows = rows().map(|row| WireRow {
+            owner: index(row.owner),
+            epoch: row.epoch,
+            is_clean_takeover: row.is_clean_takeover,
             is_complete: row.is_complete,
-            from: row.from.map(place),
-            first_replica: row.first_replica.map(place),
+            handoff_from: row.handoff_from.map(index),
+            first_replica: row.first_replica.map(index),
             followers: row
                 .followers
                 .iter()
-                .map(|follower| (place(follower.node), follower.since, follower.is_learner))
+                .map(|follower| (index(follower.node), follower.since, follower.is_learner))
                 .collect(),
-            keepers: row
-                .keepers
+            previous_replicas: row
+                .previous_replicas
                 .iter()
-                .map(|keeper| (place(keeper.node), keeper.has))
+                .map(|previous| (index(previous.node), previous.completeness))
                 .collect(),
         });
         Self {
-            epoch,
+            version,
             rows: rows.collect(),
             nodes,
             sessions,
-            named,
+            node_ids,
         }
     }
 }
 
-impl TryFrom<WireTable> for Table {
+impl TryFrom<WireTable> for SlotTable {
     type Error = InvalidSlotTable;
 
     fn try_from(parts: WireTable) -> Result<Self, InvalidSlotTable> {
-        let named = &parts.named;
-        let rows: Result<Vec<_>, _> = parts.rows.iter().map(|row| row.unpack(named)).collect();
-        Self::checked(parts.epoch, parts.nodes, parts.sessions, rows?)
+        let node_ids = &parts.node_ids;
+        let rows: Result<Vec<_>, _> = parts.rows.iter().map(|row| row.to_row(node_ids)).collect();
+        Self::checked(parts.version, parts.nodes, parts.sessions, rows?)
     }
 }
 
-impl PackedRow {
-    fn unpack(&self, named: &[NodeId]) -> Result<Row, InvalidSlotTable> {
-        let node = |place: u16| {
-            let node = named.get(usize::from(place)).copied();
+impl WireRow {
+    fn to_row(&self, node_ids: &[NodeId]) -> Result<SlotRow, InvalidSlotTable> {
+        let node = |index: u16| {
+            let node = node_ids.get(usize::from(index)).copied();
             node.ok_or(InvalidSlotTable::UnknownNode {
-                index: place,
-                listed: named.len(),
+                index,
+                listed: node_ids.len(),
             })
         };
-        let followers = self.followers.iter().map(|&(place, since, is_learner)| {
-            Ok(Follower {
-                node: node(place)?,
+        let followers = self.followers.iter().map(|&(index, since, is_learner)| {
+            Ok(SlotFollower {
+                node: node(index)?,
                 since,
                 is_learner,
             })
         });
-        let keepers = self.keepers.iter().map(|&(place, has)| {
-            Ok(Keeper {
-                node: node(place)?,
-                has,
+        let previous_replicas = self.previous_replicas.iter().map(|&(index, completeness)| {
+            Ok(PreviousReplica {
+                node: node(index)?,
+                completeness,
             })
         });
-        Ok(Row {
+        Ok(SlotRow {
             owner: node(self.owner)?,
-            counter: self.counter,
-            is_whole: self.is_whole,
+            epoch: self.epoch,
+            is_clean_takeover: self.is_clean_takeover,
             is_complete: self.is_complete,
-            from: self.from.map(node).transpose()?,
+            handoff_from: self.handoff_from.map(node).transpose()?,
             first_replica: self.first_replica.map(node).transpose()?,
             followers: followers.collect::<Result<_, InvalidSlotTable>>()?,
-            keepers: keepers.collect::<Result<_, InvalidSlotTable>>()?,
+            previous_replicas: previous_replicas.collect::<Result<_, InvalidSlotTable>>()?,
         })
     }
 }
@@ -137,7 +146,7 @@ mod tests {
     use super::super::tests::{node, table};
     use super::*;
     use crate::cluster::slots::SlotCount;
-    use crate::cluster::slots::assigner::found;
+    use crate::cluster::slots::assigner::assign_initial;
 
     fn bytes(it: &impl Serialize) -> Vec<u8> {
         bincode::DefaultOptions::new()
@@ -145,7 +154,7 @@ mod tests {
             .expect("it encodes")
     }
 
-    fn read(bytes: &[u8]) -> Result<Table, bincode::Error> {
+    fn read(bytes: &[u8]) -> Result<SlotTable, bincode::Error> {
         bincode::DefaultOptions::new().deserialize(bytes)
     }
 
@@ -166,17 +175,17 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_all_slots_with_three_copies_takes_less_than_256_kib() {
+    fn a_full_table_with_three_replicas_takes_less_than_256_kib() {
         let nodes: Vec<_> = (1..=8).map(|id| node(id << 40)).collect();
-        let wanted = found(&nodes, SlotCount::DEFAULT, 3);
+        let targets = assign_initial(&nodes, SlotCount::DEFAULT, 3);
 
-        let bytes = bytes(&Table::founded(nodes, Vec::new(), &wanted));
+        let bytes = bytes(&SlotTable::from_targets(nodes, Vec::new(), &targets));
 
         assert!(bytes.len() < 256 << 10, "{}", bytes.len());
     }
 
     #[test]
-    fn what_is_no_table_is_refused() {
+    fn an_invalid_table_is_refused() {
         let parts = || WireTable::from(table());
         let without_a_row = WireTable {
             rows: parts().rows[1..].to_vec(),
@@ -186,12 +195,12 @@ mod tests {
             nodes: vec![node(1), node(2), node(1)],
             ..parts()
         };
-        let of_nobody = WireTable {
-            named: parts().named[1..].to_vec(),
+        let with_unknown_node = WireTable {
+            node_ids: parts().node_ids[1..].to_vec(),
             ..parts()
         };
 
-        for parts in [without_a_row, with_a_double, of_nobody] {
+        for parts in [without_a_row, with_a_double, with_unknown_node] {
             assert!(read(&bytes(&parts)).is_err(), "{parts:?}");
         }
     }

@@ -13,44 +13,44 @@ use bincode::Options;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::{Id, Origin, Published, Record, RecordError, Service};
-use crate::encoding::delta::{Before, Edit};
+use super::{PublisherOrigin, PublisherRecord, Record, RecordError, RegisterIdRef, ServiceParts};
+use crate::encoding::delta::{ByteDelta, DeltaBase};
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-pub use told::Told;
+pub use told::BatchEncoder;
 
 /// A [`Record`] as stored, with `None` for fields that equal the previous record's. `BatchEncoder`
 /// writes it.
 #[derive(Deserialize)]
-enum Line<'a> {
+enum EncodedRecord<'a> {
     Put {
-        steps: Numbers<i64>,
+        deltas: RecordNumbers<i64>,
         #[serde(borrow)]
-        service: Option<Service<'a>>,
+        service: Option<ServiceParts<'a>>,
         #[serde(borrow)]
-        origin: Option<Origin<'a>>,
+        origin: Option<PublisherOrigin<'a>>,
         #[serde(borrow)]
-        register_id: Id<'a>,
+        register_id: RegisterIdRef<'a>,
         box_count: u32,
         #[serde(borrow)]
-        boxes: Edit<'a>,
+        boxes: ByteDelta<'a>,
     },
     #[serde(borrow)]
-    Next(Next<'a>),
+    ShortPut(ShortPut<'a>),
     Removed {
         version: i64,
         #[serde(borrow)]
-        service: Option<Service<'a>>,
+        service: Option<ServiceParts<'a>>,
         #[serde(borrow)]
-        register_id: Id<'a>,
+        register_id: RegisterIdRef<'a>,
     },
     Empty {
         version: i64,
         #[serde(borrow)]
-        service: Option<Service<'a>>,
+        service: Option<ServiceParts<'a>>,
     },
-    Ceiling {
+    VersionLimit {
         version: u64,
     },
     Sealed,
@@ -59,18 +59,18 @@ enum Line<'a> {
 /// The short form of a put, which fits most: the same client and service as the previous record,
 /// and small differences in all numbers.
 #[derive(Deserialize)]
-struct Next<'a> {
-    steps: Numbers<i8>,
+struct ShortPut<'a> {
+    deltas: RecordNumbers<i8>,
     box_count: u8,
     #[serde(with = "serde_bytes")]
     register_id: [u8; 16],
     #[serde(borrow)]
-    boxes: Edit<'a>,
+    boxes: ByteDelta<'a>,
 }
 
 /// The numeric fields of a publisher, or their differences from the previous record.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
-struct Numbers<N> {
+struct RecordNumbers<N> {
     version: N,
     client_version: N,
     registered_ms: N,
@@ -80,35 +80,35 @@ struct Numbers<N> {
 
 /// The values of the previous record in the batch being read.
 #[derive(Default)]
-struct Known<'a> {
-    service: Option<Service<'a>>,
-    origin: Option<Origin<'a>>,
-    numbers: Numbers<u64>,
-    boxes: Before,
+struct BatchDecoder<'a> {
+    service: Option<ServiceParts<'a>>,
+    origin: Option<PublisherOrigin<'a>>,
+    numbers: RecordNumbers<u64>,
+    boxes: DeltaBase,
 }
 
 /// Decodes a batch, and calls the callback with each record. A batch has at least one.
-pub fn read(bytes: &[u8], found: impl FnMut(Record<'_>)) -> Result<(), RecordError> {
+pub fn read(bytes: &[u8], on_record: impl FnMut(Record<'_>)) -> Result<(), RecordError> {
     let mut error = RecordError::Malformed;
-    let lines = Lines {
-        known: Known::default(),
-        found,
+    let records = BatchVisitor {
+        decoder: BatchDecoder::default(),
+        on_record,
         error: &mut error,
     };
     let limit = JOURNAL_RECORD_BYTES_MAX as u64;
-    let read = options().with_limit(limit).deserialize_seed(lines, bytes);
+    let read = options().with_limit(limit).deserialize_seed(records, bytes);
     read.map_err(|_| error)
 }
 
 /// Decodes the records of a batch one at a time.
-struct Lines<'e, 'a, F> {
-    known: Known<'a>,
-    found: F,
+struct BatchVisitor<'e, 'a, F> {
+    decoder: BatchDecoder<'a>,
+    on_record: F,
     /// Receives the specific error, which serde cannot carry.
     error: &'e mut RecordError,
 }
 
-impl<'a, F: FnMut(Record<'_>)> DeserializeSeed<'a> for Lines<'_, 'a, F> {
+impl<'a, F: FnMut(Record<'_>)> DeserializeSeed<'a> for BatchVisitor<'_, 'a, F> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -116,21 +116,21 @@ impl<'a, F: FnMut(Record<'_>)> DeserializeSeed<'a> for Lines<'_, 'a, F> {
     }
 }
 
-impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for Lines<'_, 'a, F> {
+impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for BatchVisitor<'_, 'a, F> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("lines of a journal")
     }
 
-    fn visit_seq<A: SeqAccess<'a>>(mut self, mut lines: A) -> Result<(), A::Error> {
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut records: A) -> Result<(), A::Error> {
         let mut is_empty = true;
-        while let Some(line) = lines.next_element::<Line<'a>>()? {
-            let record = self.known.resolve(line).map_err(|error| {
+        while let Some(encoded) = records.next_element::<EncodedRecord<'a>>()? {
+            let record = self.decoder.resolve(encoded).map_err(|error| {
                 *self.error = error;
                 A::Error::custom(error)
             })?;
-            (self.found)(record);
+            (self.on_record)(record);
             is_empty = false;
         }
         if is_empty {
@@ -141,12 +141,12 @@ impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for Lines<'_, 'a, F> {
     }
 }
 
-impl<'a> Known<'a> {
+impl<'a> BatchDecoder<'a> {
     /// Expands a delta to a whole record. Fails if it omits a field that no earlier record has set.
-    fn resolve(&mut self, line: Line<'a>) -> Result<Record<'_>, RecordError> {
-        match line {
-            Line::Put {
-                steps,
+    fn resolve(&mut self, encoded: EncodedRecord<'a>) -> Result<Record<'_>, RecordError> {
+        match encoded {
+            EncodedRecord::Put {
+                deltas,
                 service,
                 origin,
                 register_id,
@@ -155,15 +155,20 @@ impl<'a> Known<'a> {
             } => {
                 self.service = service.or(self.service);
                 self.origin = origin.or(self.origin);
-                self.put(steps, register_id, box_count, boxes)
+                self.put(deltas, register_id, box_count, boxes)
             }
-            Line::Next(Next {
-                steps,
+            EncodedRecord::ShortPut(ShortPut {
+                deltas,
                 box_count,
                 register_id,
                 boxes,
-            }) => self.put(steps.into(), Id::Uuid(register_id), box_count.into(), boxes),
-            Line::Removed {
+            }) => self.put(
+                deltas.into(),
+                RegisterIdRef::Uuid(register_id),
+                box_count.into(),
+                boxes,
+            ),
+            EncodedRecord::Removed {
                 version,
                 service,
                 register_id,
@@ -172,30 +177,30 @@ impl<'a> Known<'a> {
                 service: self.service(service)?,
                 register_id,
             }),
-            Line::Empty { version, service } => Ok(Record::Empty {
+            EncodedRecord::Empty { version, service } => Ok(Record::Empty {
                 version: self.version(version),
                 service: self.service(service)?,
             }),
-            Line::Ceiling { version } => Ok(Record::Ceiling {
+            EncodedRecord::VersionLimit { version } => Ok(Record::VersionLimit {
                 version: DatumVersion::new(version),
             }),
-            Line::Sealed => Ok(Record::Sealed),
+            EncodedRecord::Sealed => Ok(Record::Sealed),
         }
     }
 
     fn put(
         &mut self,
-        steps: Numbers<i64>,
-        register_id: Id<'a>,
+        deltas: RecordNumbers<i64>,
+        register_id: RegisterIdRef<'a>,
         box_count: u32,
-        boxes: Edit<'a>,
+        boxes: ByteDelta<'a>,
     ) -> Result<Record<'_>, RecordError> {
         let service = self.service(None)?;
         let boxes = self.boxes.apply(boxes).ok_or(RecordError::Malformed)?;
-        if !Boxes::are_whole(box_count, boxes) {
+        if !Boxes::is_valid_encoding(box_count, boxes) {
             return Err(RecordError::Boxes);
         }
-        self.numbers = self.numbers.after(steps);
+        self.numbers = self.numbers.after(deltas);
         let timestamp = self
             .numbers
             .registered_ms
@@ -203,7 +208,7 @@ impl<'a> Known<'a> {
         Ok(Record::Put {
             version: DatumVersion::new(self.numbers.version),
             service,
-            publisher: Published {
+            publisher: PublisherRecord {
                 client_version: self.numbers.client_version.cast_signed(),
                 timestamp: timestamp.cast_signed(),
                 registered_ms: self.numbers.registered_ms,
@@ -215,30 +220,33 @@ impl<'a> Known<'a> {
         })
     }
 
-    fn version(&mut self, step: i64) -> DatumVersion {
-        self.numbers.version = sum(self.numbers.version, step);
+    fn version(&mut self, delta: i64) -> DatumVersion {
+        self.numbers.version = apply_delta(self.numbers.version, delta);
         DatumVersion::new(self.numbers.version)
     }
 
-    fn service(&mut self, told: Option<Service<'a>>) -> Result<Service<'a>, RecordError> {
-        self.service = told.or(self.service);
+    fn service(
+        &mut self,
+        encoded: Option<ServiceParts<'a>>,
+    ) -> Result<ServiceParts<'a>, RecordError> {
+        self.service = encoded.or(self.service);
         self.service.ok_or(RecordError::Malformed)
     }
 }
 
-impl Numbers<u64> {
-    fn after(self, steps: Numbers<i64>) -> Self {
+impl RecordNumbers<u64> {
+    fn after(self, deltas: RecordNumbers<i64>) -> Self {
         Self {
-            version: sum(self.version, steps.version),
-            client_version: sum(self.client_version, steps.client_version),
-            registered_ms: sum(self.registered_ms, steps.registered_ms),
-            timestamp: sum(self.timestamp, steps.timestamp),
+            version: apply_delta(self.version, deltas.version),
+            client_version: apply_delta(self.client_version, deltas.client_version),
+            registered_ms: apply_delta(self.registered_ms, deltas.registered_ms),
+            timestamp: apply_delta(self.timestamp, deltas.timestamp),
         }
     }
 }
 
-impl From<Numbers<i8>> for Numbers<i64> {
-    fn from(small: Numbers<i8>) -> Self {
+impl From<RecordNumbers<i8>> for RecordNumbers<i64> {
+    fn from(small: RecordNumbers<i8>) -> Self {
         Self {
             version: small.version.into(),
             client_version: small.client_version.into(),
@@ -249,7 +257,7 @@ impl From<Numbers<i8>> for Numbers<i64> {
 }
 
 /// Applies a delta to a number.
-fn sum(from: u64, difference: i64) -> u64 {
+fn apply_delta(from: u64, difference: i64) -> u64 {
     from.wrapping_add_signed(difference)
 }
 

@@ -3,7 +3,7 @@
 use std::net::{Ipv6Addr, SocketAddr};
 
 use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::protocol::sofa::Boxes;
 
 /// SplitMix64, which gives the same sequence for a seed on every platform.
@@ -43,8 +43,8 @@ pub(crate) fn publisher(random: &mut Random, number: usize, units: usize) -> Pub
     };
     Publisher {
         register_id: RegisterId::new(&register_id),
-        holder: Holder::NOBODY,
-        order: Order {
+        holder: Holder::RESTORED,
+        precedence: Precedence {
             version: 1 + random.below(3) as i64,
             stamp: 0,
             timestamp: random.next() as i64 >> random.below(64),

@@ -10,7 +10,7 @@ pub(super) const HEADER_BYTES: usize = 56;
 
 /// The header of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Header {
+pub struct SegmentHeader {
     /// The id of the cluster that the data belongs to.
     pub cluster: u64,
     /// The core that wrote the segment.
@@ -25,7 +25,7 @@ pub struct Header {
 
 /// What a reader knows about a segment before reading it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedSegment {
     /// The cluster that it must belong to, or `None` to accept any.
     pub cluster: Option<u64>,
     /// The core whose directory holds it.
@@ -59,7 +59,7 @@ pub enum HeaderError {
     #[error(
         "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
     )]
-    Foreign {
+    OtherCluster {
         /// The cluster in the header.
         cluster: u64,
         /// The expected cluster.
@@ -77,7 +77,7 @@ pub enum HeaderError {
     },
 }
 
-impl Header {
+impl SegmentHeader {
     /// Appends the encoded header to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
@@ -119,9 +119,9 @@ impl Header {
     }
 
     /// Checks that this is the expected segment.
-    pub fn check(&self, expected: &Expected) -> Result<(), HeaderError> {
+    pub fn check(&self, expected: &ExpectedSegment) -> Result<(), HeaderError> {
         if let Some(cluster) = expected.cluster.filter(|&cluster| cluster != self.cluster) {
-            return Err(HeaderError::Foreign {
+            return Err(HeaderError::OtherCluster {
                 cluster: self.cluster,
                 expected: cluster,
             });
@@ -149,8 +149,8 @@ fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 mod tests {
     use super::*;
 
-    fn header() -> Header {
-        Header {
+    fn header() -> SegmentHeader {
+        SegmentHeader {
             cluster: 0x0123_4567_89ab_cdef,
             shard: 3,
             segment: 77,
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn round_trip() {
         assert_eq!(encoded().len(), HEADER_BYTES);
-        assert_eq!(Header::decode(&encoded()), Ok(header()));
+        assert_eq!(SegmentHeader::decode(&encoded()), Ok(header()));
     }
 
     #[test]
@@ -176,25 +176,25 @@ mod tests {
         let bytes = encoded();
 
         for len in 0..bytes.len() {
-            assert!(Header::decode(&bytes[..len]).is_err(), "{len} bytes");
+            assert!(SegmentHeader::decode(&bytes[..len]).is_err(), "{len} bytes");
         }
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::decode(&damaged).is_err(), "bit {bit}");
+            assert!(SegmentHeader::decode(&damaged).is_err(), "bit {bit}");
         }
     }
 
     #[test]
-    fn another_format_is_told_from_damage() {
+    fn another_format_is_distinguished_from_damage() {
         let mut bytes = encoded();
         bytes[8] = 4;
-        assert_eq!(Header::decode(&bytes), Err(HeaderError::Damaged));
+        assert_eq!(SegmentHeader::decode(&bytes), Err(HeaderError::Damaged));
 
         let crc = crc32fast::hash(&bytes[..HEADER_BYTES - 4]);
         bytes[HEADER_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
 
-        let error = Header::decode(&bytes).unwrap_err();
+        let error = SegmentHeader::decode(&bytes).unwrap_err();
         assert_eq!(error, HeaderError::OtherFormat { format: 4 });
         assert!(
             error.to_string().contains("run the version that wrote it"),
@@ -203,8 +203,8 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_elsewhere_is_refused() {
-        let expected = Expected {
+    fn a_misplaced_segment_or_one_of_another_cluster_is_refused() {
+        let expected = ExpectedSegment {
             cluster: Some(header().cluster),
             shard: 3,
             segment: 77,
@@ -214,25 +214,25 @@ mod tests {
 
         assert_eq!(check(expected.clone()), Ok(()));
         assert_eq!(
-            check(Expected {
+            check(ExpectedSegment {
                 cluster: Some(1),
                 ..expected.clone()
             }),
-            Err(HeaderError::Foreign {
+            Err(HeaderError::OtherCluster {
                 cluster: header().cluster,
                 expected: 1
             })
         );
         for misplaced in [
-            Expected {
+            ExpectedSegment {
                 shard: 4,
                 ..expected.clone()
             },
-            Expected {
+            ExpectedSegment {
                 segment: 78,
                 ..expected.clone()
             },
-            Expected {
+            ExpectedSegment {
                 salt: Some(1),
                 ..expected
             },

@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-use super::header::{Expected, HEADER_BYTES, Header, HeaderError};
-use super::{BLOCK_BYTES, FRAGMENT_HEAD_BYTES, HEAD_BYTES, Kind, fragment_crc, head_crc};
+use super::header::{ExpectedSegment, HEADER_BYTES, HeaderError, SegmentHeader};
+use super::{BLOCK_BYTES, FRAGMENT_HEAD_BYTES, FragmentKind, HEAD_BYTES, fragment_crc, head_crc};
 use crate::data::journal::record::{self, Record, RecordError};
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
 
 /// Reads one segment.
 #[derive(Debug)]
 pub struct Scanner {
-    expected: Expected,
-    header: Option<Header>,
+    expected: ExpectedSegment,
+    header: Option<SegmentHeader>,
     salt: u64,
     /// The file offset of the next bytes.
     offset: u64,
@@ -19,7 +19,7 @@ pub struct Scanner {
     /// block head.
     sequence: Option<u64>,
     /// The offset of a batch whose last fragment has not been read yet.
-    open: Option<u64>,
+    open_batch: Option<u64>,
     /// The content of that batch so far.
     content: Vec<u8>,
     damage: Option<Damage>,
@@ -43,7 +43,7 @@ pub enum Scanned<'a> {
         /// The offset of the next intact byte.
         to: u64,
         /// The first fault detected.
-        why: Why,
+        kind: DamageKind,
     },
 }
 
@@ -64,45 +64,45 @@ pub enum Tail {
         /// The end of the intact part.
         offset: u64,
         /// The first fault detected.
-        why: Why,
+        kind: DamageKind,
     },
 }
 
 /// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum DamageKind {
     /// The segment header is damaged.
     Header,
     /// A block head has a wrong checksum, or does not continue the previous block.
-    Head,
+    BlockHead,
     /// A fragment has a wrong checksum, length or kind.
     Fragment,
     /// The padding at the end of a block is not zero.
     Padding,
     /// A batch lacks fragments, or is too long.
-    Pieces,
+    IncompleteBatch,
     /// The fragments are intact, but their content is not a batch of records.
     Record(RecordError),
     /// The file ends unexpectedly.
-    End,
+    UnexpectedEnd,
 }
 
 #[derive(Debug)]
 struct Damage {
     from: u64,
-    why: Why,
+    kind: DamageKind,
 }
 
 impl Scanner {
     /// Creates a scanner for the expected segment.
-    pub fn new(expected: Expected) -> Self {
+    pub fn new(expected: ExpectedSegment) -> Self {
         Self {
             expected,
             header: None,
             salt: 0,
             offset: 0,
             sequence: None,
-            open: None,
+            open_batch: None,
             content: Vec::new(),
             damage: None,
             is_sealed: false,
@@ -110,7 +110,7 @@ impl Scanner {
     }
 
     /// The header, if it has been read and is intact.
-    pub fn header(&self) -> Option<&Header> {
+    pub fn header(&self) -> Option<&SegmentHeader> {
         self.header.as_ref()
     }
 
@@ -122,7 +122,7 @@ impl Scanner {
     pub fn scan(
         &mut self,
         bytes: &[u8],
-        mut found: impl FnMut(Scanned<'_>),
+        mut on_item: impl FnMut(Scanned<'_>),
     ) -> Result<(), HeaderError> {
         for block in bytes.chunks(BLOCK_BYTES) {
             assert!(
@@ -130,7 +130,7 @@ impl Scanner {
                 "a piece that ended at {}, within a block",
                 self.offset
             );
-            self.scan_block(block, &mut found)?;
+            self.scan_block(block, &mut on_item)?;
             self.offset += block.len() as u64;
         }
         Ok(())
@@ -138,13 +138,16 @@ impl Scanner {
 
     /// Returns how the segment ends. Call it after the last piece.
     pub fn finish(self) -> Tail {
-        let why = self.damage.as_ref().map(|damage| damage.why);
+        let cause = self.damage.as_ref().map(|damage| damage.kind);
         let lost = self.damage.map(|damage| damage.from);
         let unread = (self.offset == 0).then_some(0);
-        match [lost, self.open, unread].into_iter().flatten().min() {
-            Some(offset) => match why {
-                None | Some(Why::End) => Tail::Torn { offset },
-                Some(why) => Tail::Damaged { offset, why },
+        match [lost, self.open_batch, unread].into_iter().flatten().min() {
+            Some(offset) => match cause {
+                None | Some(DamageKind::UnexpectedEnd) => Tail::Torn { offset },
+                Some(cause) => Tail::Damaged {
+                    offset,
+                    kind: cause,
+                },
             },
             None if self.is_sealed => Tail::Sealed,
             None => Tail::Whole,
@@ -154,7 +157,7 @@ impl Scanner {
     fn scan_block(
         &mut self,
         block: &[u8],
-        found: &mut impl FnMut(Scanned<'_>),
+        on_item: &mut impl FnMut(Scanned<'_>),
     ) -> Result<(), HeaderError> {
         let mut at = if self.offset == 0 {
             self.enter_segment(block)?;
@@ -170,18 +173,18 @@ impl Scanner {
             let rest = &block[at..];
             if BLOCK_BYTES - at <= FRAGMENT_HEAD_BYTES {
                 if rest.iter().any(|&byte| byte != 0) {
-                    self.damaged(at, Why::Padding);
+                    self.record_damage(at, DamageKind::Padding);
                 }
                 return Ok(());
             }
             let is_last_block = block.len() < BLOCK_BYTES;
-            match fragment(rest, is_last_block, self.salt, sequence) {
+            match decode_fragment(rest, is_last_block, self.salt, sequence) {
                 Ok((kind, content)) => {
                     self.sequence = Some(sequence.wrapping_add(1));
-                    self.take(at, kind, content, found);
+                    self.on_fragment(at, kind, content, on_item);
                     at += FRAGMENT_HEAD_BYTES + content.len();
                 }
-                Err(why) => self.lost(at, why),
+                Err(cause) => self.lose_sequence(at, cause),
             }
         }
         Ok(())
@@ -189,19 +192,19 @@ impl Scanner {
 
     /// Reads the header. If it is damaged, the salt from the manifest is enough.
     fn enter_segment(&mut self, block: &[u8]) -> Result<(), HeaderError> {
-        match (Header::decode(block), self.expected.salt) {
+        match (SegmentHeader::decode(block), self.expected.salt) {
             (Ok(header), _) => {
                 header.check(&self.expected)?;
                 self.salt = header.salt;
                 self.header = Some(header);
             }
             (Err(_), _) if block.len() < HEADER_BYTES => {
-                self.lost(0, Why::End);
+                self.lose_sequence(0, DamageKind::UnexpectedEnd);
                 return Ok(());
             }
             (Err(HeaderError::Damaged | HeaderError::NotASegment), Some(salt)) => {
                 self.salt = salt;
-                self.damaged(0, Why::Header);
+                self.record_damage(0, DamageKind::Header);
             }
             (Err(error), _) => return Err(error),
         }
@@ -213,49 +216,58 @@ impl Scanner {
     /// fragment has its own checksum.
     fn enter_block(&mut self, block: &[u8]) {
         let block_number = self.offset / BLOCK_BYTES as u64;
-        match (head(block, self.salt, block_number), self.sequence) {
-            (Ok(told), None) => self.sequence = Some(told),
-            (Ok(told), Some(sequence)) if told == sequence => {}
-            (Ok(_), Some(_)) => self.lost(0, Why::Head),
-            (Err(why), Some(_)) => self.damaged(0, why),
+        match (
+            decode_block_head(block, self.salt, block_number),
+            self.sequence,
+        ) {
+            (Ok(stored), None) => self.sequence = Some(stored),
+            (Ok(stored), Some(sequence)) if stored == sequence => {}
+            (Ok(_), Some(_)) => self.lose_sequence(0, DamageKind::BlockHead),
+            (Err(cause), Some(_)) => self.record_damage(0, cause),
             (Err(_), None) => {}
         }
     }
 
     /// Handles an intact fragment.
-    fn take(&mut self, at: usize, kind: Kind, content: &[u8], found: &mut impl FnMut(Scanned<'_>)) {
+    fn on_fragment(
+        &mut self,
+        at: usize,
+        kind: FragmentKind,
+        content: &[u8],
+        on_item: &mut impl FnMut(Scanned<'_>),
+    ) {
         let offset = self.offset + at as u64;
-        let is_first = matches!(kind, Kind::Full | Kind::First);
-        if is_first == self.open.is_some() {
-            self.without_its_pieces(at);
+        let is_first = matches!(kind, FragmentKind::Full | FragmentKind::First);
+        if is_first == self.open_batch.is_some() {
+            self.on_incomplete_batch(at);
         }
-        if !is_first && self.open.is_none() {
+        if !is_first && self.open_batch.is_none() {
             return;
         }
-        self.sound_again(offset, found);
-        let open = self.open.take().unwrap_or(offset);
-        if kind == Kind::Full {
-            return self.complete(open, content, found);
+        self.end_damage(offset, on_item);
+        let open = self.open_batch.take().unwrap_or(offset);
+        if kind == FragmentKind::Full {
+            return self.on_batch(open, content, on_item);
         }
         self.content.extend_from_slice(content);
         if self.content.len() > JOURNAL_RECORD_BYTES_MAX {
-            self.open = Some(open);
-            return self.without_its_pieces(at);
+            self.open_batch = Some(open);
+            return self.on_incomplete_batch(at);
         }
-        if kind == Kind::Last {
+        if kind == FragmentKind::Last {
             let content = std::mem::take(&mut self.content);
-            self.complete(open, &content, found);
+            self.on_batch(open, &content, on_item);
             self.content = content;
             self.content.clear();
         } else {
-            self.open = Some(open);
+            self.open_batch = Some(open);
         }
     }
 
-    fn complete(&mut self, from: u64, content: &[u8], found: &mut impl FnMut(Scanned<'_>)) {
+    fn on_batch(&mut self, from: u64, content: &[u8], on_item: &mut impl FnMut(Scanned<'_>)) {
         let read = record::read(content, |record| {
             self.is_sealed = record == Record::Sealed;
-            found(Scanned::Record {
+            on_item(Scanned::Record {
                 offset: from,
                 record,
             });
@@ -263,90 +275,100 @@ impl Scanner {
         if let Err(error) = read {
             self.damage = Some(Damage {
                 from,
-                why: Why::Record(error),
+                kind: DamageKind::Record(error),
             });
         }
     }
 
     /// Records that the open batch cannot be completed, or that this fragment belongs to no batch.
-    fn without_its_pieces(&mut self, at: usize) {
+    fn on_incomplete_batch(&mut self, at: usize) {
         let offset = self.offset + at as u64;
         self.content.clear();
-        let from = self.open.take().unwrap_or(offset);
+        let from = self.open_batch.take().unwrap_or(offset);
         self.damage.get_or_insert(Damage {
             from,
-            why: Why::Pieces,
+            kind: DamageKind::IncompleteBatch,
         });
     }
 
     /// Records damage after which the reader can continue.
-    fn damaged(&mut self, at: usize, why: Why) {
+    fn record_damage(&mut self, at: usize, cause: DamageKind) {
         let from = self.offset + at as u64;
-        self.damage.get_or_insert(Damage { from, why });
+        self.damage.get_or_insert(Damage { from, kind: cause });
     }
 
     /// Records damage that makes everything up to the next intact block head unreadable. An open
     /// batch is lost with it.
-    fn lost(&mut self, at: usize, why: Why) {
-        self.damaged(at, why);
+    fn lose_sequence(&mut self, at: usize, cause: DamageKind) {
+        self.record_damage(at, cause);
         self.sequence = None;
         self.content.clear();
-        if let (Some(open), Some(damage)) = (self.open.take(), &mut self.damage) {
+        if let (Some(open), Some(damage)) = (self.open_batch.take(), &mut self.damage) {
             damage.from = damage.from.min(open);
         }
     }
 
-    fn sound_again(&mut self, to: u64, found: &mut impl FnMut(Scanned<'_>)) {
-        if let Some(Damage { from, why }) = self.damage.take() {
-            found(Scanned::Damage { from, to, why });
+    fn end_damage(&mut self, to: u64, on_item: &mut impl FnMut(Scanned<'_>)) {
+        if let Some(Damage { from, kind: cause }) = self.damage.take() {
+            on_item(Scanned::Damage {
+                from,
+                to,
+                kind: cause,
+            });
         }
     }
 }
 
 /// Decodes the sequence number in a block head.
-fn head(block: &[u8], salt: u64, number: u64) -> Result<u64, Why> {
-    let (head, _) = block.split_first_chunk::<HEAD_BYTES>().ok_or(Why::End)?;
-    let (sequence, crc) = head.split_first_chunk::<8>().ok_or(Why::End)?;
+fn decode_block_head(block: &[u8], salt: u64, number: u64) -> Result<u64, DamageKind> {
+    let (head, _) = block
+        .split_first_chunk::<HEAD_BYTES>()
+        .ok_or(DamageKind::UnexpectedEnd)?;
+    let (sequence, crc) = head
+        .split_first_chunk::<8>()
+        .ok_or(DamageKind::UnexpectedEnd)?;
     if head_crc(salt, number, sequence).to_le_bytes() != *crc {
-        return Err(Why::Head);
+        return Err(DamageKind::BlockHead);
     }
     Ok(u64::from_le_bytes(*sequence))
 }
 
 /// Decodes the kind and content of the fragment at the start of `rest`.
-fn fragment(
+fn decode_fragment(
     rest: &[u8],
     is_last_block: bool,
     salt: u64,
     sequence: u64,
-) -> Result<(Kind, &[u8]), Why> {
-    let (crc, sealed) = rest.split_first_chunk::<4>().ok_or(Why::End)?;
-    let &[low, high, kind] = sealed.first_chunk().ok_or(Why::End)?;
-    let kind = Kind::from_byte(kind).ok_or(Why::Fragment)?;
+) -> Result<(FragmentKind, &[u8]), DamageKind> {
+    let (crc, checksummed) = rest
+        .split_first_chunk::<4>()
+        .ok_or(DamageKind::UnexpectedEnd)?;
+    let &[low, high, kind] = checksummed.first_chunk().ok_or(DamageKind::UnexpectedEnd)?;
+    let kind = FragmentKind::from_byte(kind).ok_or(DamageKind::Fragment)?;
     let len = 3 + usize::from(u16::from_le_bytes([low, high]));
     // A fragment can be cut off by the end of the file, but never extends past the end of a block.
     let beyond = if is_last_block {
-        Why::End
+        DamageKind::UnexpectedEnd
     } else {
-        Why::Fragment
+        DamageKind::Fragment
     };
-    let sealed = sealed.get(..len).ok_or(beyond)?;
-    if fragment_crc(salt, sequence, sealed).to_le_bytes() != *crc {
-        return Err(Why::Fragment);
+    let checksummed = checksummed.get(..len).ok_or(beyond)?;
+    if fragment_crc(salt, sequence, checksummed).to_le_bytes() != *crc {
+        return Err(DamageKind::Fragment);
     }
-    Ok((kind, &sealed[3..]))
+    Ok((kind, &checksummed[3..]))
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for DamageKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Header => f.write_str("the segment header is damaged"),
-            Self::Head => f.write_str("a block header is damaged"),
+            Self::BlockHead => f.write_str("a block header is damaged"),
             Self::Fragment => f.write_str("checksum mismatch"),
             Self::Padding => f.write_str("the padding of a block is not zero"),
-            Self::Pieces => f.write_str("a batch of records is incomplete"),
+            Self::IncompleteBatch => f.write_str("a batch of records is incomplete"),
             Self::Record(error) => error.fmt(f),
-            Self::End => f.write_str("unexpected end of file"),
+            Self::UnexpectedEnd => f.write_str("unexpected end of file"),
         }
     }
 }

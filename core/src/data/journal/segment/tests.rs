@@ -8,15 +8,15 @@ mod limits;
 
 use super::*;
 use crate::data::journal::record::samples::{self, Random};
-use crate::data::journal::record::{Entry, Record};
+use crate::data::journal::record::{JournalEntry, Record};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
 const MUTATIONS: usize = 10_000;
 const MUTATIONS_PER_SEGMENT: usize = 250;
 
-fn header() -> Header {
-    Header {
+fn header() -> SegmentHeader {
+    SegmentHeader {
         cluster: 7,
         shard: 1,
         segment: 5,
@@ -25,8 +25,8 @@ fn header() -> Header {
     }
 }
 
-fn expected() -> Expected {
-    Expected {
+fn expected() -> ExpectedSegment {
+    ExpectedSegment {
         cluster: Some(7),
         shard: 1,
         segment: 5,
@@ -35,7 +35,7 @@ fn expected() -> Expected {
 }
 
 /// A segment and its records.
-struct Written {
+struct WrittenSegment {
     bytes: Vec<u8>,
     writer: SegmentWriter,
     /// Fingerprints of all records.
@@ -44,7 +44,7 @@ struct Written {
     records: Vec<(Range<usize>, u64)>,
 }
 
-impl Written {
+impl WrittenSegment {
     fn new() -> Self {
         let mut bytes = Vec::new();
         Self {
@@ -59,7 +59,7 @@ impl Written {
     fn random(random: &mut Random, blocks: usize) -> Self {
         let mut written = Self::new();
         let version = DatumVersion::new(random.next());
-        written.append(&Entry::Ceiling { version });
+        written.append(&JournalEntry::VersionLimit { version });
         written.close();
         while written.bytes.len() < blocks * BLOCK_BYTES {
             let number = random.below(1_000);
@@ -72,10 +72,10 @@ impl Written {
             };
             let publisher = samples::publisher(random, number, units);
             let entry = match random.below(10) {
-                0 => Entry::removed(&service, &publisher.register_id, version),
-                1 => Entry::empty(&service, version),
-                2 => Entry::Ceiling { version },
-                _ => Entry::put(&service, &publisher, version),
+                0 => JournalEntry::removed(&service, &publisher.register_id, version),
+                1 => JournalEntry::empty(&service, version),
+                2 => JournalEntry::VersionLimit { version },
+                _ => JournalEntry::put(&service, &publisher, version),
             };
             written.append(&entry);
             if random.below(4) == 0 {
@@ -86,7 +86,7 @@ impl Written {
         written
     }
 
-    fn append(&mut self, entry: &Entry<'_>) {
+    fn append(&mut self, entry: &JournalEntry<'_>) {
         self.writer.append(entry, &mut self.bytes);
         self.contents.push(fingerprint(&entry.to_record()));
         assert_eq!(self.writer.len(), self.bytes.len() as u64);
@@ -94,34 +94,34 @@ impl Written {
 
     fn close(&mut self) {
         self.writer.close(&mut self.bytes);
-        let places = batches(&self.bytes)
+        let ranges = batches(&self.bytes)
             .into_iter()
-            .flat_map(|(place, records)| std::iter::repeat_n(place, records));
-        self.records = places.zip(self.contents.iter().copied()).collect();
+            .flat_map(|(range, records)| std::iter::repeat_n(range, records));
+        self.records = ranges.zip(self.contents.iter().copied()).collect();
         assert_eq!(self.records.len(), self.contents.len());
         assert_eq!(self.writer.len(), self.bytes.len() as u64);
     }
 
     /// The records as a scan should report them.
     fn found(&self) -> Vec<(usize, u64)> {
-        let found = |(place, content): &(Range<usize>, u64)| (place.start, *content);
+        let found = |(range, content): &(Range<usize>, u64)| (range.start, *content);
         self.records.iter().map(found).collect()
     }
 
     /// The byte ranges of two different batches, in any order.
     fn two_batches(&self, random: &mut Random) -> [Range<usize>; 2] {
-        let mut places: Vec<_> = self.records.iter().map(|(place, _)| place).collect();
-        places.dedup();
-        let one = random.below(places.len());
-        let other = (one + 1 + random.below(places.len() - 1)) % places.len();
-        [one, other].map(|index| places[index].clone())
+        let mut ranges: Vec<_> = self.records.iter().map(|(range, _)| range).collect();
+        ranges.dedup();
+        let one = random.below(ranges.len());
+        let other = (one + 1 + random.below(ranges.len() - 1)) % ranges.len();
+        [one, other].map(|index| ranges[index].clone())
     }
 }
 
 /// The byte range and record count of each batch in an intact segment.
 fn batches(bytes: &[u8]) -> Vec<(Range<usize>, usize)> {
     let mut batches = Vec::new();
-    let mut begun = None;
+    let mut open_batch = None;
     let mut at = 56;
     while at < bytes.len() {
         let room = BLOCK_BYTES - at % BLOCK_BYTES;
@@ -131,11 +131,11 @@ fn batches(bytes: &[u8]) -> Vec<(Range<usize>, usize)> {
             at += room;
         } else {
             let head = &bytes[at..];
-            let (start, records) = *begun.get_or_insert((at, usize::from(head[7])));
+            let (start, records) = *open_batch.get_or_insert((at, usize::from(head[7])));
             at += FRAGMENT_HEAD_BYTES + usize::from(u16::from_le_bytes([head[4], head[5]]));
-            if [Kind::Full as u8, Kind::Last as u8].contains(&head[6]) {
+            if [FragmentKind::Full as u8, FragmentKind::Last as u8].contains(&head[6]) {
                 batches.push((start..at, records));
-                begun = None;
+                open_batch = None;
             }
         }
     }
@@ -150,21 +150,25 @@ fn fingerprint(record: &Record<'_>) -> u64 {
 
 /// The result of a scan.
 #[derive(Debug, PartialEq)]
-struct Found {
+struct ScanResult {
     records: Vec<(usize, u64)>,
-    damages: Vec<(Range<usize>, Why)>,
+    damages: Vec<(Range<usize>, DamageKind)>,
     tail: Tail,
 }
 
-fn scan(bytes: &[u8]) -> Found {
+fn scan(bytes: &[u8]) -> ScanResult {
     scan_in_pieces(bytes, 3 * BLOCK_BYTES).expect("the manifest knows the salt")
 }
 
-fn scan_in_pieces(bytes: &[u8], piece: usize) -> Result<Found, HeaderError> {
+fn scan_in_pieces(bytes: &[u8], piece: usize) -> Result<ScanResult, HeaderError> {
     scan_as(expected(), bytes, piece)
 }
 
-fn scan_as(expected: Expected, bytes: &[u8], piece: usize) -> Result<Found, HeaderError> {
+fn scan_as(
+    expected: ExpectedSegment,
+    bytes: &[u8],
+    piece: usize,
+) -> Result<ScanResult, HeaderError> {
     let mut scanner = Scanner::new(expected);
     let (mut records, mut damages) = (Vec::new(), Vec::new());
     let at = |offset: u64| usize::try_from(offset).expect("in memory");
@@ -173,10 +177,10 @@ fn scan_as(expected: Expected, bytes: &[u8], piece: usize) -> Result<Found, Head
             Scanned::Record { offset, record } => {
                 records.push((at(offset), fingerprint(&record)));
             }
-            Scanned::Damage { from, to, why } => damages.push((at(from)..at(to), why)),
+            Scanned::Damage { from, to, kind } => damages.push((at(from)..at(to), kind)),
         })?;
     }
-    Ok(Found {
+    Ok(ScanResult {
         records,
         damages,
         tail: scanner.finish(),
@@ -185,7 +189,7 @@ fn scan_as(expected: Expected, bytes: &[u8], piece: usize) -> Result<Found, Head
 
 #[test]
 fn what_was_written_is_read_in_pieces_of_any_size() {
-    let written = Written::random(&mut Random(1), 20);
+    let written = WrittenSegment::random(&mut Random(1), 20);
 
     for blocks in [1, 2, 3, 100] {
         let found = scan_in_pieces(&written.bytes, blocks * BLOCK_BYTES).unwrap();
@@ -201,10 +205,10 @@ fn golden_bytes() {
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
     let version = DatumVersion::new(5);
-    writer.append(&Entry::Ceiling { version }, &mut bytes);
+    writer.append(&JournalEntry::VersionLimit { version }, &mut bytes);
     writer.close(&mut bytes);
     writer.append_content(&[7; BLOCK_BYTES - 56 - 10 - 7 - 7], &mut bytes);
-    writer.append(&Entry::Sealed, &mut bytes);
+    writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
 
     let head = b"RLCLSEG\x97\x03\0\x07\0\0\0\0\0\0\0\x01\0\x05\0\0\0\0\0\0\0\xef\xcd\xab\x89\x67\x45\x23\x01";
@@ -219,20 +223,20 @@ fn golden_bytes() {
 
 #[test]
 fn every_truncation_is_a_torn_tail_or_ends_with_a_whole_record() {
-    let written = Written::random(&mut Random(2), 3);
+    let written = WrittenSegment::random(&mut Random(2), 3);
     let near_a_block = |len: &usize| (len + 40) % BLOCK_BYTES < 80;
     let lens = (0..written.bytes.len()).filter(|len| near_a_block(len) || len % 61 == 0);
 
     for len in lens {
         let found = scan(&written.bytes[..len]);
 
-        let whole = written.records.iter().filter(|(place, _)| place.end <= len);
+        let whole = written.records.iter().filter(|(range, _)| range.end <= len);
         let whole = whole.count();
         assert_eq!(found.records, written.found()[..whole], "{len} bytes");
         assert_eq!(found.damages, [], "{len} bytes");
         let end = written.records[..whole]
             .last()
-            .map_or(0, |(place, _)| place.end);
+            .map_or(0, |(range, _)| range.end);
         match found.tail {
             Tail::Torn { offset } | Tail::Damaged { offset, .. } => {
                 assert!((end..=len).contains(&(offset as usize)))
@@ -245,23 +249,23 @@ fn every_truncation_is_a_torn_tail_or_ends_with_a_whole_record() {
 
 #[test]
 fn a_segment_is_sealed_if_nothing_comes_behind_the_seal() {
-    let mut written = Written::new();
+    let mut written = WrittenSegment::new();
     assert_eq!(scan(&[]).tail, Tail::Torn { offset: 0 });
     assert_eq!(scan(&written.bytes).tail, Tail::Whole);
 
-    written.append(&Entry::Sealed);
+    written.append(&JournalEntry::Sealed);
     written.close();
     assert_eq!(scan(&written.bytes).tail, Tail::Sealed);
 
     let version = DatumVersion::new(5);
-    written.append(&Entry::Ceiling { version });
+    written.append(&JournalEntry::VersionLimit { version });
     written.close();
     assert_eq!(scan(&written.bytes).tail, Tail::Whole);
 }
 
 #[test]
 fn a_damaged_head_costs_no_record() {
-    let written = Written::random(&mut Random(3), 4);
+    let written = WrittenSegment::random(&mut Random(3), 4);
     let heads = (0..written.bytes.len()).filter(|at| match at / BLOCK_BYTES {
         0 => *at < 56,
         _ => at % BLOCK_BYTES < HEAD_BYTES,
@@ -274,18 +278,25 @@ fn a_damaged_head_costs_no_record() {
         let found = scan(&bytes);
 
         assert_eq!(found.records, written.found(), "byte {at}");
-        let [(place, why)] = &found.damages[..] else {
+        let [(range, why)] = &found.damages[..] else {
             panic!("byte {at}: {:?}", found.damages);
         };
-        assert!(place.contains(&at));
-        assert_eq!(*why, if at < 56 { Why::Header } else { Why::Head });
+        assert!(range.contains(&at));
+        assert_eq!(
+            *why,
+            if at < 56 {
+                DamageKind::Header
+            } else {
+                DamageKind::BlockHead
+            }
+        );
     }
 }
 
 #[test]
-fn without_a_sound_header_and_a_manifest_nothing_is_guessed() {
-    let mut written = Written::random(&mut Random(4), 2);
-    let unknown = Expected {
+fn without_an_intact_header_or_a_manifest_nothing_is_guessed() {
+    let mut written = WrittenSegment::random(&mut Random(4), 2);
+    let unknown = ExpectedSegment {
         salt: None,
         ..expected()
     };
@@ -307,15 +318,18 @@ fn without_a_sound_header_and_a_manifest_nothing_is_guessed() {
 }
 
 #[test]
-fn a_record_without_end_takes_no_memory_without_end() {
+fn an_endless_record_takes_bounded_memory() {
     let longest = crate::limits::JOURNAL_RECORD_BYTES_MAX;
-    let malformed = Why::Record(crate::data::journal::record::RecordError::Malformed);
-    for (len, why) in [(longest, malformed), (longest + 1, Why::Pieces)] {
+    let malformed = DamageKind::Record(crate::data::journal::record::RecordError::Malformed);
+    for (len, why) in [
+        (longest, malformed),
+        (longest + 1, DamageKind::IncompleteBatch),
+    ] {
         let mut bytes = Vec::new();
         let mut writer = SegmentWriter::new(&header(), &mut bytes);
         writer.append_content(&vec![0xff; len], &mut bytes);
         let end = bytes.len();
-        writer.append(&Entry::Sealed, &mut bytes);
+        writer.append(&JournalEntry::Sealed, &mut bytes);
         writer.close(&mut bytes);
 
         let found = scan(&bytes);
@@ -327,8 +341,8 @@ fn a_record_without_end_takes_no_memory_without_end() {
 }
 
 #[test]
-fn what_is_as_before_is_left_out_within_a_block_only() {
-    let mut written = Written::new();
+fn delta_encoding_never_crosses_a_block() {
+    let mut written = WrittenSegment::new();
     let service = samples::service(0);
     let first = samples::publisher(&mut Random(7), 4, 10);
     let next = Publisher {
@@ -337,7 +351,7 @@ fn what_is_as_before_is_left_out_within_a_block_only() {
         registered_ms: first.registered_ms + 1,
         ..samples::publisher(&mut Random(7), 4, 10)
     };
-    let put = |publisher| Entry::put(&service, publisher, DatumVersion::new(1 << 58));
+    let put = |publisher| JournalEntry::put(&service, publisher, DatumVersion::new(1 << 58));
     while written.bytes.len() < 3 * BLOCK_BYTES {
         written.append(&put(&first));
         written.append(&put(&next));
@@ -345,9 +359,12 @@ fn what_is_as_before_is_left_out_within_a_block_only() {
     written.close();
 
     let all = written.contents.len();
-    let told = written.bytes.len() - 3 * BLOCK_BYTES / crate::limits::JOURNAL_BATCH_BYTES;
-    let whole = FRAGMENT_HEAD_BYTES + Entry::put_len(&service, &first);
-    assert!(told + 50 * all < whole * all, "{told} for {all} of {whole}");
+    let encoded_bytes = written.bytes.len() - 3 * BLOCK_BYTES / crate::limits::JOURNAL_BATCH_BYTES;
+    let whole = FRAGMENT_HEAD_BYTES + JournalEntry::put_len(&service, &first);
+    assert!(
+        encoded_bytes + 50 * all < whole * all,
+        "{encoded_bytes} for {all} of {whole}"
+    );
     assert_eq!(scan(&written.bytes).records, written.found());
     for block in 1..3 {
         let mut bytes = written.bytes.clone();
@@ -375,7 +392,7 @@ struct Mutated {
 impl Mutated {
     const KINDS: usize = 11;
 
-    fn new(written: &Written, kind: usize, random: &mut Random) -> Self {
+    fn new(written: &WrittenSegment, kind: usize, random: &mut Random) -> Self {
         let mut bytes = written.bytes.clone();
         let hits = match kind {
             0..6 => hit_in_place(&mut bytes, written, kind, random),
@@ -398,25 +415,25 @@ impl Mutated {
         self.hits.iter().all(|hit| record.end <= hit.start) || self.hits.iter().all(is_apart)
     }
 
-    fn check(&self, written: &Written) {
+    fn check(&self, written: &WrittenSegment) {
         let found = scan(&self.bytes);
 
-        let sound = written.found();
+        let intact = written.found();
         for record in &found.records {
-            assert!(sound.contains(record), "never written: {record:?}");
+            assert!(intact.contains(record), "never written: {record:?}");
         }
-        for (place, content) in &written.records {
-            let is_found = found.records.contains(&(place.start, *content));
-            assert!(is_found || !self.spares(place), "lost: {place:?}");
-            let is_told = found
+        for (range, content) in &written.records {
+            let is_found = found.records.contains(&(range.start, *content));
+            assert!(is_found || !self.spares(range), "lost: {range:?}");
+            let is_reported = found
                 .damages
                 .iter()
-                .any(|(damage, _)| damage.contains(&place.start))
-                || matches!(found.tail, Tail::Torn { offset } | Tail::Damaged { offset, .. } if offset as usize <= place.start)
-                || self.bytes.len() <= place.start;
+                .any(|(damage, _)| damage.contains(&range.start))
+                || matches!(found.tail, Tail::Torn { offset } | Tail::Damaged { offset, .. } if offset as usize <= range.start)
+                || self.bytes.len() <= range.start;
             assert!(
-                is_found != is_told,
-                "found and damaged, or neither: {place:?}"
+                is_found != is_reported,
+                "found and damaged, or neither: {range:?}"
             );
         }
         let mut last = 0;
@@ -427,16 +444,16 @@ impl Mutated {
             );
             last = damage.end;
         }
-        let is_told = !found.damages.is_empty() || found.tail != Tail::Whole;
+        let is_reported = !found.damages.is_empty() || found.tail != Tail::Whole;
         let is_cut = written.bytes.starts_with(&self.bytes);
-        assert!(is_told || is_cut, "nothing is told of the damage");
+        assert!(is_reported || is_cut, "nothing is told of the damage");
     }
 }
 
 /// Changes bytes in place, and returns their ranges.
 fn hit_in_place(
     bytes: &mut [u8],
-    written: &Written,
+    written: &WrittenSegment,
     kind: usize,
     random: &mut Random,
 ) -> Vec<Range<usize>> {
@@ -444,12 +461,12 @@ fn hit_in_place(
     let [one, other] = written.two_batches(random);
     match kind {
         0 => {
-            let places = [(); 3].map(|()| random.below(bytes.len()));
-            let places = &places[..1 + random.below(3)];
-            places
+            let ranges = [(); 3].map(|()| random.below(bytes.len()));
+            let ranges = &ranges[..1 + random.below(3)];
+            ranges
                 .iter()
                 .for_each(|&at| bytes[at] ^= 1 << random.below(8));
-            places.iter().map(|&at| at..at + 1).collect()
+            ranges.iter().map(|&at| at..at + 1).collect()
         }
         1 => {
             let span = span(bytes.len(), random);
@@ -481,7 +498,7 @@ fn hit_in_place(
             };
             let both = one.start..other.end;
             let swapped = [other.clone(), one.end..other.start, one];
-            let swapped = swapped.map(|place| &written.bytes[place]).concat();
+            let swapped = swapped.map(|range| &written.bytes[range]).concat();
             bytes[both.clone()].copy_from_slice(&swapped);
             vec![both]
         }
@@ -491,7 +508,7 @@ fn hit_in_place(
 /// Inserts or removes bytes, and returns the offset from which everything has moved or is gone.
 fn move_all_from(
     bytes: &mut Vec<u8>,
-    written: &Written,
+    written: &WrittenSegment,
     kind: usize,
     random: &mut Random,
 ) -> usize {
@@ -533,7 +550,7 @@ fn ten_thousand_mutations_lose_no_more_than_they_hit_and_invent_nothing() {
     let mut random = Random(0x0006_10a7);
     for _ in 0..MUTATIONS / MUTATIONS_PER_SEGMENT {
         let blocks = 2 + random.below(3);
-        let written = Written::random(&mut random, blocks);
+        let written = WrittenSegment::random(&mut random, blocks);
         for number in 0..MUTATIONS_PER_SEGMENT {
             let state = random.0;
             let mutated = Mutated::new(&written, number % Mutated::KINDS, &mut random);
@@ -550,12 +567,12 @@ fn ten_thousand_mutations_lose_no_more_than_they_hit_and_invent_nothing() {
 
 /// A segment that a malicious client would like to get into the journal.
 fn forged(salt: u64) -> Vec<u8> {
-    let header = Header { salt, ..header() };
+    let header = SegmentHeader { salt, ..header() };
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header, &mut bytes);
     let version = DatumVersion::new(u64::MAX);
     while bytes.len() < 3 * BLOCK_BYTES {
-        writer.append(&Entry::Ceiling { version }, &mut bytes);
+        writer.append(&JournalEntry::VersionLimit { version }, &mut bytes);
     }
     writer.close(&mut bytes);
     bytes
@@ -568,7 +585,7 @@ fn forged_blocks_in_a_clients_data_are_never_taken_for_blocks() {
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
     writer.append_content(&forged(header().salt), &mut bytes);
-    writer.append(&Entry::Sealed, &mut bytes);
+    writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
 
     for at in (0..bytes.len()).step_by(61).chain(0..100) {

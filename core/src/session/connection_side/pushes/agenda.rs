@@ -5,16 +5,16 @@
 
 use crate::session::connection_side::index::{GroupIndex, TableIndex, TopicIndex};
 
-use super::Pushes;
+use super::PushScheduler;
 
-impl Pushes {
+impl PushScheduler {
     /// Queues a group for its topic's next turn, unless the current fan-out will reach it.
     pub(super) fn enqueue(&mut self, group: GroupIndex) {
         let Some(it) = self.groups.get(group.position()) else {
             return;
         };
-        let (topic, place) = (it.topic, it.place as usize);
-        if !self.topics[topic.position()].will_meet(place) {
+        let (topic, position) = (it.topic, it.position_in_topic as usize);
+        if !self.topics[topic.position()].will_reach(position) {
             self.enqueue_first(group);
         }
     }
@@ -24,23 +24,23 @@ impl Pushes {
         let topic = self.groups[group.position()].topic;
         let ready = &mut self.topics[topic.position()].ready;
         ready.push(&mut self.groups, group);
-        self.call(topic);
+        self.schedule(topic);
     }
 
     /// Puts a topic in the run queue if it has work that can proceed.
-    pub(super) fn call(&mut self, topic: TopicIndex) {
+    pub(super) fn schedule(&mut self, topic: TopicIndex) {
         let it = &self.topics[topic.position()];
-        if it.looks() > 0 && !it.wants_body {
-            self.agenda.push(&mut self.topics, topic);
+        if it.pending_visits() > 0 && !it.is_awaiting_body {
+            self.run_queue.push(&mut self.topics, topic);
         }
     }
 
     /// The number of groups that are queued, or that a fan-out has yet to reach.
-    pub(in crate::session) fn behind(&self) -> usize {
-        let next = |topic: &TopicIndex| self.topics[topic.position()].link.behind();
-        let topics = std::iter::successors(self.agenda.first(), next);
+    pub(in crate::session) fn pending_visits(&self) -> usize {
+        let next = |topic: &TopicIndex| self.topics[topic.position()].link.next();
+        let topics = std::iter::successors(self.run_queue.first(), next);
         topics
-            .map(|topic| self.topics[topic.position()].looks())
+            .map(|topic| self.topics[topic.position()].pending_visits())
             .sum()
     }
 }

@@ -8,16 +8,16 @@ use bytes::Bytes;
 /// The shared part of a push. The transport counts its queued uses, so that it accounts for the
 /// memory only once.
 #[derive(Debug, Default)]
-pub struct Body {
+pub struct SharedBody {
     bytes: Bytes,
-    owed: Cell<u32>,
+    queued: Cell<u32>,
 }
 
-impl Body {
+impl SharedBody {
     /// Creates a body with no queued pushes.
     pub fn new(bytes: Bytes) -> Self {
-        let owed = Cell::default();
-        Self { bytes, owed }
+        let queued = Cell::default();
+        Self { bytes, queued }
     }
 
     /// A shared handle to the bytes.
@@ -26,19 +26,19 @@ impl Body {
     }
 
     /// Counts a queued push. Returns true if it is the only one.
-    pub fn owe(&self) -> bool {
-        self.owed.replace(self.owed.get() + 1) == 0
+    pub fn on_queued(&self) -> bool {
+        self.queued.replace(self.queued.get() + 1) == 0
     }
 
     /// Counts a written push. Returns true if it was the last one.
-    pub fn settle(&self) -> bool {
-        let left = self.owed.get() - 1;
-        self.owed.set(left);
+    pub fn on_written(&self) -> bool {
+        let left = self.queued.get() - 1;
+        self.queued.set(left);
         left == 0
     }
 }
 
-impl Deref for Body {
+impl Deref for SharedBody {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {

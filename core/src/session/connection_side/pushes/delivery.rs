@@ -5,27 +5,27 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::session::connection_side::connections::Connections;
-use crate::session::connection_side::in_flight::{InFlight, Sending, Unacknowledged};
+use crate::session::connection_side::connections::ConnectionTable;
+use crate::session::connection_side::in_flight::{InFlightPush, PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
-use super::Pushes;
-use super::retry::Alarm;
+use super::PushScheduler;
+use super::retry::PushTimer;
 
-impl Pushes {
+impl PushScheduler {
     /// Handles the client's response to a push.
     pub(in crate::session) fn on_acknowledged(
         &mut self,
         now: Now,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         connection: ConnectionIndex,
         request_id: u32,
         delivered: bool,
         stats: &mut Stats,
     ) {
-        let listed = &mut connections.at(connection).unacknowledged;
-        let Some(push) = self.end(listed, connection, request_id) else {
+        let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
+        let Some(push) = self.remove_push(unacknowledged, connection, request_id) else {
             stats.dropped_stale_response += 1;
             return;
         };
@@ -36,13 +36,13 @@ impl Pushes {
         }
         stats
             .push_total
-            .record(nanos(now.monotonic.since(push.sending.due_since)));
+            .record(nanos(now.monotonic.since(push.target.due_since)));
         if delivered {
             stats.pushes_acknowledged += 1;
-            self.settle(&push.sending, request_id, true);
+            self.complete(&push.target, request_id, true);
         } else {
             stats.pushes_refused += 1;
-            self.fail(now.monotonic, &push.sending, request_id);
+            self.fail(now.monotonic, &push.target, request_id);
         }
     }
 
@@ -50,7 +50,7 @@ impl Pushes {
     pub(in crate::session) fn on_sent(
         &mut self,
         now: Instant,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         connection: ConnectionIndex,
         request_id: u32,
         stats: &mut Stats,
@@ -61,66 +61,69 @@ impl Pushes {
         push.sent_at = Some(now);
         stats
             .push_body_to_socket
-            .record(nanos(now.since(push.sending.due_since)));
-        let connection = connections.at(connection);
+            .record(nanos(now.since(push.target.due_since)));
+        let connection = connections.get_mut(connection);
         if !connection.ack_check_due {
             connection.ack_check_due = true;
-            let alarm = Alarm::Acknowledgements(connection.connect_id);
-            self.alarms
-                .push(Reverse((now + limits::PUSH_TIMEOUT, alarm)));
+            let timer = PushTimer::Acknowledgements(connection.connect_id);
+            self.timers
+                .push(Reverse((now + limits::PUSH_TIMEOUT, timer)));
         }
     }
 
     /// Cancels a push that did not fit into the send buffer, and pauses the connection until it
     /// drains.
-    pub(in crate::session) fn on_no_room(
+    pub(in crate::session) fn on_blocked(
         &mut self,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         connection: ConnectionIndex,
         request_id: u32,
     ) {
-        connections.at(connection).blocked = true;
-        self.take_back(connections, connection, request_id);
+        connections.get_mut(connection).is_blocked = true;
+        self.cancel(connections, connection, request_id);
     }
 
     /// Cancels a push that was not sent.
-    pub(in crate::session) fn take_back(
+    pub(in crate::session) fn cancel(
         &mut self,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         connection: ConnectionIndex,
         request_id: u32,
     ) {
-        let listed = &mut connections.at(connection).unacknowledged;
-        if let Some(push) = self.end(listed, connection, request_id) {
-            self.settle(&push.sending, request_id, false);
+        let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
+        if let Some(push) = self.remove_push(unacknowledged, connection, request_id) {
+            self.complete(&push.target, request_id, false);
         }
     }
 
     /// Removes a push, if it is in flight.
-    pub(super) fn end(
+    pub(super) fn remove_push(
         &mut self,
-        listed: &mut Unacknowledged,
+        unacknowledged: &mut UnacknowledgedIds,
         connection: ConnectionIndex,
         request_id: u32,
-    ) -> Option<InFlight> {
+    ) -> Option<InFlightPush> {
         let push = self.in_flight.find(connection, request_id)?;
-        let group = &mut self.groups[push.sending.group.position()];
-        Some(self.in_flight.remove(request_id, listed, &mut group.pushes))
+        let group = &mut self.groups[push.target.group.position()];
+        Some(
+            self.in_flight
+                .remove(request_id, unacknowledged, &mut group.pushes),
+        )
     }
 
     /// Updates the group after a push was acknowledged or cancelled.
-    fn settle(&mut self, push: &Sending, request_id: u32, is_delivered: bool) {
+    fn complete(&mut self, push: &PushTarget, request_id: u32, is_delivered: bool) {
         self.release_body(push.group);
         let delivered = is_delivered.then_some(push.version);
         let group = &mut self.groups[push.group.position()];
-        group.put_down(request_id, push.is_change, delivered);
+        group.end_push(request_id, push.is_change, delivered);
         if !is_delivered {
             return;
         }
         group.failures = 0;
         group.retry_at = Instant::default();
         let newest = self.topics[group.topic.position()].version;
-        if newest.is_some_and(|newest| group.due(newest).is_some()) {
+        if newest.is_some_and(|newest| group.due_push(newest).is_some()) {
             self.enqueue(push.group);
         }
     }

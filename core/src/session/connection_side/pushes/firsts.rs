@@ -12,19 +12,19 @@ use crate::support::tables::Seed;
 
 /// The number of shards, which grow separately. Rehashing twenty million entries at once would
 /// stall the core for a third of a second.
-const TABLES: usize = 256;
+const SHARDS: usize = 256;
 
 /// The list heads. Keys are not stored, so the caller compares the candidate groups.
 #[derive(Debug)]
-pub(super) struct Firsts {
+pub(super) struct GroupHeads {
     tables: Vec<HashTable<(u32, GroupIndex)>>,
     hasher: RandomState,
 }
 
-impl Firsts {
+impl GroupHeads {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
-            tables: vec![HashTable::new(); TABLES],
+            tables: vec![HashTable::new(); SHARDS],
             hasher: seed.hasher(),
         }
     }
@@ -38,11 +38,11 @@ impl Firsts {
         &self,
         connection: ConnectionIndex,
         data_info_id: &DataInfoId,
-        is_it: impl Fn(GroupIndex) -> bool,
+        matches: impl Fn(GroupIndex) -> bool,
     ) -> Option<GroupIndex> {
         let hash = self.hash(connection, data_info_id);
-        let found = self.tables[table_of(hash)].find(spread(hash), |&(known, group)| {
-            known == hash && is_it(group)
+        let found = self.tables[table_of(hash)].find(spread(hash), |&(stored, group)| {
+            stored == hash && matches(group)
         });
         found.map(|(_, group)| *group)
     }
@@ -52,30 +52,30 @@ impl Firsts {
         &mut self,
         connection: ConnectionIndex,
         data_info_id: &DataInfoId,
-        former: Option<GroupIndex>,
+        previous: Option<GroupIndex>,
         first: Option<GroupIndex>,
     ) {
         let hash = self.hash(connection, data_info_id);
         let table = &mut self.tables[table_of(hash)];
-        let Some(former) = former else {
+        let Some(previous) = previous else {
             if let Some(first) = first {
                 let rehash = |(hash, _): &_| spread(*hash);
                 table.insert_unique(spread(hash), (hash, first), rehash);
             }
             return;
         };
-        let entry = table.find_entry(spread(hash), |(_, group)| *group == former);
+        let entry = table.find_entry(spread(hash), |(_, group)| *group == previous);
         match (entry, first) {
             (Ok(mut entry), Some(first)) => entry.get_mut().1 = first,
             (Ok(entry), None) => drop(entry.remove()),
-            (Err(_), _) => unreachable!("{former:?} was first"),
+            (Err(_), _) => unreachable!("{previous:?} was first"),
         }
     }
 }
 
 /// Uses the highest bits, because a hash table picks buckets by the lowest.
 fn table_of(hash: u32) -> usize {
-    (hash >> (u32::BITS - TABLES.ilog2())) as usize
+    (hash >> (u32::BITS - SHARDS.ilog2())) as usize
 }
 
 /// Widens the hash, because a hash table also uses its highest bits.

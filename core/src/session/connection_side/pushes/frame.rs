@@ -9,24 +9,24 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt::{FrameError, Head, Protocol, Shared};
 use crate::protocol::sofa::{received_config_data, received_data};
-use crate::query::topic::{Slice, TopicKey};
+use crate::query::topic::{Projection, TopicKey};
 use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
 
-use super::Pushes;
-use super::body::Body;
+use super::PushScheduler;
+use super::body::SharedBody;
 
 /// What must be sent after the per-connection bytes of a push.
 #[derive(Debug)]
-pub struct Written {
+pub struct PushSuffix {
     /// The body, shared by all pushes of this version.
-    pub body: Rc<Body>,
+    pub body: Rc<SharedBody>,
     /// The checksum that follows the body, if the protocol has one.
-    pub tail: Option<[u8; 4]>,
+    pub checksum: Option<[u8; 4]>,
 }
 
 /// A push without protocol framing.
 #[derive(Debug)]
-pub struct BarePush {
+pub struct PushContent {
     /// The topic.
     pub key: TopicKey,
     /// The version of the body.
@@ -37,35 +37,35 @@ pub struct BarePush {
     pub register_ids: Vec<RegisterId>,
 }
 
-impl Pushes {
+impl PushScheduler {
     /// The content and receivers of a push. `None` if its connection or topic is gone.
-    pub(in crate::session) fn bare(
+    pub(in crate::session) fn push_content(
         &mut self,
         connection: ConnectionIndex,
         request_id: u32,
-    ) -> Option<BarePush> {
-        let push = &mut self.in_flight.find(connection, request_id)?.sending;
+    ) -> Option<PushContent> {
+        let push = &mut self.in_flight.find(connection, request_id)?.target;
         let group = &self.groups[push.group.position()];
         let topic = &self.topics[group.topic.position()];
         // The topic holds only its latest body, so the push takes that version.
         push.version = topic.version?;
         let subscribers = group.subscribers.iter();
-        let listed = subscribers.filter(|it| it.carried_by == Some(request_id));
-        Some(BarePush {
+        let addressed = subscribers.filter(|it| it.push_in_flight == Some(request_id));
+        Some(PushContent {
             key: topic.key.clone(),
             version: push.version,
             body: topic.body.as_ref()?.bytes(),
-            register_ids: listed.map(|it| it.register_id.clone()).collect(),
+            register_ids: addressed.map(|it| it.register_id.clone()).collect(),
         })
     }
 
     /// The service and version of a push.
-    pub(in crate::session) fn shown_by(
+    pub(in crate::session) fn pushed_version(
         &mut self,
         connection: ConnectionIndex,
         request_id: u32,
     ) -> Option<(&DataInfoId, DatumVersion)> {
-        let push = &self.in_flight.find(connection, request_id)?.sending;
+        let push = &self.in_flight.find(connection, request_id)?.target;
         let topic = self.groups[push.group.position()].topic;
         let id = &self.topics[topic.position()].key.data_info_id;
         Some((id, push.version))
@@ -79,11 +79,11 @@ impl Pushes {
         protocol: Protocol,
         request_id: u32,
         out: &mut Vec<u8>,
-    ) -> Result<Option<Written>, FrameError> {
+    ) -> Result<Option<PushSuffix>, FrameError> {
         let Some(push) = self.in_flight.find(connection, request_id) else {
             return Ok(None);
         };
-        let push = &mut push.sending;
+        let push = &mut push.target;
         let group = &self.groups[push.group.position()];
         let topic = &mut self.topics[group.topic.position()];
         let (Some(body), Some(version)) = (topic.body.as_ref(), topic.version) else {
@@ -96,30 +96,32 @@ impl Pushes {
             None if protocol.has_crc() => *topic.crc.insert(crc32fast::hash(body)),
             None => 0,
         };
-        let listed = group
+        let addressed = group
             .subscribers
             .iter()
-            .filter(|subscriber| subscriber.carried_by == Some(request_id));
-        let register_ids = listed.map(|subscriber| &subscriber.register_id);
+            .filter(|subscriber| subscriber.push_in_flight == Some(request_id));
+        let register_ids = addressed.map(|subscriber| &subscriber.register_id);
         let id = &topic.key.data_info_id;
-        let class = match topic.key.slice {
-            Slice::Config => received_config_data::CLASS,
-            Slice::All | Slice::Zone(_) | Slice::Packed(_) | Slice::Center(_) | Slice::Nothing => {
-                received_data::CLASS
-            }
+        let class = match topic.key.projection {
+            Projection::Config => received_config_data::CLASS,
+            Projection::All
+            | Projection::Zone(_)
+            | Projection::Compressed(_)
+            | Projection::Center(_)
+            | Projection::Empty => received_data::CLASS,
             // Bolt clients cannot subscribe to these projections.
-            Slice::Instances(_) | Slice::Plain => return Ok(None),
+            Projection::Instances(_) | Projection::Json => return Ok(None),
         };
         let timeout_ms = i32::try_from(limits::PUSH_TIMEOUT.as_millis()).expect("a few seconds");
-        let begun = Head::request(protocol, request_id, timeout_ms, class).begin(out);
-        match topic.key.slice {
-            Slice::Config => {
+        let partial = Head::request(protocol, request_id, timeout_ms, class).begin(out);
+        match topic.key.projection {
+            Projection::Config => {
                 received_config_data::write_prefix(out, id, push.version.wire(), register_ids)
             }
             _ => {
                 let prefix = received_data::Prefix {
                     data_info_id: id,
-                    segment: topic.key.slice.center().unwrap_or(&self.segment),
+                    segment: topic.key.projection.center().unwrap_or(&self.data_center),
                     scope: group.scope,
                     version: push.version.wire(),
                     local_zone: &group.zone,
@@ -127,16 +129,16 @@ impl Pushes {
                 received_data::write_prefix(out, &prefix, register_ids);
             }
         }
-        let tail = begun.finish_with_shared(
+        let checksum = partial.finish_with_shared(
             out,
             Shared {
                 len: body.len(),
                 crc,
             },
         )?;
-        Ok(Some(Written {
+        Ok(Some(PushSuffix {
             body: Rc::clone(body),
-            tail,
+            checksum,
         }))
     }
 }

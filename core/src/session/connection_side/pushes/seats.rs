@@ -4,50 +4,50 @@
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
-use crate::query::topic::{Slice, TopicKey};
-use crate::session::connection_side::connections::Connections;
+use crate::query::topic::{Projection, TopicKey};
+use crate::session::connection_side::connections::ConnectionTable;
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
-use crate::session::request::Declared;
+use crate::session::request::RegistrationInfo;
 
-use super::group::Group;
-use super::subscriber::Subscriber;
-use super::{Need, Pushes};
+use super::group::SubscriberGroup;
+use super::subscriber::SubscriberState;
+use super::{PushAction, PushScheduler};
 
 /// Identifies a subscriber group.
 #[derive(Clone, Debug)]
-pub(in crate::session) struct Seat {
+pub(in crate::session) struct GroupKey {
     pub(in crate::session) connection: ConnectionIndex,
-    pub(in crate::session) key: TopicKey,
+    pub(in crate::session) topic: TopicKey,
     pub(in crate::session) scope: Scope,
     pub(in crate::session) zone: Name,
 }
 
-impl Seat {
+impl GroupKey {
     pub(in crate::session) fn new(
         connection: ConnectionIndex,
-        declared: &Declared,
-        slice: Slice,
+        info: &RegistrationInfo,
+        projection: Projection,
         scope: Scope,
     ) -> Self {
         Self {
             connection,
-            key: TopicKey {
-                data_info_id: declared.data_info_id.clone(),
-                slice,
+            topic: TopicKey {
+                data_info_id: info.data_info_id.clone(),
+                projection,
             },
             scope,
-            zone: Name::clone(&declared.zone),
+            zone: Name::clone(&info.zone),
         }
     }
 }
 
 /// The result of joining a group.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::session) enum Joined {
+pub(in crate::session) enum JoinOutcome {
     /// The subscriber is new.
-    First,
+    Added,
     /// The subscriber was already in this group or another, and is due another first push.
-    Again,
+    Replaced,
     /// The connection has reached its limit of subscribers or groups for this service.
     Full,
     /// The node's memory budget is exhausted.
@@ -57,155 +57,168 @@ pub(in crate::session) enum Joined {
     },
 }
 
-impl Pushes {
+impl PushScheduler {
     /// Whether this registration is in the group, or in one that joining would move it from.
-    pub(in crate::session) fn has(&self, seat: &Seat, register_id: &RegisterId) -> bool {
-        self.find(seat, register_id).is_some()
+    pub(in crate::session) fn contains(
+        &self,
+        group_key: &GroupKey,
+        register_id: &RegisterId,
+    ) -> bool {
+        self.find(group_key, register_id).is_some()
     }
 
     /// Adds a subscriber, or moves it from its previous group. It is due a push regardless of what
     /// it received before.
     pub(in crate::session) fn join(
         &mut self,
-        connections: &mut Connections,
-        seat: Seat,
-        subscriber: Subscriber,
-        needs: &mut Vec<Need>,
-    ) -> Joined {
-        let former = self.find(&seat, &subscriber.register_id);
-        if self.is_full(&seat, former.is_none()) {
-            return Joined::Full;
+        connections: &mut ConnectionTable,
+        group_key: GroupKey,
+        subscriber: SubscriberState,
+        actions: &mut Vec<PushAction>,
+    ) -> JoinOutcome {
+        let previous = self.find(&group_key, &subscriber.register_id);
+        if self.is_full(&group_key, previous.is_none()) {
+            return JoinOutcome::Full;
         }
-        let weight = subscriber.weight(&seat.zone);
-        let freed = former.map_or(0, |(group, place)| self.weight_at(group, place));
+        let bytes = subscriber.memory_bytes(&group_key.zone);
+        let freed = previous.map_or(0, |(group, position)| {
+            self.subscriber_bytes(group, position)
+        });
         // The empty topic is not charged, so that blocking a client cannot cost it its
         // subscription.
-        let needed = if seat.key.slice == Slice::Nothing || self.has_topic(&seat.key) {
-            weight
+        let needed = if group_key.topic.projection == Projection::Empty
+            || self.has_topic(&group_key.topic)
+        {
+            bytes
         } else {
-            weight + seat.key.weight()
+            bytes + group_key.topic.memory_bytes()
         };
         if needed > freed && !self.share.has_room(needed - freed) {
             let limit = self.share.limit();
-            return Joined::NoMemory { limit };
+            return JoinOutcome::NoMemory { limit };
         }
-        let group = self.group_of(connections, &seat, needs);
+        let group = self.find_or_add_group(connections, &group_key, actions);
         let it = &mut self.groups[group.position()];
         // A new subscriber does not wait for the backoff of the others.
         it.retry_at = Instant::default();
-        match former {
-            Some((other, place)) if other == group => {
-                let was = std::mem::replace(&mut it.subscribers[place], subscriber);
-                let was = was.weight(&seat.zone);
-                self.share.replace(was, weight);
+        match previous {
+            Some((other, position)) if other == group => {
+                let replaced = std::mem::replace(&mut it.subscribers[position], subscriber);
+                let replaced = replaced.memory_bytes(&group_key.zone);
+                self.share.replace(replaced, bytes);
             }
             _ => {
                 it.subscribers.push(subscriber);
-                self.share.replace(0, weight);
-                let is_configurator = seat.key.slice == Slice::Config;
-                self.census.add(&seat.key.slice, 1);
-                connections.at(seat.connection).configurators += usize::from(is_configurator);
+                self.share.replace(0, bytes);
+                let is_configurator = group_key.topic.projection == Projection::Config;
+                self.totals.add(&group_key.topic.projection, 1);
+                connections.get_mut(group_key.connection).configurators +=
+                    usize::from(is_configurator);
             }
         }
         self.enqueue_first(group);
-        match former {
-            None => Joined::First,
-            Some((other, place)) => {
+        match previous {
+            None => JoinOutcome::Added,
+            Some((other, position)) => {
                 if other != group {
-                    self.vacate(connections, other, place, needs);
+                    self.remove_subscriber(connections, other, position, actions);
                 }
-                Joined::Again
+                JoinOutcome::Replaced
             }
         }
     }
 
-    fn weight_at(&self, group: GroupIndex, place: usize) -> usize {
+    fn subscriber_bytes(&self, group: GroupIndex, position: usize) -> usize {
         let group = &self.groups[group.position()];
-        group.subscribers[place].weight(&group.zone)
+        group.subscribers[position].memory_bytes(&group.zone)
     }
 
     /// Removes a subscriber, whatever its scope and zone. Returns whether it existed.
     pub(in crate::session) fn leave(
         &mut self,
-        connections: &mut Connections,
-        seat: Seat,
+        connections: &mut ConnectionTable,
+        group_key: GroupKey,
         register_id: &RegisterId,
-        needs: &mut Vec<Need>,
+        actions: &mut Vec<PushAction>,
     ) -> bool {
-        let found = self.find(&seat, register_id);
-        if let Some((group, place)) = found {
-            self.vacate(connections, group, place, needs);
+        let found = self.find(&group_key, register_id);
+        if let Some((group, position)) = found {
+            self.remove_subscriber(connections, group, position, actions);
         }
         found.is_some()
     }
 
     /// Removes a subscriber from a group, and the group with its last subscriber.
-    fn vacate(
+    fn remove_subscriber(
         &mut self,
-        connections: &mut Connections,
+        connections: &mut ConnectionTable,
         index: GroupIndex,
-        place: usize,
-        needs: &mut Vec<Need>,
+        position: usize,
+        actions: &mut Vec<PushAction>,
     ) {
-        self.share.replace(self.weight_at(index, place), 0);
+        self.share
+            .replace(self.subscriber_bytes(index, position), 0);
         let group = &mut self.groups[index.position()];
         let (connection, topic) = (group.connection, group.topic);
-        let at = connections.at(connection);
+        let state = connections.get_mut(connection);
         let key = &self.topics[topic.position()].key;
-        let was_configurator = key.slice == Slice::Config;
-        self.census.take(&key.slice, 1);
-        at.configurators -= usize::from(was_configurator);
-        group.subscribers.remove(place);
+        let was_configurator = key.projection == Projection::Config;
+        self.totals.subtract(&key.projection, 1);
+        state.configurators -= usize::from(was_configurator);
+        group.subscribers.remove(position);
         if !group.subscribers.is_empty() {
             return;
         }
         // Drop its pushes too: a late response must not count for a group that reuses the index.
         while let Some(request_id) = self.in_flight.first_of(&group.pushes) {
-            let listed = &mut at.unacknowledged;
+            let listed = &mut state.unacknowledged;
             self.in_flight.remove(request_id, listed, &mut group.pushes);
             self.topics[topic.position()].release_body();
         }
-        let place = group.place_in_connection;
-        at.groups.swap_remove(place as usize);
-        if let Some(moved) = at.groups.get(place as usize) {
-            self.groups[moved.position()].place_in_connection = place;
+        let position = group.position_in_connection;
+        state.groups.swap_remove(position as usize);
+        if let Some(moved) = state.groups.get(position as usize) {
+            self.groups[moved.position()].position_in_connection = position;
         }
-        self.remove_group(index, needs);
+        self.remove_group(index, actions);
     }
 
     /// The group and position of a registration, among the groups that exclude each other for its
     /// id.
-    fn find(&self, seat: &Seat, register_id: &RegisterId) -> Option<(GroupIndex, usize)> {
-        self.groups_of(seat.connection, &seat.key.data_info_id)
+    fn find(&self, group_key: &GroupKey, register_id: &RegisterId) -> Option<(GroupIndex, usize)> {
+        self.groups_of(group_key.connection, &group_key.topic.data_info_id)
             .find_map(|index| {
                 let group = &self.groups[index.position()];
-                let slice = &self.topics[group.topic.position()].key.slice;
-                let place = group.position(register_id)?;
-                (!slice.is_apart_from(&seat.key.slice)).then_some((index, place))
+                let projection = &self.topics[group.topic.position()].key.projection;
+                let position = group.position(register_id)?;
+                (!projection.is_independent_of(&group_key.topic.projection))
+                    .then_some((index, position))
             })
     }
 
-    fn is_full(&self, seat: &Seat, is_new: bool) -> bool {
-        let (mut groups, mut subscribers, mut is_there) = (0, 0, false);
-        for group in self.groups_of(seat.connection, &seat.key.data_info_id) {
-            let slice = &self.topics[self.groups[group.position()].topic.position()]
+    fn is_full(&self, group_key: &GroupKey, is_new: bool) -> bool {
+        let (mut groups, mut subscribers, mut exists) = (0, 0, false);
+        for group in self.groups_of(group_key.connection, &group_key.topic.data_info_id) {
+            let projection = &self.topics[self.groups[group.position()].topic.position()]
                 .key
-                .slice;
-            if slice.is_apart_from(&seat.key.slice) {
+                .projection;
+            if projection.is_independent_of(&group_key.topic.projection) {
                 continue;
             }
             groups += 1;
             subscribers += self.groups[group.position()].subscribers.len();
-            is_there |= self.is_at(group, seat);
+            exists |= self.has_key(group, group_key);
         }
         is_new && subscribers >= limits::SUBSCRIBERS_PER_SERVICE_MAX
-            || !is_there && groups >= limits::GROUPS_PER_SERVICE_MAX
+            || !exists && groups >= limits::GROUPS_PER_SERVICE_MAX
     }
 
-    fn is_at(&self, group: GroupIndex, seat: &Seat) -> bool {
+    fn has_key(&self, group: GroupIndex, group_key: &GroupKey) -> bool {
         let group = &self.groups[group.position()];
-        let slice = &self.topics[group.topic.position()].key.slice;
-        *slice == seat.key.slice && group.scope == seat.scope && group.zone == seat.zone
+        let projection = &self.topics[group.topic.position()].key.projection;
+        *projection == group_key.topic.projection
+            && group.scope == group_key.scope
+            && group.zone == group_key.zone
     }
 
     /// The groups of a connection for a service, newest first. There are few: one per scope and
@@ -233,40 +246,40 @@ impl Pushes {
     }
 
     /// Finds or creates the group with this key.
-    fn group_of(
+    fn find_or_add_group(
         &mut self,
-        connections: &mut Connections,
-        seat: &Seat,
-        needs: &mut Vec<Need>,
+        connections: &mut ConnectionTable,
+        group_key: &GroupKey,
+        actions: &mut Vec<PushAction>,
     ) -> GroupIndex {
-        let mut groups = self.groups_of(seat.connection, &seat.key.data_info_id);
-        let group = groups.find(|&group| self.is_at(group, seat));
+        let mut groups = self.groups_of(group_key.connection, &group_key.topic.data_info_id);
+        let group = groups.find(|&group| self.has_key(group, group_key));
         drop(groups);
         group.unwrap_or_else(|| {
-            let topic = match self.by_key.get(&seat.key) {
+            let topic = match self.by_key.get(&group_key.topic) {
                 Some(&topic) => topic,
-                None => self.add_topic(seat.key.clone(), needs),
+                None => self.add_topic(group_key.topic.clone(), actions),
             };
-            self.add_group(connections, seat, topic)
+            self.add_group(connections, group_key, topic)
         })
     }
 
     fn add_group(
         &mut self,
-        connections: &mut Connections,
-        seat: &Seat,
+        connections: &mut ConnectionTable,
+        group_key: &GroupKey,
         topic: TopicIndex,
     ) -> GroupIndex {
-        let index = GroupIndex::of(self.groups.insert(Group::new(seat, topic)));
-        let data_info_id = &seat.key.data_info_id;
-        let sibling = self.first_of(seat.connection, data_info_id);
+        let index = GroupIndex::of(self.groups.insert(SubscriberGroup::new(group_key, topic)));
+        let data_info_id = &group_key.topic.data_info_id;
+        let sibling = self.first_of(group_key.connection, data_info_id);
         self.by_service
-            .replace(seat.connection, data_info_id, sibling, Some(index));
-        let listed = &mut connections.at(seat.connection).groups;
-        let place = self.topics[topic.position()].add(index);
+            .replace(group_key.connection, data_info_id, sibling, Some(index));
+        let listed = &mut connections.get_mut(group_key.connection).groups;
+        let position = self.topics[topic.position()].add(index);
         let group = &mut self.groups[index.position()];
-        group.place = narrow(place);
-        group.place_in_connection = narrow(listed.len());
+        group.position_in_topic = narrow(position);
+        group.position_in_connection = narrow(listed.len());
         group.sibling = sibling;
         listed.push(index);
         index
@@ -274,36 +287,37 @@ impl Pushes {
 
     /// Removes an empty group, or one of a closed connection, from all tables except the
     /// connection's list.
-    pub(super) fn remove_group(&mut self, index: GroupIndex, needs: &mut Vec<Need>) {
+    pub(super) fn remove_group(&mut self, index: GroupIndex, actions: &mut Vec<PushAction>) {
         let topic = self.groups[index.position()].topic;
         self.topics[topic.position()]
             .ready
             .remove(&mut self.groups, index);
-        self.forget_sibling(index);
+        self.unlink_sibling(index);
         let group = self.groups.remove(index.position());
         let key = &self.topics[topic.position()].key;
-        self.census.take(&key.slice, group.subscribers.len());
-        let gone = group.subscribers.iter();
-        let weights = gone.map(|it| it.weight(&group.zone));
-        self.share.replace(weights.sum(), 0);
+        self.totals
+            .subtract(&key.projection, group.subscribers.len());
+        let removed = group.subscribers.iter();
+        let sizes = removed.map(|it| it.memory_bytes(&group.zone));
+        self.share.replace(sizes.sum(), 0);
         let it = &mut self.topics[topic.position()];
-        if let Some(moved) = it.remove(group.place as usize) {
-            self.groups[moved.position()].place = group.place;
+        if let Some(moved) = it.remove(group.position_in_topic as usize) {
+            self.groups[moved.position()].position_in_topic = group.position_in_topic;
             // The fan-out may already have passed the moved group's new position.
             if self.topics[topic.position()].is_fanning_out() {
                 self.enqueue(moved);
             }
         } else if it.groups.is_empty() {
-            self.agenda.remove(&mut self.topics, topic);
+            self.run_queue.remove(&mut self.topics, topic);
             let topic = self.topics.remove(topic.position());
             self.by_key.remove(&topic.key);
-            self.share.replace(topic.key.weight(), 0);
-            needs.push(Need::Unwatch(topic.key));
+            self.share.replace(topic.key.memory_bytes(), 0);
+            actions.push(PushAction::Unwatch(topic.key));
         }
     }
 
     /// Unlinks a group from the list of its connection and service.
-    fn forget_sibling(&mut self, index: GroupIndex) {
+    fn unlink_sibling(&mut self, index: GroupIndex) {
         let group = &self.groups[index.position()];
         let (connection, next) = (group.connection, group.sibling);
         let data_info_id = &self.topics[group.topic.position()].key.data_info_id;
@@ -322,6 +336,6 @@ impl Pushes {
     }
 }
 
-fn narrow(place: usize) -> u32 {
-    u32::try_from(place).expect("memory ends before this many entries")
+fn narrow(position: usize) -> u32 {
+    u32::try_from(position).expect("memory ends before this many entries")
 }

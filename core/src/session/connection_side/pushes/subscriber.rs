@@ -8,7 +8,7 @@ use crate::model::version::DatumVersion;
 
 /// A subscriber or configurator.
 #[derive(Clone, Debug)]
-pub struct Subscriber {
+pub struct SubscriberState {
     /// The id that the client gave the registration.
     pub register_id: RegisterId,
     /// The client's version of the registration.
@@ -22,10 +22,10 @@ pub struct Subscriber {
     /// The highest acknowledged version plus one.
     delivered: Option<NonZeroU64>,
     /// The request id of the push in flight to this subscriber.
-    pub(super) carried_by: Option<u32>,
+    pub(super) push_in_flight: Option<u32>,
 }
 
-impl Subscriber {
+impl SubscriberState {
     /// Creates a subscriber that has received nothing.
     pub fn new(
         register_id: RegisterId,
@@ -41,12 +41,12 @@ impl Subscriber {
             registered_ms,
             app,
             delivered: None,
-            carried_by: None,
+            push_in_flight: None,
         }
     }
 
     /// The memory charged for the subscriber in this zone. Names count even if they are shared.
-    pub(super) fn weight(&self, zone: &Name) -> usize {
+    pub(super) fn memory_bytes(&self, zone: &Name) -> usize {
         let own = self.register_id.text_bytes() + self.app.len();
         memory::SUBSCRIBER_BYTES + own + zone.len()
     }
@@ -57,7 +57,7 @@ impl Subscriber {
     }
 
     /// Records that the client has at least this version.
-    pub(super) fn has(&mut self, version: DatumVersion) {
+    pub(super) fn record_delivered(&mut self, version: DatumVersion) {
         let above = NonZeroU64::MIN.saturating_add(version.number());
         self.delivered = self.delivered.max(Some(above));
     }
@@ -65,11 +65,11 @@ impl Subscriber {
     /// Makes the subscriber due a first push again.
     pub(in crate::session) fn forget_delivered(&mut self) {
         self.delivered = None;
-        self.carried_by = None;
+        self.push_in_flight = None;
     }
 
     /// Whether the subscriber has no push acknowledged or in flight.
-    pub(super) fn is_fresh(&self) -> bool {
-        self.delivered.is_none() && self.carried_by.is_none()
+    pub(super) fn needs_first_push(&self) -> bool {
+        self.delivered.is_none() && self.push_in_flight.is_none()
     }
 }

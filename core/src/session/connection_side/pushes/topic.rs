@@ -6,25 +6,25 @@ use std::rc::Rc;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 use crate::query::topic::TopicKey;
-use crate::session::connection_side::chain::{Chain, Link, Linked};
+use crate::session::connection_side::chain::{IntrusiveList, ListEntry, ListLinks};
 use crate::session::connection_side::index::{GroupIndex, TopicIndex};
 
-use super::body::Body;
+use super::body::SharedBody;
 
 #[derive(Debug)]
-pub(super) struct Topic {
+pub(super) struct PushTopic {
     pub(in crate::session) key: TopicKey,
     /// The latest version received. `None` until the first body arrives.
     pub(super) version: Option<DatumVersion>,
     /// The body of that version, held only while a push needs it.
-    pub(super) body: Option<Rc<Body>>,
+    pub(super) body: Option<Rc<SharedBody>>,
     pub(super) crc: Option<u32>,
     pub(super) changed_at: Instant,
     pub(super) groups: Vec<GroupIndex>,
     /// The number of unacknowledged pushes.
     pub(super) in_flight: usize,
     /// The groups that are queued individually, outside the fan-out.
-    pub(super) ready: Chain<GroupIndex>,
+    pub(super) ready: IntrusiveList<GroupIndex>,
     /// The fan-out is circular: `cursor` is its position, and `remaining` the number of groups
     /// left.
     cursor: usize,
@@ -32,20 +32,20 @@ pub(super) struct Topic {
     /// Alternates visits between the fan-out and `ready`.
     pub(super) fanout_is_next: bool,
     /// The body was requested again. Nothing can be pushed until it arrives.
-    pub(super) wants_body: bool,
+    pub(super) is_awaiting_body: bool,
     /// A push became due while the stop-push switch was on.
     pub(super) has_withheld: bool,
     /// Its links in the run queue.
-    pub(super) link: Link<TopicIndex>,
+    pub(super) link: ListLinks<TopicIndex>,
 }
 
-impl Linked<TopicIndex> for Topic {
-    fn link(&mut self) -> &mut Link<TopicIndex> {
+impl ListEntry<TopicIndex> for PushTopic {
+    fn link(&mut self) -> &mut ListLinks<TopicIndex> {
         &mut self.link
     }
 }
 
-impl Topic {
+impl PushTopic {
     pub(super) fn new(key: TopicKey) -> Self {
         Self {
             key,
@@ -55,13 +55,13 @@ impl Topic {
             changed_at: Instant::default(),
             groups: Vec::new(),
             in_flight: 0,
-            ready: Chain::default(),
+            ready: IntrusiveList::default(),
             cursor: 0,
             remaining: 0,
             fanout_is_next: false,
-            wants_body: false,
+            is_awaiting_body: false,
             has_withheld: false,
-            link: Link::default(),
+            link: ListLinks::default(),
         }
     }
 
@@ -74,7 +74,7 @@ impl Topic {
     }
 
     /// The number of pending visits to groups.
-    pub(super) fn looks(&self) -> usize {
+    pub(super) fn pending_visits(&self) -> usize {
         self.ready.len() + self.remaining
     }
 
@@ -86,7 +86,7 @@ impl Topic {
 
     /// Drops the body if no push needs it.
     pub(super) fn drop_idle_body(&mut self) {
-        if self.in_flight == 0 && self.looks() == 0 {
+        if self.in_flight == 0 && self.pending_visits() == 0 {
             self.body = None;
         }
     }
@@ -98,10 +98,10 @@ impl Topic {
     }
 
     /// Whether the current fan-out has yet to reach this position.
-    pub(super) fn will_meet(&self, place: usize) -> bool {
-        let ahead = match place.checked_sub(self.cursor) {
+    pub(super) fn will_reach(&self, position: usize) -> bool {
+        let ahead = match position.checked_sub(self.cursor) {
             Some(ahead) => ahead,
-            None => place + self.groups.len() - self.cursor,
+            None => position + self.groups.len() - self.cursor,
         };
         ahead < self.remaining
     }
@@ -127,14 +127,14 @@ impl Topic {
     }
 
     /// Removes the group at this position. Returns the group that was moved there, if any.
-    pub(super) fn remove(&mut self, place: usize) -> Option<GroupIndex> {
-        self.groups.swap_remove(place);
+    pub(super) fn remove(&mut self, position: usize) -> Option<GroupIndex> {
+        self.groups.swap_remove(position);
         self.remaining = self.remaining.min(self.groups.len());
         if self.cursor >= self.groups.len() {
             // The cursor is past the shortened list. It must continue at the start, not at the
             // remainder of a division.
             self.cursor = 0;
         }
-        self.groups.get(place).copied()
+        self.groups.get(position).copied()
     }
 }

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::digest::{Digest, Digests};
-use crate::cluster::slots::{Slot, Table};
+use crate::cluster::digest::{ClaimDigest, SlotDigests};
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
-use crate::session::place::Place;
-use crate::session::service_side::registrations::Registrations;
+use crate::session::place::SessionIdentity;
+use crate::session::service_side::registrations::SessionRegistrations;
 
 /// The position at which the next round of digests starts.
 #[derive(Debug, Default)]
@@ -23,13 +23,13 @@ impl DigestCursor {
     /// covers all slots, unless they have more registrations than one turn may scan.
     pub(super) fn next_round(
         &mut self,
-        identity: &Place,
-        table: &Table,
-        registrations: &Registrations,
-    ) -> Vec<Digests> {
+        identity: &SessionIdentity,
+        table: &SlotTable,
+        registrations: &SessionRegistrations,
+    ) -> Vec<SlotDigests> {
         let first = self.slot;
         let (last, sums) = self.scan(table, registrations);
-        let mut messages: BTreeMap<(NodeId, CoreId), Digests> = BTreeMap::new();
+        let mut messages: BTreeMap<(NodeId, CoreId), SlotDigests> = BTreeMap::new();
         for slot in (first.0..=last.0).map(Slot) {
             let owner = table.row(slot).owner;
             let Some(node) = table.node(owner).filter(|it| it.id != identity.me.node) else {
@@ -39,7 +39,7 @@ impl DigestCursor {
                 continue;
             }
             let digests = messages.entry((owner, slot.core(node.weight.max(1))));
-            let digests = digests.or_insert_with(|| Digests {
+            let digests = digests.or_insert_with(|| SlotDigests {
                 core: identity.me.core,
                 cores: identity.cores,
                 // The message is routed by its first slot.
@@ -57,22 +57,22 @@ impl DigestCursor {
     /// Advances the cursor. Returns the last slot that was scanned completely, and the digests.
     fn scan(
         &mut self,
-        table: &Table,
-        registrations: &Registrations,
-    ) -> (Slot, BTreeMap<Slot, Digest>) {
+        table: &SlotTable,
+        registrations: &SessionRegistrations,
+    ) -> (Slot, BTreeMap<Slot, ClaimDigest>) {
         let start = std::mem::take(self);
-        let mut sums: BTreeMap<Slot, Digest> = BTreeMap::new();
+        let mut sums: BTreeMap<Slot, ClaimDigest> = BTreeMap::new();
         let (mut claims, mut current) = (0, start.slot);
         for service in registrations.services_from(start.service.as_ref()) {
             let slot = table.slot_of(service);
-            if slot != current && claims >= limits::COMPARED_CLAIMS_MAX {
+            if slot != current && claims >= limits::DIGEST_CLAIMS_PER_TURN_MAX {
                 self.slot = slot;
                 self.service = Some(service.clone());
                 return (Slot(slot.0 - 1), sums);
             }
             current = slot;
             let sum = sums.entry(slot).or_default();
-            for publisher in registrations.standing(service) {
+            for publisher in registrations.active(service) {
                 *sum += publisher;
                 claims += 1;
             }
@@ -83,16 +83,16 @@ impl DigestCursor {
 
 /// The digest message for a single slot.
 pub(super) fn of_slot(
-    identity: &Place,
-    table: &Table,
-    registrations: &Registrations,
+    identity: &SessionIdentity,
+    table: &SlotTable,
+    registrations: &SessionRegistrations,
     slot: Slot,
-) -> Digests {
+) -> SlotDigests {
     let services = registrations.services_within(table.count().hashes(slot));
-    let claims = services.flat_map(|id| registrations.standing(id));
-    let mut digest = Digest::default();
+    let claims = services.flat_map(|id| registrations.active(id));
+    let mut digest = ClaimDigest::default();
     claims.for_each(|publisher| digest += publisher);
-    Digests {
+    SlotDigests {
         core: identity.me.core,
         cores: identity.cores,
         first: slot,

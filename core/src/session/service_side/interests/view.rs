@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::cluster::exchange::Change;
+use crate::cluster::exchange::DatumChange;
 use crate::limits;
 use crate::meta::MetaState;
 use crate::model::names::{DataInfoId, Name};
 use crate::model::publisher::{Publisher, Publishers, Zone};
 use crate::model::version::DatumVersion;
 use crate::protocol::json;
-use crate::protocol::nacos::{Settings, Worlds, service_info};
+use crate::protocol::nacos::{ServiceSettings, Visibility, service_info};
 use crate::protocol::sofa::received_data;
-use crate::query::topic::Slice;
+use crate::query::topic::Projection;
 
 /// The session's replica of a datum.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct DatumView {
     pub(super) version: DatumVersion,
     pub(super) publishers: Publishers,
     /// The version of the zones that are not in `zone_versions`.
@@ -27,7 +27,7 @@ pub(super) struct View {
     zone_versions: BTreeMap<Name, DatumVersion>,
 }
 
-impl View {
+impl DatumView {
     /// Creates a view from a snapshot.
     pub(super) fn new(version: DatumVersion, publishers: Vec<Arc<Publisher>>) -> Self {
         Self {
@@ -44,17 +44,17 @@ impl View {
     }
 
     /// Advances the view to version `to`.
-    pub(super) fn apply(&mut self, to: DatumVersion, changes: &[Change]) {
+    pub(super) fn apply(&mut self, to: DatumVersion, changes: &[DatumChange]) {
         for change in changes {
-            let former = match change {
-                Change::Put(publisher) => {
+            let previous = match change {
+                DatumChange::Put(publisher) => {
                     self.zone_versions.insert(Name::clone(&publisher.zone), to);
                     self.publishers.put(Arc::clone(publisher))
                 }
-                Change::Removed(register_id) => self.publishers.remove(register_id),
+                DatumChange::Removed(register_id) => self.publishers.remove(register_id),
             };
-            if let Some(former) = former {
-                self.zone_versions.insert(Name::clone(&former.zone), to);
+            if let Some(previous) = previous {
+                self.zone_versions.insert(Name::clone(&previous.zone), to);
             }
         }
         self.version = to;
@@ -66,18 +66,18 @@ impl View {
     }
 
     /// The version of the last change that affected this projection.
-    pub(super) fn slice_version(&self, slice: &Slice) -> DatumVersion {
-        match slice {
-            Slice::Zone(zone) | Slice::Packed(Some(zone)) => {
+    pub(super) fn projection_version(&self, projection: &Projection) -> DatumVersion {
+        match projection {
+            Projection::Zone(zone) | Projection::Compressed(Some(zone)) => {
                 self.zone_versions.get(zone).copied().unwrap_or(self.base)
             }
-            Slice::All
-            | Slice::Packed(None)
-            | Slice::Center(_)
-            | Slice::Instances(_)
-            | Slice::Plain
-            | Slice::Nothing
-            | Slice::Config => self.version,
+            Projection::All
+            | Projection::Compressed(None)
+            | Projection::Center(_)
+            | Projection::Instances(_)
+            | Projection::Json
+            | Projection::Empty
+            | Projection::Config => self.version,
         }
     }
 
@@ -85,39 +85,43 @@ impl View {
     pub(super) fn encode(
         &self,
         service: &DataInfoId,
-        slice: &Slice,
-        worlds: Worlds,
-        operators: &MetaState,
+        projection: &Projection,
+        visibility: Visibility,
+        meta: &MetaState,
     ) -> Bytes {
-        Bytes::from(match slice {
-            Slice::Zone(zone) | Slice::Packed(Some(zone)) => {
-                encode_zones(self.publishers.zone(zone).into_iter(), worlds)
+        Bytes::from(match projection {
+            Projection::Zone(zone) | Projection::Compressed(Some(zone)) => {
+                encode_zones(self.publishers.zone(zone).into_iter(), visibility)
             }
-            Slice::All | Slice::Packed(None) | Slice::Center(_) => {
-                encode_zones(self.publishers.zones().iter(), worlds)
+            Projection::All | Projection::Compressed(None) | Projection::Center(_) => {
+                encode_zones(self.publishers.zones().iter(), visibility)
             }
-            Slice::Instances(wanted) => {
+            Projection::Instances(filter) => {
                 let publishers = self.publishers.iter().map(Arc::as_ref);
-                let settings = Settings::of(service, operators);
-                let set = (&settings, worlds);
-                service_info::encode(service, wanted, set, self.version, publishers)
+                let settings = ServiceSettings::load(service, meta);
+                let set = (&settings, visibility);
+                service_info::encode(service, filter, set, self.version, publishers)
             }
-            Slice::Plain => {
+            Projection::Json => {
                 let publishers = self.publishers.iter().map(Arc::as_ref);
-                let seen = publishers.filter(|it| worlds.show(&it.register_id, false));
-                json::encode(service, self.version, seen)
+                let visible = publishers.filter(|it| visibility.is_visible(&it.register_id, false));
+                json::encode(service, self.version, visible)
             }
-            Slice::Nothing | Slice::Config => encode_zones(std::iter::empty(), worlds),
+            Projection::Empty | Projection::Config => encode_zones(std::iter::empty(), visibility),
         })
     }
 }
 
 /// The `data` map of a push.
-fn encode_zones<'a>(zones: impl Iterator<Item = &'a Zone> + Clone, worlds: Worlds) -> Vec<u8> {
+fn encode_zones<'a>(
+    zones: impl Iterator<Item = &'a Zone> + Clone,
+    visibility: Visibility,
+) -> Vec<u8> {
     let zones = zones.map(|zone| {
-        let seen = zone.iter();
-        let seen = seen.filter(move |publisher| worlds.show(&publisher.register_id, false));
-        (&**zone.name(), seen.map(|publisher| &publisher.boxes))
+        let visible = zone.iter();
+        let visible =
+            visible.filter(move |publisher| visibility.is_visible(&publisher.register_id, false));
+        (&**zone.name(), visible.map(|publisher| &publisher.boxes))
     });
     received_data::encode_body(zones)
 }
@@ -127,38 +131,38 @@ mod tests {
     use super::*;
     use crate::model::names::RegisterId;
 
-    const BEGUN: DatumVersion = DatumVersion::new(7);
+    const INITIAL: DatumVersion = DatumVersion::new(7);
     const CHANGED: DatumVersion = DatumVersion::new(8);
 
-    fn zone(name: &str) -> Slice {
-        Slice::Zone(Name::from(name))
+    fn zone(name: &str) -> Projection {
+        Projection::Zone(Name::from(name))
     }
 
-    fn gone(number: u64) -> Change {
-        Change::Removed(RegisterId::new(&number.to_string()))
+    fn removed(number: u64) -> DatumChange {
+        DatumChange::Removed(RegisterId::new(&number.to_string()))
     }
 
     #[test]
-    fn whoever_is_not_there_changes_no_zone_by_going() {
-        let mut view = View::new(BEGUN, Vec::new());
+    fn removing_an_unknown_publisher_changes_no_zone() {
+        let mut view = DatumView::new(INITIAL, Vec::new());
 
-        view.apply(CHANGED, &[gone(1)]);
+        view.apply(CHANGED, &[removed(1)]);
 
-        assert_eq!(view.slice_version(&Slice::All), CHANGED);
-        assert_eq!(view.slice_version(&zone("one")), BEGUN);
+        assert_eq!(view.projection_version(&Projection::All), CHANGED);
+        assert_eq!(view.projection_version(&zone("one")), INITIAL);
     }
 
     #[test]
     fn zones_beyond_a_bound_are_forgotten_and_count_as_changed() {
-        let mut view = View::new(BEGUN, Vec::new());
+        let mut view = DatumView::new(INITIAL, Vec::new());
         for number in 0..=2 * limits::ZONES_PER_DATUM_MAX {
             view.zone_versions
-                .insert(Name::from(number.to_string().as_str()), BEGUN);
+                .insert(Name::from(number.to_string().as_str()), INITIAL);
         }
 
         view.apply(CHANGED, &[]);
 
         assert!(view.zone_versions.is_empty());
-        assert_eq!(view.slice_version(&zone("0")), CHANGED);
+        assert_eq!(view.projection_version(&zone("0")), CHANGED);
     }
 }

@@ -14,23 +14,23 @@ use ahash::RandomState;
 
 use crate::cluster::exchange::Token;
 use crate::limits;
-use crate::model::clients::Clients;
+use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
-use crate::model::publisher::{Holder, Order, Publisher};
-use crate::session::lane::Tally;
-use crate::session::refusal::Refusal;
-use crate::session::service_side::roster::Roster;
-use crate::support::budget::Share;
+use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::session::lane::CountChange;
+use crate::session::refusal::RefusalReason;
+use crate::session::service_side::roster::ServiceIndex;
+use crate::support::budget::BudgetShare;
 use crate::support::sets::SmallSet;
-use crate::support::tables::{Seed, Table};
+use crate::support::tables::{Seed, SeededMap};
 
-use super::service::{Registration, Service};
+use super::service::{RegistrationClaims, ServiceRegistrations};
 
 /// The number of registrations that are prefetched together.
-pub(in crate::session) const LOOKED_AT: usize = 16;
+pub(in crate::session) const PREFETCH_BATCH: usize = 16;
 
 /// Prefetches these bytes, up to a few cache lines.
-fn fetch(bytes: &[u8]) {
+fn prefetch_bytes(bytes: &[u8]) {
     const LINE_BYTES: usize = 64;
     const LINES_MAX: usize = 8;
     let lines = bytes.iter().step_by(LINE_BYTES).take(LINES_MAX);
@@ -39,7 +39,7 @@ fn fetch(bytes: &[u8]) {
 
 /// A registration that is about to be handled.
 #[derive(Clone, Copy)]
-pub(in crate::session) struct Publish<'a> {
+pub(in crate::session) struct PrefetchTarget<'a> {
     pub(in crate::session) data_info_id: &'a DataInfoId,
     pub(in crate::session) register_id: &'a RegisterId,
     /// The record, if another core built it. In that case none of it is in this core's cache.
@@ -52,49 +52,49 @@ const SERVICE_BYTES: usize = 400;
 
 /// The claims of one connection. The registration id comes first, because it is stored inline and
 /// compared first.
-type Declared = SmallSet<(RegisterId, DataInfoId)>;
+type ClaimSet = SmallSet<(RegisterId, DataInfoId)>;
 
 /// The result of recording a claim.
 #[derive(Debug)]
-pub(super) struct Noted {
+pub(super) struct ClaimOutcome {
     /// Whether the claim is active, and so must be sent to the owner.
-    pub(super) stands: bool,
+    pub(super) is_active: bool,
     /// Whether the connection has one more publisher.
-    pub(super) tally: Tally,
+    pub(super) count_change: CountChange,
     /// The connection's previous active claim, and the token that it was sent with.
-    pub(super) former: Option<(Arc<Publisher>, Token)>,
+    pub(super) previous: Option<(Arc<Publisher>, Token)>,
 }
 
 /// An active claim that was withdrawn.
 #[derive(Debug)]
-pub(super) struct Withdrawn {
+pub(super) struct WithdrawnClaim {
     pub(super) holder: Holder,
-    pub(super) order: Order,
+    pub(super) precedence: Precedence,
     /// The claim that takes over.
     pub(super) successor: Option<Arc<Publisher>>,
 }
 
 /// The claims on the services whose home is this core.
 #[derive(Debug)]
-pub(super) struct Ledger {
-    services: Table<DataInfoId, Service>,
+pub(super) struct ClaimLedger {
+    services: SeededMap<DataInfoId, ServiceRegistrations>,
     /// The same services in ring order.
-    roster: Roster,
+    index: ServiceIndex,
     /// The claims by connection.
-    declared: Table<ConnectId, Declared>,
+    by_connection: SeededMap<ConnectId, ClaimSet>,
     /// The ledger's share of the node's memory budget.
-    share: Share,
+    share: BudgetShare,
     count: usize,
     /// Hashes the registration ids of all services.
     hasher: RandomState,
 }
 
-impl Ledger {
-    pub(super) fn new(seed: Seed, share: Share) -> Self {
+impl ClaimLedger {
+    pub(super) fn new(seed: Seed, share: BudgetShare) -> Self {
         Self {
-            services: seed.table(),
-            roster: Roster::default(),
-            declared: seed.table(),
+            services: seed.map(),
+            index: ServiceIndex::default(),
+            by_connection: seed.map(),
             share,
             count: 0,
             hasher: seed.hasher(),
@@ -110,7 +110,7 @@ impl Ledger {
         self.share.used()
     }
 
-    pub(super) fn service(&self, data_info_id: &DataInfoId) -> Option<&Service> {
+    pub(super) fn service(&self, data_info_id: &DataInfoId) -> Option<&ServiceRegistrations> {
         self.services.get(data_info_id)
     }
 
@@ -119,84 +119,84 @@ impl Ledger {
         &self,
         first: Option<&DataInfoId>,
     ) -> impl Iterator<Item = &DataInfoId> {
-        self.roster.from(first)
+        self.index.starting_at(first)
     }
 
     /// The services with registrations in this range of ring hashes.
     pub(super) fn services_within(
         &self,
-        places: RangeInclusive<u64>,
+        hashes: RangeInclusive<u64>,
     ) -> impl Iterator<Item = &DataInfoId> {
-        self.roster.within(places)
+        self.index.within(hashes)
     }
 
     pub(super) fn find(
         &self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Option<&Registration> {
+    ) -> Option<&RegistrationClaims> {
         self.services
             .get(data_info_id)?
             .get(&self.hasher, register_id)
     }
 
     /// The number of claims of a connection.
-    pub(super) fn count_declared(&self, connect_id: ConnectId) -> usize {
-        let declared = self.declared.get(&connect_id);
-        declared.map_or(0, Declared::len)
+    pub(super) fn claim_count(&self, connect_id: ConnectId) -> usize {
+        let claims = self.by_connection.get(&connect_id);
+        claims.map_or(0, ClaimSet::len)
     }
 
     /// The claims that a connection holds for these clients.
-    pub(super) fn declared_for(
+    pub(super) fn claims_for(
         &self,
         connect_id: ConnectId,
-        clients: &Clients,
+        clients: &ClientSelector,
     ) -> impl Iterator<Item = &(RegisterId, DataInfoId)> {
-        let declared = self.declared.get(&connect_id).into_iter();
-        let declared = declared.flat_map(Declared::iter);
-        let by_it = move |(register_id, data_info_id): &(_, _)| {
-            let mut declarations = self.find(data_info_id, register_id)?.declarations();
-            declarations.find(|publisher| publisher.holder.connect_id == connect_id)
+        let claims = self.by_connection.get(&connect_id).into_iter();
+        let claims = claims.flat_map(ClaimSet::iter);
+        let claim_of = move |(register_id, data_info_id): &(_, _)| {
+            let mut all_claims = self.find(data_info_id, register_id)?.claims();
+            all_claims.find(|publisher| publisher.holder.connect_id == connect_id)
         };
         // All claims of a connection have the same address, so the first can rule out the rest.
-        let first = declared.clone().next().and_then(by_it);
-        let may_be = first.is_some_and(|first| clients.have_some_of(first.address.into()));
-        declared.filter(move |declared| {
-            let publisher = by_it(declared).filter(|_| may_be);
-            publisher.is_some_and(|it| clients.have(it.address.into(), &it.app))
+        let first = claims.clone().next().and_then(claim_of);
+        let may_match = first.is_some_and(|first| clients.may_match(first.address.into()));
+        claims.filter(move |claims| {
+            let publisher = claim_of(claims).filter(|_| may_match);
+            publisher.is_some_and(|it| clients.matches(it.address.into(), &it.app))
         })
     }
 
     /// Prefetches what [`Self::claim`] and the owner will need, in passes: the records from other
     /// cores, then the table entries, then the stored records.
-    pub(super) fn look_at(&self, publishes: [Option<Publish<'_>>; LOOKED_AT]) {
+    pub(super) fn prefetch(&self, publishes: [Option<PrefetchTarget<'_>>; PREFETCH_BATCH]) {
         for publish in publishes.iter().flatten() {
             black_box(publish.register_id.is_uuid());
             if let Some(publisher) = publish.from_core {
                 black_box(publisher.holder.incarnation);
-                fetch(publisher.boxes.bytes());
+                prefetch_bytes(publisher.boxes.bytes());
             }
         }
-        let held = publishes.map(|publish| {
+        let stored = publishes.map(|publish| {
             let publish = publish?;
             let service = self.services.get(publish.data_info_id)?;
-            service.glance(&self.hasher, publish.register_id)
+            service.find_by_hash(&self.hasher, publish.register_id)
         });
-        for publisher in held.iter().flatten() {
+        for publisher in stored.iter().flatten() {
             // Touch each field, because the compiler chooses the layout.
             let Publisher {
                 holder,
-                order,
+                precedence,
                 boxes,
                 register_id,
                 ..
             } = &***publisher;
-            black_box((holder.connect_id.slot, order.version, boxes.count()));
+            black_box((holder.connect_id.slot, precedence.version, boxes.count()));
             black_box((register_id.is_uuid(), Arc::strong_count(publisher)));
         }
-        for publisher in held.iter().flatten() {
+        for publisher in stored.iter().flatten() {
             // The next published data will reuse this memory.
-            fetch(publisher.boxes.bytes());
+            prefetch_bytes(publisher.boxes.bytes());
         }
     }
 
@@ -205,12 +205,12 @@ impl Ledger {
     ///
     /// Replaces `data_info_id` with this core's instance, so that later comparisons need only the
     /// pointer.
-    pub(super) fn declare(
+    pub(super) fn claim(
         &mut self,
         data_info_id: &mut DataInfoId,
         publisher: &Arc<Publisher>,
         token: Token,
-    ) -> Result<Noted, Refusal> {
+    ) -> Result<ClaimOutcome, RefusalReason> {
         let connect_id = publisher.holder.connect_id;
         let service = self.services.get_mut(data_info_id);
         if let Some(service) = &service
@@ -221,43 +221,47 @@ impl Ledger {
         let Some(registration) =
             service.and_then(|service| service.find_mut(&self.hasher, &publisher.register_id))
         else {
-            check_count(&self.declared, connect_id)?;
+            check_count(&self.by_connection, connect_id)?;
             self.add(data_info_id, publisher, token)?;
-            let tally = self.note_declared(connect_id, data_info_id, &publisher.register_id);
-            return Ok(Noted::standing(tally, None));
+            let count_change = self.index_claim(connect_id, data_info_id, &publisher.register_id);
+            return Ok(ClaimOutcome::active(count_change, None));
         };
-        let weight = publisher.weight();
+        let bytes = publisher.weight();
         let same_holder = registration.publisher.holder == publisher.holder;
         if same_holder {
-            let standing = registration.publisher.weight();
-            check_room(&mut self.share, standing, weight)?;
-            self.share.replace(standing, weight);
-            let told = std::mem::replace(&mut registration.told, token);
-            let former = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
-            return Ok(Noted::standing(Tally::Same, Some((former, told))));
+            let active_bytes = registration.publisher.weight();
+            check_room(&mut self.share, active_bytes, bytes)?;
+            self.share.replace(active_bytes, bytes);
+            let previous_token = std::mem::replace(&mut registration.last_token, token);
+            let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
+            return Ok(ClaimOutcome::active(
+                CountChange::Unchanged,
+                Some((previous, previous_token)),
+            ));
         }
-        if !registration.is_declared_by(connect_id) {
-            check_count(&self.declared, connect_id)?;
+        if !registration.is_claimed_by(connect_id) {
+            check_count(&self.by_connection, connect_id)?;
             registration.check_claims()?;
         }
-        check_room(&mut self.share, registration.weight_of(connect_id), weight)?;
-        let before = registration.weight();
-        let stands = registration.is_refused()
-            || registration.publisher.order.on_session() <= publisher.order.on_session();
-        if stands {
-            registration.told = token;
-            let former = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
+        check_room(&mut self.share, registration.claim_bytes(connect_id), bytes)?;
+        let before = registration.memory_bytes();
+        let active = registration.is_refused()
+            || registration.publisher.precedence.session_key()
+                <= publisher.precedence.session_key();
+        if active {
+            registration.last_token = token;
+            let previous = std::mem::replace(&mut registration.publisher, Arc::clone(publisher));
             registration.forget_displaced(connect_id);
-            registration.displace(former);
+            registration.displace(previous);
         } else {
             registration.displace(Arc::clone(publisher));
         }
-        self.share.replace(before, registration.weight());
-        let tally = self.note_declared(connect_id, data_info_id, &publisher.register_id);
-        Ok(Noted {
-            stands,
-            tally,
-            former: None,
+        self.share.replace(before, registration.memory_bytes());
+        let count_change = self.index_claim(connect_id, data_info_id, &publisher.register_id);
+        Ok(ClaimOutcome {
+            is_active: active,
+            count_change,
+            previous: None,
         })
     }
 
@@ -267,55 +271,57 @@ impl Ledger {
         connect_id: ConnectId,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Option<Withdrawn> {
+    ) -> Option<WithdrawnClaim> {
         let registration = self
             .services
             .get_mut(data_info_id)?
             .find_mut(&self.hasher, register_id)?;
-        let before = registration.weight();
+        let before = registration.memory_bytes();
         registration.forget_displaced(connect_id);
         if registration.publisher.holder.connect_id != connect_id {
-            self.share.replace(before, registration.weight());
+            self.share.replace(before, registration.memory_bytes());
             return None;
         }
-        let Publisher { holder, order, .. } = *registration.publisher;
+        let Publisher {
+            holder, precedence, ..
+        } = *registration.publisher;
         let successor = registration.take_newest_displaced();
         if let Some(successor) = &successor {
             registration.publisher = Arc::clone(successor);
         }
-        self.share.replace(before, registration.weight());
+        self.share.replace(before, registration.memory_bytes());
         if successor.is_none() {
             self.drop_registration(data_info_id, register_id);
         }
-        Some(Withdrawn {
+        Some(WithdrawnClaim {
             holder,
-            order,
+            precedence,
             successor,
         })
     }
 
     /// Records the token that the active claim was sent with.
-    pub(super) fn note_told(
+    pub(super) fn record_sent(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
     ) {
         if let Some(registration) = self.find_mut(data_info_id, register_id) {
-            registration.told = token;
+            registration.last_token = token;
         }
     }
 
     /// Records that a tombstone made the owner reject the claim sent with `token`. Returns false if
     /// another claim is active.
-    pub(super) fn note_refused(
+    pub(super) fn record_refused(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
     ) -> bool {
         let registration = self.find_mut(data_info_id, register_id);
-        let Some(registration) = registration.filter(|it| it.told == token) else {
+        let Some(registration) = registration.filter(|it| it.last_token == token) else {
             return false;
         };
         registration.refuse();
@@ -324,48 +330,48 @@ impl Ledger {
 
     /// Rolls back the claim sent with `token`, for which the owner had no room. The connection's
     /// previous claim becomes active again, or else the highest claim of another connection.
-    pub(super) fn undo(
+    pub(super) fn roll_back(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
-        former: Option<Arc<Publisher>>,
+        previous: Option<Arc<Publisher>>,
     ) {
         let service = self.services.get_mut(data_info_id);
         let registration = service.and_then(|service| service.find_mut(&self.hasher, register_id));
-        let Some(registration) = registration.filter(|it| it.told == token) else {
+        let Some(registration) = registration.filter(|it| it.last_token == token) else {
             return;
         };
         let connect_id = registration.publisher.holder.connect_id;
-        let before = registration.weight();
-        let had_declared = former.is_some();
-        let stands = former.or_else(|| registration.take_newest_displaced());
-        let is_left = stands.is_some();
-        if let Some(publisher) = stands {
+        let before = registration.memory_bytes();
+        let had_claim = previous.is_some();
+        let active = previous.or_else(|| registration.take_newest_displaced());
+        let has_successor = active.is_some();
+        if let Some(publisher) = active {
             registration.publisher = publisher;
             registration.confirm();
-            self.share.replace(before, registration.weight());
+            self.share.replace(before, registration.memory_bytes());
         }
-        if !had_declared {
-            self.forget_declared(connect_id, data_info_id, register_id);
+        if !had_claim {
+            self.unindex_claim(connect_id, data_info_id, register_id);
         }
-        if !is_left {
+        if !has_successor {
             self.drop_registration(data_info_id, register_id);
         }
     }
 
     /// Gives the claim sent with `token` a new token for resending. Returns false if another claim
     /// is active.
-    pub(super) fn tell_later(
+    pub(super) fn replace_token(
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
         token: Token,
-        again: Token,
+        retry_token: Token,
     ) -> bool {
         let registration = self.find_mut(data_info_id, register_id);
-        let registration = registration.filter(|it| it.told == token);
-        registration.map(|it| it.told = again).is_some()
+        let registration = registration.filter(|it| it.last_token == token);
+        registration.map(|it| it.last_token = retry_token).is_some()
     }
 
     /// Raises the active claim's stamp above a removal, and returns the claim to be sent with
@@ -374,20 +380,20 @@ impl Ledger {
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-        removed: Order,
+        removed: Precedence,
         token: Token,
     ) -> Option<Arc<Publisher>> {
         let registration = self.find_mut(data_info_id, register_id)?;
-        if registration.publisher.order.version < removed.version {
+        if registration.publisher.precedence.version < removed.version {
             return None;
         }
         let stamp = registration
             .publisher
-            .order
+            .precedence
             .stamp
             .max(removed.stamp.saturating_add(1));
         registration.publisher = Arc::new(registration.publisher.restamped(stamp));
-        registration.told = token;
+        registration.last_token = token;
         Some(Arc::clone(&registration.publisher))
     }
 
@@ -395,54 +401,58 @@ impl Ledger {
         &mut self,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Option<&mut Registration> {
+    ) -> Option<&mut RegistrationClaims> {
         self.services
             .get_mut(data_info_id)?
             .find_mut(&self.hasher, register_id)
     }
 
     /// Moves all claims to a new incarnation of this session.
-    pub(super) fn live_anew(&mut self, incarnation: u64, is_awaited: impl Fn(Token) -> bool) {
+    pub(super) fn set_incarnation(
+        &mut self,
+        incarnation: u64,
+        is_unconfirmed: impl Fn(Token) -> bool,
+    ) {
         let services = self.services.values_mut();
-        services.for_each(|service| service.live_anew(incarnation, &is_awaited));
+        services.for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed));
     }
 
     /// Removes a registration with all its claims.
-    pub(super) fn strike_out(&mut self, data_info_id: &DataInfoId, register_id: &RegisterId) {
+    pub(super) fn remove_all_claims(
+        &mut self,
+        data_info_id: &DataInfoId,
+        register_id: &RegisterId,
+    ) {
         let service = self.services.get(data_info_id);
         let Some(registration) = service.and_then(|service| service.get(&self.hasher, register_id))
         else {
             return;
         };
-        let declaration = (register_id.clone(), data_info_id.clone());
-        for publisher in registration.declarations() {
-            undeclare(
-                &mut self.declared,
-                publisher.holder.connect_id,
-                &declaration,
-            );
+        let key = (register_id.clone(), data_info_id.clone());
+        for publisher in registration.claims() {
+            remove_from_index(&mut self.by_connection, publisher.holder.connect_id, &key);
         }
         self.drop_registration(data_info_id, register_id);
     }
 
     /// Removes a claim from the connection's index.
-    pub(super) fn forget_declared(
+    pub(super) fn unindex_claim(
         &mut self,
         connect_id: ConnectId,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
     ) {
-        let declaration = (register_id.clone(), data_info_id.clone());
-        undeclare(&mut self.declared, connect_id, &declaration);
+        let key = (register_id.clone(), data_info_id.clone());
+        remove_from_index(&mut self.by_connection, connect_id, &key);
     }
 
     /// Removes a connection from the index, and returns its claims.
-    pub(super) fn take_declared(
+    pub(super) fn take_claims(
         &mut self,
         connect_id: ConnectId,
     ) -> impl Iterator<Item = (RegisterId, DataInfoId)> + use<> {
-        let declared = self.declared.remove(&connect_id);
-        declared.unwrap_or_default().into_iter()
+        let claims = self.by_connection.remove(&connect_id);
+        claims.unwrap_or_default().into_iter()
     }
 
     /// Adds a new registration.
@@ -451,46 +461,46 @@ impl Ledger {
         data_info_id: &DataInfoId,
         publisher: &Arc<Publisher>,
         token: Token,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RefusalReason> {
         let services = self.services.len();
-        let weight = publisher.weight();
+        let bytes = publisher.weight();
         let service = match self.services.entry(data_info_id.clone()) {
             Entry::Occupied(service) => {
-                check_room(&mut self.share, 0, weight)?;
+                check_room(&mut self.share, 0, bytes)?;
                 service.into_mut()
             }
             Entry::Vacant(_) if services >= limits::SERVICES_PER_CORE_MAX => {
-                return Err(Refusal::TooManyServices);
+                return Err(RefusalReason::TooManyServices);
             }
-            Entry::Vacant(place) => {
-                let data_info_id = place.key().clone();
-                let of_service = service_weight(&data_info_id);
-                check_room(&mut self.share, 0, of_service + weight)?;
+            Entry::Vacant(entry) => {
+                let data_info_id = entry.key().clone();
+                let of_service = service_bytes(&data_info_id);
+                check_room(&mut self.share, 0, of_service + bytes)?;
                 self.share.replace(0, of_service);
-                self.roster.add(&data_info_id);
-                place.insert(Service::new(data_info_id))
+                self.index.add(&data_info_id);
+                entry.insert(ServiceRegistrations::new(data_info_id))
             }
         };
         service.insert(
             &self.hasher,
-            Registration::new(Arc::clone(publisher), token),
+            RegistrationClaims::new(Arc::clone(publisher), token),
         );
         self.count += 1;
-        self.share.replace(0, weight);
+        self.share.replace(0, bytes);
         Ok(())
     }
 
-    fn note_declared(
+    fn index_claim(
         &mut self,
         connect_id: ConnectId,
         data_info_id: &DataInfoId,
         register_id: &RegisterId,
-    ) -> Tally {
-        let declared = self.declared.entry(connect_id).or_default();
-        let declaration = (register_id.clone(), data_info_id.clone());
-        match declared.replace(declaration) {
-            None => Tally::Added,
-            Some(_) => Tally::Same,
+    ) -> CountChange {
+        let claims = self.by_connection.entry(connect_id).or_default();
+        let key = (register_id.clone(), data_info_id.clone());
+        match claims.replace(key) {
+            None => CountChange::Added,
+            Some(_) => CountChange::Unchanged,
         }
     }
 
@@ -500,64 +510,64 @@ impl Ledger {
         };
         if let Some(registration) = service.remove(&self.hasher, register_id) {
             self.count -= 1;
-            self.share.replace(registration.weight(), 0);
+            self.share.replace(registration.memory_bytes(), 0);
         }
         if service.is_empty() {
-            self.share.replace(service_weight(data_info_id), 0);
+            self.share.replace(service_bytes(data_info_id), 0);
             self.services.remove(data_info_id);
-            self.roster.remove(data_info_id);
+            self.index.remove(data_info_id);
         }
     }
 }
 
-fn undeclare(
-    declared: &mut Table<ConnectId, Declared>,
+fn remove_from_index(
+    claims: &mut SeededMap<ConnectId, ClaimSet>,
     connect_id: ConnectId,
-    declaration: &(RegisterId, DataInfoId),
+    key: &(RegisterId, DataInfoId),
 ) {
-    if let Some(of_connection) = declared.get_mut(&connect_id) {
-        of_connection.take(declaration);
+    if let Some(of_connection) = claims.get_mut(&connect_id) {
+        of_connection.take(key);
         if of_connection.is_empty() {
-            declared.remove(&connect_id);
+            claims.remove(&connect_id);
         }
     }
 }
 
 /// Checks that the connection may have one more claim.
 fn check_count(
-    declared: &Table<ConnectId, Declared>,
+    claims: &SeededMap<ConnectId, ClaimSet>,
     connect_id: ConnectId,
-) -> Result<(), Refusal> {
-    let declared = declared.get(&connect_id);
-    let count = declared.map_or(0, Declared::len);
+) -> Result<(), RefusalReason> {
+    let claims = claims.get(&connect_id);
+    let count = claims.map_or(0, ClaimSet::len);
     if count < limits::REGISTRATIONS_PER_CONNECTION_MAX {
         Ok(())
     } else {
-        Err(Refusal::TooManyRegistrations)
+        Err(RefusalReason::TooManyRegistrations)
     }
 }
 
 /// Checks that the budget allows replacing `replaced` bytes with `bytes`.
-fn check_room(share: &mut Share, replaced: usize, bytes: usize) -> Result<(), Refusal> {
+fn check_room(share: &mut BudgetShare, replaced: usize, bytes: usize) -> Result<(), RefusalReason> {
     if bytes <= replaced || share.has_room(bytes - replaced) {
         Ok(())
     } else {
-        Err(Refusal::TooManyBytes {
+        Err(RefusalReason::TooManyBytes {
             limit: share.limit(),
         })
     }
 }
 
-fn service_weight(data_info_id: &DataInfoId) -> usize {
+fn service_bytes(data_info_id: &DataInfoId) -> usize {
     SERVICE_BYTES + data_info_id.len()
 }
 
-impl Noted {
-    fn standing(tally: Tally, former: Option<(Arc<Publisher>, Token)>) -> Self {
+impl ClaimOutcome {
+    fn active(count_change: CountChange, previous: Option<(Arc<Publisher>, Token)>) -> Self {
         Self {
-            stands: true,
-            tally,
-            former,
+            is_active: true,
+            count_change,
+            previous,
         }
     }
 }

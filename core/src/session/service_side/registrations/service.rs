@@ -11,19 +11,19 @@ use crate::cluster::exchange::Token;
 use crate::limits;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
-use crate::session::refusal::Refusal;
+use crate::session::refusal::RefusalReason;
 
 /// The claims on one registration id of one service. Lookups usually miss the CPU cache, so this is
 /// small enough for two to share a cache line.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub(super) struct RegistrationClaims {
     /// The active claim, which the owner receives. Its id is the key of this entry.
     pub(super) publisher: Arc<Publisher>,
     /// Older claims of other open connections. The highest takes over if the active claim's
     /// connection closes.
     displaced: ThinVec<Arc<Publisher>>,
     /// The token of the latest change sent to the owner. Earlier changes need no resend.
-    pub(super) told: Token,
+    pub(super) last_token: Token,
 }
 
 /// Marks a claim that the owner rejected. No change has this token.
@@ -35,13 +35,13 @@ const CONFIRMED: Token = Token(0);
 
 /// The registrations of one service, unordered. The ledger passes in one hasher for all services.
 #[derive(Debug)]
-pub(super) struct Service {
+pub(super) struct ServiceRegistrations {
     /// This core's instance of the id. Messages from other cores carry their own instances.
     data_info_id: DataInfoId,
-    registrations: HashTable<Registration>,
+    registrations: HashTable<RegistrationClaims>,
 }
 
-impl Service {
+impl ServiceRegistrations {
     pub(super) fn new(data_info_id: DataInfoId) -> Self {
         Self {
             data_info_id,
@@ -65,7 +65,7 @@ impl Service {
         &self,
         hasher: &RandomState,
         register_id: &RegisterId,
-    ) -> Option<&Registration> {
+    ) -> Option<&RegistrationClaims> {
         let hash = hasher.hash_one(register_id);
         self.registrations
             .find(hash, |registration| registration.has_id(register_id))
@@ -75,14 +75,14 @@ impl Service {
         &mut self,
         hasher: &RandomState,
         register_id: &RegisterId,
-    ) -> Option<&mut Registration> {
+    ) -> Option<&mut RegistrationClaims> {
         let hash = hasher.hash_one(register_id);
         self.registrations
             .find_mut(hash, |registration| registration.has_id(register_id))
     }
 
     /// The most likely match for an id, found by hash alone so that the record is not read.
-    pub(super) fn glance(
+    pub(super) fn find_by_hash(
         &self,
         hasher: &RandomState,
         register_id: &RegisterId,
@@ -93,21 +93,25 @@ impl Service {
     }
 
     /// Moves all claims to a new incarnation of this session. Unconfirmed ones are resent under it.
-    pub(super) fn live_anew(&mut self, incarnation: u64, is_awaited: impl Fn(Token) -> bool) {
+    pub(super) fn set_incarnation(
+        &mut self,
+        incarnation: u64,
+        is_unconfirmed: impl Fn(Token) -> bool,
+    ) {
         for registration in &mut self.registrations {
-            if registration.is_confirmed(&is_awaited) {
+            if registration.is_confirmed(&is_unconfirmed) {
                 registration.confirm();
             }
-            Publisher::live_anew(&mut registration.publisher, incarnation);
+            Publisher::set_incarnation(&mut registration.publisher, incarnation);
             for displaced in &mut registration.displaced {
-                Publisher::live_anew(displaced, incarnation);
+                Publisher::set_incarnation(displaced, incarnation);
             }
         }
     }
 
     /// Adds a registration whose id is not present.
-    pub(super) fn insert(&mut self, hasher: &RandomState, registration: Registration) {
-        let hash_of = |it: &Registration| hasher.hash_one(&it.publisher.register_id);
+    pub(super) fn insert(&mut self, hasher: &RandomState, registration: RegistrationClaims) {
+        let hash_of = |it: &RegistrationClaims| hasher.hash_one(&it.publisher.register_id);
         let hash = hash_of(&registration);
         self.registrations
             .insert_unique(hash, registration, hash_of);
@@ -117,13 +121,13 @@ impl Service {
         &mut self,
         hasher: &RandomState,
         register_id: &RegisterId,
-    ) -> Option<Registration> {
-        let hash_of = |it: &Registration| hasher.hash_one(&it.publisher.register_id);
+    ) -> Option<RegistrationClaims> {
+        let hash_of = |it: &RegistrationClaims| hasher.hash_one(&it.publisher.register_id);
         let hash = hasher.hash_one(register_id);
-        let is_it = |registration: &Registration| registration.has_id(register_id);
-        match self.registrations.entry(hash, is_it, hash_of) {
-            Entry::Occupied(place) => {
-                let (removed, _) = place.remove();
+        let is_match = |registration: &RegistrationClaims| registration.has_id(register_id);
+        match self.registrations.entry(hash, is_match, hash_of) {
+            Entry::Occupied(entry) => {
+                let (removed, _) = entry.remove();
                 Some(removed)
             }
             Entry::Vacant(_) => None,
@@ -132,7 +136,7 @@ impl Service {
 
     /// Scans the table from `start`, including vacant positions. A position includes the table's
     /// size, so the scan restarts if the table has grown.
-    pub(super) fn places_from(
+    pub(super) fn scan_from(
         &self,
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<&Arc<Publisher>>)> {
@@ -156,34 +160,34 @@ impl Service {
     }
 }
 
-impl Registration {
-    pub(super) fn new(publisher: Arc<Publisher>, told: Token) -> Self {
+impl RegistrationClaims {
+    pub(super) fn new(publisher: Arc<Publisher>, token: Token) -> Self {
         Self {
             publisher,
             displaced: ThinVec::new(),
-            told,
+            last_token: token,
         }
     }
 
     /// Whether the owner rejected the active claim.
     pub(super) fn is_refused(&self) -> bool {
-        self.told == REFUSED
+        self.last_token == REFUSED
     }
 
     /// Marks the active claim as rejected by the owner.
     pub(super) fn refuse(&mut self) {
-        self.told = REFUSED;
+        self.last_token = REFUSED;
     }
 
     /// Marks the active claim as stored by the owner.
     pub(super) fn confirm(&mut self) {
-        self.told = CONFIRMED;
+        self.last_token = CONFIRMED;
     }
 
     /// Whether the owner has confirmed the active claim to this incarnation. The owner lists it,
     /// unless it has a newer one.
-    pub(super) fn is_confirmed(&self, is_awaited: impl Fn(Token) -> bool) -> bool {
-        !matches!(self.told, CONFIRMED | REFUSED) && !is_awaited(self.told)
+    pub(super) fn is_confirmed(&self, is_unconfirmed: impl Fn(Token) -> bool) -> bool {
+        !matches!(self.last_token, CONFIRMED | REFUSED) && !is_unconfirmed(self.last_token)
     }
 
     fn has_id(&self, register_id: &RegisterId) -> bool {
@@ -191,17 +195,17 @@ impl Registration {
     }
 
     /// All claims, the active one last.
-    pub(super) fn declarations(&self) -> impl Iterator<Item = &Arc<Publisher>> {
+    pub(super) fn claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.displaced.iter().chain([&self.publisher])
     }
 
-    pub(super) fn is_declared_by(&self, connect_id: ConnectId) -> bool {
-        self.declarations()
+    pub(super) fn is_claimed_by(&self, connect_id: ConnectId) -> bool {
+        self.claims()
             .any(|publisher| publisher.holder.connect_id == connect_id)
     }
 
     pub(super) fn forget_displaced(&mut self, connect_id: ConnectId) {
-        self.keep_displaced(|other| other.holder.connect_id != connect_id);
+        self.retain_displaced(|other| other.holder.connect_id != connect_id);
     }
 
     /// Stores an inactive claim, replacing any earlier one of its connection.
@@ -212,38 +216,36 @@ impl Registration {
     }
 
     /// Checks that one more connection may claim this id.
-    pub(super) fn check_claims(&self) -> Result<(), Refusal> {
+    pub(super) fn check_claims(&self) -> Result<(), RefusalReason> {
         if self.displaced.len() + 1 < limits::CLAIMS_PER_REGISTRATION_MAX {
             Ok(())
         } else {
-            Err(Refusal::TooManyClaims)
+            Err(RefusalReason::TooManyClaims)
         }
     }
 
     /// The memory used by all claims.
-    pub(super) fn weight(&self) -> usize {
-        self.declarations()
-            .map(|publisher| publisher.weight())
-            .sum()
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.claims().map(|publisher| publisher.weight()).sum()
     }
 
     /// The memory used by a connection's claim, or zero if it has none.
-    pub(super) fn weight_of(&self, connect_id: ConnectId) -> usize {
-        let mut declarations = self.declarations();
-        let own = declarations.find(|publisher| publisher.holder.connect_id == connect_id);
+    pub(super) fn claim_bytes(&self, connect_id: ConnectId) -> usize {
+        let mut claims = self.claims();
+        let own = claims.find(|publisher| publisher.holder.connect_id == connect_id);
         own.map_or(0, |publisher| publisher.weight())
     }
 
     pub(super) fn take_newest_displaced(&mut self) -> Option<Arc<Publisher>> {
         let displaced = self.displaced.iter();
-        let newest = displaced.max_by_key(|other| other.order.on_session())?;
+        let newest = displaced.max_by_key(|other| other.precedence.session_key())?;
         let newest = Arc::clone(newest);
-        self.keep_displaced(|other| !Arc::ptr_eq(other, &newest));
+        self.retain_displaced(|other| !Arc::ptr_eq(other, &newest));
         Some(newest)
     }
 
-    fn keep_displaced(&mut self, is_kept: impl Fn(&Arc<Publisher>) -> bool) {
-        self.displaced.retain(is_kept);
+    fn retain_displaced(&mut self, keep: impl Fn(&Arc<Publisher>) -> bool) {
+        self.displaced.retain(keep);
         if self.displaced.is_empty() {
             // An emptied vector keeps its allocation.
             self.displaced = ThinVec::new();

@@ -11,29 +11,29 @@ use crate::machine::Instant;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use crate::session::lane::Tally;
+use crate::session::lane::CountChange;
 
-use super::Waiting;
+use super::PendingResponse;
 
 /// A change that the owner has not confirmed.
 #[derive(Debug)]
-pub(super) struct Unconfirmed {
+pub(super) struct UnconfirmedChange {
     generation: u32,
     pub(super) data_info_id: DataInfoId,
     pub(super) register_id: RegisterId,
-    pub(super) change: Change,
+    pub(super) change: ChangeKind,
     /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
     /// The request that waits for the confirmation. It is answered after `ANSWER_WITHIN` anyway,
     /// because the session itself keeps the registration.
-    pub(super) waiting: Option<Waiting>,
+    pub(super) pending: Option<PendingResponse>,
     /// The number of timeouts since the change was last sent.
-    pub(super) overdue: u32,
+    pub(super) timeouts: u32,
 }
 
 /// The content of a change.
 #[derive(Debug)]
-pub(super) enum Change {
+pub(super) enum ChangeKind {
     /// A registration. A resend uses the claim that is active at that time. Holds the connection's
     /// previous claim, which is restored if the owner rejects this one.
     Put(Option<Arc<Publisher>>),
@@ -41,30 +41,30 @@ pub(super) enum Change {
     Remove(Box<Removal>),
 }
 
-impl Unconfirmed {
+impl UnconfirmedChange {
     /// Takes over the rollback target and the count change of the preceding change, which the owner
     /// rejected.
-    pub(super) fn follow(&mut self, stood: Option<Arc<Publisher>>, tally: Tally) {
-        if let Change::Put(former) = &mut self.change {
-            *former = stood;
+    pub(super) fn inherit(&mut self, restored: Option<Arc<Publisher>>, count_change: CountChange) {
+        if let ChangeKind::Put(previous) = &mut self.change {
+            *previous = restored;
         }
-        if let Some(waiting) = &mut self.waiting {
-            waiting.tally = tally;
+        if let Some(pending) = &mut self.pending {
+            pending.count_change = count_change;
         }
     }
 }
 
 /// All unconfirmed changes, indexed by token.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
-    slots: Slab<Unconfirmed>,
+pub(super) struct UnconfirmedChanges {
+    slots: Slab<UnconfirmedChange>,
     generation: u32,
     /// The changes sent in this turn. Those still unconfirmed at its end get a deadline.
     sent: Vec<Token>,
     deadlines: VecDeque<(Instant, Token)>,
 }
 
-impl Changes {
+impl UnconfirmedChanges {
     /// The token that the next inserted change will have.
     pub(super) fn next_token(&self) -> Token {
         let generation = self.generation.wrapping_add(1);
@@ -72,61 +72,61 @@ impl Changes {
     }
 
     /// Adds a change, whose token must come from [`Self::next_token`].
-    pub(super) fn await_done(
+    pub(super) fn insert(
         &mut self,
         token: Token,
         data_info_id: &DataInfoId,
         register_id: RegisterId,
-        change: Change,
-        waiting: Option<Waiting>,
+        change: ChangeKind,
+        pending: Option<PendingResponse>,
     ) {
         debug_assert_eq!(token, self.next_token(), "one change per token");
         self.generation = self.generation.wrapping_add(1);
-        self.slots.insert(Unconfirmed {
+        self.slots.insert(UnconfirmedChange {
             generation: self.generation,
             data_info_id: data_info_id.clone(),
             register_id,
             change,
             next: None,
-            waiting,
-            overdue: 0,
+            pending,
+            timeouts: 0,
         });
         self.sent.push(token);
     }
 
-    pub(super) fn find(&mut self, token: Token) -> Option<&mut Unconfirmed> {
-        let place = self.place_of(token)?;
-        self.slots.get_mut(place)
+    pub(super) fn find(&mut self, token: Token) -> Option<&mut UnconfirmedChange> {
+        let position = self.position_of(token)?;
+        self.slots.get_mut(position)
     }
 
     /// Whether the change is still unconfirmed.
-    pub(super) fn have(&self, token: Token) -> bool {
-        self.place_of(token).is_some()
+    pub(super) fn contains(&self, token: Token) -> bool {
+        self.position_of(token).is_some()
     }
 
-    fn place_of(&self, Token(token): Token) -> Option<usize> {
-        let place = usize::try_from(token & u64::from(u32::MAX)).ok()?;
-        let unconfirmed = self.slots.get(place)?;
-        (u64::from(unconfirmed.generation) == token >> 32).then_some(place)
+    fn position_of(&self, Token(token): Token) -> Option<usize> {
+        let position = usize::try_from(token & u64::from(u32::MAX)).ok()?;
+        let unconfirmed = self.slots.get(position)?;
+        (u64::from(unconfirmed.generation) == token >> 32).then_some(position)
     }
 
     /// The tokens of the changes to the selected services, in the order in which they were first
     /// sent.
-    pub(super) fn of(&self, is_meant: impl Fn(&DataInfoId) -> bool) -> Vec<Token> {
-        let meant = self
+    pub(super) fn tokens_of(&self, is_selected: impl Fn(&DataInfoId) -> bool) -> Vec<Token> {
+        let selected = self
             .slots
             .iter()
-            .filter(|(_, it)| is_meant(&it.data_info_id));
-        let mut tokens: Vec<_> = meant
-            .map(|(place, it)| Token(u64::from(it.generation) << 32 | place as u64))
+            .filter(|(_, it)| is_selected(&it.data_info_id));
+        let mut tokens: Vec<_> = selected
+            .map(|(position, it)| Token(u64::from(it.generation) << 32 | position as u64))
             .collect();
         tokens.sort_unstable();
         tokens
     }
 
-    pub(super) fn take(&mut self, token: Token) -> Option<Unconfirmed> {
-        let place = self.place_of(token)?;
-        Some(self.slots.remove(place))
+    pub(super) fn take(&mut self, token: Token) -> Option<UnconfirmedChange> {
+        let position = self.position_of(token)?;
+        Some(self.slots.remove(position))
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -140,10 +140,10 @@ impl Changes {
     /// Gives a deadline to each change of this turn that is still unconfirmed.
     pub(super) fn end_turn(&mut self, now: Instant) {
         for &token in &self.sent {
-            if self.have(token) {
+            if self.contains(token) {
                 // Bounded by the unconfirmed changes: each has one deadline.
                 self.deadlines
-                    .push_back((now + limits::ANSWER_WITHIN, token));
+                    .push_back((now + limits::REGISTRATION_RESPONSE_TIMEOUT, token));
             }
         }
         self.sent.clear();

@@ -9,16 +9,16 @@ use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
 use tempfile::TempDir;
 
 use super::*;
-use crate::meta::database::tests::Full;
+use crate::meta::database::tests::SmallFileSystem;
 
 const NODE: u64 = 0x0123_4567_89ab_cdef;
 
 impl RaftFile {
     /// Opens the file of this node on simulated storage.
-    pub(crate) fn on(medium: impl StorageBackend, node: u64) -> Result<Self, String> {
-        let database = KIND.on(medium, |write| prepare(write, node));
+    pub(crate) fn open_on(storage: impl StorageBackend, node: u64) -> Result<Self, String> {
+        let database = SPEC.open_on(storage, |write| prepare(write, node));
         let file = Self {
-            path: KIND.file.into(),
+            path: SPEC.file.into(),
             database: database.map_err(|error| error.to_string())?,
         };
         let checked = file.check(node).map_err(|fault| fault.to_string());
@@ -37,16 +37,16 @@ fn log_id(index: u64) -> LogId {
 fn command(index: u64) -> LogEntry {
     LogEntry {
         log_id: log_id(index),
-        payload: EntryPayload::Normal(ClusterCommand::Founded {
+        payload: EntryPayload::Normal(ClusterCommand::Bootstrap {
             cluster: ClusterId(index),
             slots: SlotCount::DEFAULT,
         }),
     }
 }
 
-fn meta(index: u64) -> Meta {
+fn meta(index: u64) -> RaftSnapshotMeta {
     let voters = Membership::new(vec![[NODE].into()], None);
-    Meta {
+    RaftSnapshotMeta {
         last_log_id: Some(log_id(index)),
         last_membership: StoredMembership::new(Some(log_id(0)), voters),
         snapshot_id: format!("3-{index}"),
@@ -59,7 +59,7 @@ fn filled(directory: &TempDir) -> RaftFile {
     file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
     let entries: Vec<_> = (0..10).map(command).collect();
     file.append(&entries, Some(log_id(7))).expect("room");
-    file.save_snapshot(&meta(4), &[0; 3 * PIECE_BYTES / 2])
+    file.save_snapshot(&meta(4), &[0; 3 * CHUNK_BYTES / 2])
         .expect("room");
     file.purge(log_id(2)).expect("room");
     file
@@ -85,20 +85,20 @@ fn everything_is_there_after_a_kill() {
     let file = filled(&directory);
     // A copy without a clean close is what a killed process leaves.
     let copy = self::directory();
-    fs::copy(file.path(), copy.path().join(KIND.file)).expect("room");
+    fs::copy(file.path(), copy.path().join(SPEC.file)).expect("room");
 
     let reopened = RaftFile::open(copy.path(), NODE).expect("sound");
 
     assert_eq!(content(&reopened), content(&file));
     let (_, snapshot) = reopened.snapshot().expect("sound").expect("it was written");
-    assert_eq!(snapshot.len(), 3 * PIECE_BYTES / 2);
+    assert_eq!(snapshot.len(), 3 * CHUNK_BYTES / 2);
     let indexes: Vec<_> = reopened.entries(.., usize::MAX).expect("sound");
     let indexes: Vec<_> = indexes.iter().map(|entry| entry.log_id.index).collect();
     assert_eq!(indexes, [3, 4, 5, 6, 7, 8, 9]);
 }
 
 #[test]
-fn what_was_taken_back_or_forgotten_is_gone() {
+fn truncated_and_purged_entries_are_gone() {
     let file = filled(&directory());
 
     file.truncate(6).expect("room");
@@ -122,7 +122,7 @@ fn a_batch_is_bounded_by_bytes_and_has_one_entry_at_least() {
 }
 
 #[test]
-fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
+fn an_older_snapshot_never_replaces_a_newer_one() {
     let file = filled(&directory());
 
     file.save_snapshot(&meta(3), b"older").expect("room");
@@ -141,16 +141,16 @@ fn the_file_of_another_node_is_refused() {
 
     let refused = RaftFile::open(directory.path(), NODE + 1).expect_err("a copied file");
 
-    let said = refused.to_string();
+    let text = refused.to_string();
     assert!(
-        said.contains("belongs to node id 0123456789abcdef"),
-        "{said}"
+        text.contains("belongs to node id 0123456789abcdef"),
+        "{text}"
     );
-    assert!(said.contains("raft.redb: damaged: "), "{said}");
+    assert!(text.contains("raft.redb: damaged: "), "{text}");
 }
 
 #[test]
-fn a_node_whose_file_is_gone_never_votes_again_under_its_number() {
+fn a_node_that_lost_its_file_never_votes_again_with_its_id() {
     let directory = directory();
     let path = filled(&directory).path().to_owned();
     fs::remove_file(&path).expect("it was there");
@@ -158,19 +158,19 @@ fn a_node_whose_file_is_gone_never_votes_again_under_its_number() {
     let refused = RaftFile::open(directory.path(), NODE).expect_err("it may have voted");
     let new = RaftFile::open(directory.path(), NODE + 1);
 
-    let said = refused.to_string();
+    let text = refused.to_string();
     assert!(
-        said.contains("missing, but this node (id 0123456789abcdef) has voted"),
-        "{said}"
+        text.contains("missing, but this node (id 0123456789abcdef) has voted"),
+        "{text}"
     );
-    assert!(said.contains("rejoin the cluster as a new node"), "{said}");
+    assert!(text.contains("rejoin the cluster as a new node"), "{text}");
     assert!(new.is_ok(), "another number: {new:?}");
 }
 
 #[test]
 #[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took() {
-    let disk = Full::mount();
+    let disk = SmallFileSystem::mount();
     let file = RaftFile::open(disk.path(), NODE).expect("a new file");
     file.save_vote(&Vote::new(3, NODE)).expect("room");
     file.append(&[command(0)], None).expect("room");
@@ -179,25 +179,25 @@ fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took()
     let snapshot = file.save_snapshot(&meta(0), &[7; 2 << 20]);
     drop(file);
     let full = RaftFile::open(disk.path(), NODE).expect("a start on a full disk");
-    let held = (full.vote(), full.last());
+    let stored = (full.vote(), full.last());
     drop(full);
     disk.free();
     let file = RaftFile::open(disk.path(), NODE).expect("sound");
     file.append(&[command(1)], None).expect("room");
 
-    let said = snapshot.expect_err("no room").to_string();
+    let text = snapshot.expect_err("no room").to_string();
     assert!(
-        said.contains("raft.redb: ") && said.contains("No space left"),
-        "{said}"
+        text.contains("raft.redb: ") && text.contains("No space left"),
+        "{text}"
     );
-    assert_eq!(held, (Ok(Some(Vote::new(3, NODE))), Ok(Some(log_id(0)))));
+    assert_eq!(stored, (Ok(Some(Vote::new(3, NODE))), Ok(Some(log_id(0)))));
     assert_eq!(file.last(), Ok(Some(log_id(1))));
 }
 
 /// Overwrites or removes a record. This bypasses the record checksum and keeps redb's page
 /// checksums valid.
 fn overwrite(file: &RaftFile, table: TableDefinition<u64, &[u8]>, key: u64, bytes: Option<&[u8]>) {
-    let write = begin(&file.database).expect("a transaction");
+    let write = begin_write(&file.database).expect("a transaction");
     {
         let mut table = write.open_table(table).expect("a table");
         match bytes {
@@ -210,11 +210,11 @@ fn overwrite(file: &RaftFile, table: TableDefinition<u64, &[u8]>, key: u64, byte
 
 #[test]
 fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it_is_read() {
-    let sound = seal(5, &encode(&command(5)));
+    let sound = encode_record(5, &encode(&command(5)));
     let mut changed = sound.clone();
     changed[20] ^= 1;
-    let nonsense = seal(5, b"nonsense");
-    let moved = seal(6, &encode(&command(6)));
+    let nonsense = encode_record(5, b"nonsense");
+    let moved = encode_record(6, &encode(&command(6)));
     let cases: [(Option<&[u8]>, &str); 5] = [
         (None, "log entry 5 is missing"),
         (Some(&changed), "log entry 5 has checksum"),
@@ -222,7 +222,7 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
         (Some(&nonsense), "log entry 5 cannot be decoded"),
         (Some(b"short"), "log entry 5 has 5 bytes"),
     ];
-    for (bytes, said) in cases {
+    for (bytes, text) in cases {
         let directory = directory();
         let file = filled(&directory);
         overwrite(&file, LOG, 5, bytes);
@@ -234,11 +234,11 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
         if bytes.is_some() {
             let error = read.expect_err("damaged").to_string();
             assert!(
-                error.contains("raft.redb: ") && error.contains(said),
+                error.contains("raft.redb: ") && error.contains(text),
                 "{error}"
             );
         }
-        assert!(refused.to_string().contains(said), "{refused}");
+        assert!(refused.to_string().contains(text), "{refused}");
         assert!(
             refused.to_string().contains("never restore an older copy"),
             "{refused}"
@@ -248,7 +248,7 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
 
 #[test]
 fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
-    for (bytes, said) in [
+    for (bytes, text) in [
         (
             Some(&b"changed, and long enough"[..]),
             "snapshot piece 1 has checksum",
@@ -262,15 +262,15 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
 
         let refused = RaftFile::open(directory.path(), NODE).expect_err("damaged");
 
-        assert!(refused.to_string().contains(said), "{refused}");
+        assert!(refused.to_string().contains(text), "{refused}");
     }
 }
 
 /// The offsets of these bytes in a file. redb is copy-on-write, so there may be several.
-fn places(of: &[u8], file: &[u8]) -> Vec<usize> {
+fn offsets(of: &[u8], file: &[u8]) -> Vec<usize> {
     let windows = file.windows(of.len()).enumerate();
     let same = windows.filter(|(_, window)| *window == of);
-    same.map(|(place, _)| place).collect()
+    same.map(|(offset, _)| offset).collect()
 }
 
 #[test]
@@ -278,19 +278,19 @@ fn a_changed_bit_of_any_record_behind_a_kill_is_refused_and_never_read_as_someth
     let directory = directory();
     let file = filled(&directory);
     let path = file.path().to_owned();
-    let (killed, held) = (fs::read(&path).expect("a file"), content(&file));
+    let (killed, stored) = (fs::read(&path).expect("a file"), content(&file));
     drop(file);
-    let entries = (3..10).map(|index| seal(index, &encode(&command(index))));
-    let vote = seal(VOTE.1, &encode(&Vote::new_committed(3, NODE)));
+    let entries = (3..10).map(|index| encode_record(index, &encode(&command(index))));
+    let vote = encode_record(VOTE.1, &encode(&Vote::new_committed(3, NODE)));
 
     for record in entries.chain([vote]) {
         let mut refused = 0;
-        for place in places(&record, &killed) {
+        for offset in offsets(&record, &killed) {
             let mut damaged = killed.clone();
-            damaged[place + record.len() / 2] ^= 0x10;
+            damaged[offset + record.len() / 2] ^= 0x10;
             fs::write(&path, &damaged).expect("room");
             match RaftFile::open(directory.path(), NODE) {
-                Ok(file) => assert_eq!(content(&file), held, "byte {place}"),
+                Ok(file) => assert_eq!(content(&file), stored, "byte {offset}"),
                 Err(_) => refused += 1,
             }
         }
@@ -301,7 +301,7 @@ fn a_changed_bit_of_any_record_behind_a_kill_is_refused_and_never_read_as_someth
 /// Existing files must stay readable. If the encoding of an entry or the state changes, increase
 /// `SPEC.format`, keep reading the older format, and update the values here.
 #[test]
-fn the_format_is_what_it_was() {
+fn the_raft_file_format_is_unchanged() {
     let mut written = encode(&Vote::new_committed(3, NODE));
     written.extend(encode(&command(5)));
     written.extend(encode(&meta(4)));
@@ -310,7 +310,7 @@ fn the_format_is_what_it_was() {
     ));
 
     assert_eq!(
-        (KIND.format, written.len(), crc32fast::hash(&written)),
+        (SPEC.format, written.len(), crc32fast::hash(&written)),
         (1, 252, 3_418_849_933)
     );
 }

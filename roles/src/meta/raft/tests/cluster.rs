@@ -10,7 +10,7 @@ use super::world::{address, run};
 #[test]
 fn commands_of_all_nodes_have_one_order_everywhere() {
     run(|world| async move {
-        world.found(3).await;
+        world.bootstrap_cluster(3).await;
 
         let proposals: Vec<_> = (0..60).map(|number| 1 + number % 3).collect();
         let proposals: Vec<_> = proposals
@@ -22,7 +22,7 @@ fn commands_of_all_nodes_have_one_order_everywhere() {
             // If two proposals overtake each other, every node refuses the older one.
             assert!(answer.is_ok(), "{answer:?}");
         }
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert_eq!(world.machine(1).state, world.machine(2).state);
         assert_eq!(world.machine(1).state, world.machine(3).state);
@@ -33,7 +33,7 @@ fn commands_of_all_nodes_have_one_order_everywhere() {
 #[test]
 fn a_killed_leader_is_replaced_in_time_and_continues_from_its_disk() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
         world.commit(leader).await;
 
@@ -43,7 +43,7 @@ fn a_killed_leader_is_replaced_in_time_and_continues_from_its_disk() {
         world.start(leader).await;
         world.leader(&[1, 2, 3]).await;
         world.commit(leader).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert_ne!(next, leader);
         assert_eq!(world.machine(leader).state, world.machine(next).state);
@@ -51,16 +51,16 @@ fn a_killed_leader_is_replaced_in_time_and_continues_from_its_disk() {
 }
 
 #[test]
-fn five_nodes_go_on_without_two_and_stand_still_without_three() {
+fn five_nodes_tolerate_two_failures_but_not_three() {
     run(|world| async move {
-        let leader = world.found(5).await;
+        let leader = world.bootstrap_cluster(5).await;
         let all: Vec<_> = (1..=5).collect();
         let others: Vec<_> = all.iter().copied().filter(|id| *id != leader).collect();
         world.kill(leader).await;
         world.kill(others[0]).await;
         world.leader(&others[1..]).await;
         world.commit(others[1]).await;
-        world.level(&others[1..]).await;
+        world.wait_in_sync(&others[1..]).await;
         let last = world.machine(others[1]).state;
 
         world.kill(others[1]).await;
@@ -78,14 +78,14 @@ fn five_nodes_go_on_without_two_and_stand_still_without_three() {
         }
         world.leader(&all).await;
         world.commit(leader).await;
-        world.level(&all).await;
+        world.wait_in_sync(&all).await;
     });
 }
 
 #[test]
-fn all_nodes_killed_at_once_hold_what_was_answered() {
+fn acknowledged_commands_survive_a_kill_of_all_nodes() {
     run(|world| async move {
-        world.found(3).await;
+        world.bootstrap_cluster(3).await;
         for at in [1, 2, 3] {
             world.commit(at).await;
         }
@@ -99,17 +99,17 @@ fn all_nodes_killed_at_once_hold_what_was_answered() {
         }
         world.leader(&[1, 2, 3]).await;
         world.commit(1).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         let history = world.machine(2);
-        assert!(history.place.0 > 0 && history.state != held);
+        assert!(history.index.0 > 0 && history.state != held);
     });
 }
 
 #[test]
-fn a_leader_that_is_cut_off_leads_no_more_and_commits_nothing() {
+fn a_partitioned_leader_stops_leading_and_commits_nothing() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
         world.commit(leader).await;
         let before = world.machine(leader).state;
@@ -119,7 +119,7 @@ fn a_leader_that_is_cut_off_leads_no_more_and_commits_nothing() {
         let next = world.leader(&others).await;
         world
             .until("its own doubt", |machines| {
-                machines[&leader].leadership == Leadership::Nobody
+                machines[&leader].leadership == Leadership::NoLeader
             })
             .await;
         assert_eq!(world.machine(leader).state, before);
@@ -128,7 +128,7 @@ fn a_leader_that_is_cut_off_leads_no_more_and_commits_nothing() {
         world.cut(leader, false);
         world.leader(&[1, 2, 3]).await;
         world.commit(leader).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert!(answer.is_err(), "{answer:?}");
         assert_eq!(world.machine(leader).state, world.machine(next).state);
@@ -136,13 +136,13 @@ fn a_leader_that_is_cut_off_leads_no_more_and_commits_nothing() {
 }
 
 #[test]
-fn a_follower_that_is_cut_off_disturbs_nobody_when_it_is_back() {
+fn a_partitioned_follower_does_not_depose_the_leader() {
     run(|world| async move {
-        let leader = world.found(3).await;
-        let lonely = (1..=3).find(|id| *id != leader).expect("three");
+        let leader = world.bootstrap_cluster(3).await;
+        let isolated = (1..=3).find(|id| *id != leader).expect("three");
         let term = || {
             world
-                .node(lonely)
+                .node(isolated)
                 .raft
                 .metrics()
                 .borrow()
@@ -151,35 +151,35 @@ fn a_follower_that_is_cut_off_disturbs_nobody_when_it_is_back() {
                 .term
         };
 
-        world.cut(lonely, true);
+        world.cut(isolated, true);
         world
             .until("its doubt", |machines| {
-                machines[&lonely].leadership == Leadership::Nobody
+                machines[&isolated].leadership == Leadership::NoLeader
             })
             .await;
         let before = term();
-        let alone = world.propose(lonely);
+        let alone = world.propose(isolated);
         world.commit(leader).await;
         // This waits as long as several elections take.
-        let why = world.answer(lonely, alone).await;
+        let why = world.answer(isolated, alone).await;
         let after = term();
-        world.cut(lonely, false);
+        world.cut(isolated, false);
         let leads = world.leader(&[1, 2, 3]).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert_eq!(why, Err(NotCommitted::NoLeader));
         assert_eq!(
             before, after,
             "it stood for election, and would depose the leader"
         );
-        assert_ne!(leads, lonely);
+        assert_ne!(leads, isolated);
     });
 }
 
 #[test]
 fn a_wiped_node_is_replaced_under_a_new_id() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let wiped = (1..=3).find(|id| *id != leader).expect("three");
         let other = 6 - leader - wiped;
         world.commit(leader).await;
@@ -191,19 +191,19 @@ fn a_wiped_node_is_replaced_under_a_new_id() {
         world.kill(leader).await;
         world.leader(&[other, 7]).await;
         world.commit(7).await;
-        world.level(&[other, 7]).await;
+        world.wait_in_sync(&[other, 7]).await;
 
         assert_eq!(world.machine(7).state, world.machine(other).state);
     });
 }
 
 #[test]
-fn a_leader_that_is_taken_out_hands_over_before_and_who_is_gone_is_taken_out_by_anybody() {
+fn a_removed_leader_hands_over_and_any_node_can_remove_a_dead_voter() {
     run(|world| async move {
-        let leader = world.found(4).await;
+        let leader = world.bootstrap_cluster(4).await;
         let others: Vec<_> = (1..=4).filter(|id| *id != leader).collect();
 
-        let taken_out = world.node(leader).dismiss(NodeId(leader)).await;
+        let taken_out = world.node(leader).remove_voter(NodeId(leader)).await;
 
         assert!(taken_out.is_ok(), "{taken_out:?}");
         world.voters(others[0], &others).await;
@@ -211,7 +211,10 @@ fn a_leader_that_is_taken_out_hands_over_before_and_who_is_gone_is_taken_out_by_
         let next = world.leader(&others).await;
         let follows: Vec<_> = others.into_iter().filter(|id| *id != next).collect();
         world.kill(follows[0]).await;
-        let taken_out = world.node(follows[1]).dismiss(NodeId(follows[0])).await;
+        let taken_out = world
+            .node(follows[1])
+            .remove_voter(NodeId(follows[0]))
+            .await;
         assert!(taken_out.is_ok(), "{taken_out:?}");
         world.voters(next, &[next, follows[1]]).await;
         world.commit(follows[1]).await;
@@ -219,33 +222,33 @@ fn a_leader_that_is_taken_out_hands_over_before_and_who_is_gone_is_taken_out_by_
 }
 
 #[test]
-fn one_of_three_goes_on_alone_where_the_others_are_lost_and_new_ones_join_it() {
+fn one_of_three_nodes_recovers_the_cluster_and_new_nodes_join() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         world.commit(leader).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
         let left = (1..=3).find(|id| *id != leader).expect("three");
         let before = world.machine(left);
         for lost in (1..=3).filter(|id| *id != left) {
             world.kill(lost).await;
         }
 
-        let resumed = world.node(left).begin_anew(&address(left)).await;
+        let resumed = world.node(left).recover(&address(left)).await;
 
         let resumed = resumed.expect("it holds a cluster");
-        assert!(resumed.place >= before.place.0, "{resumed:?}");
+        assert!(resumed.last_index >= before.index.0, "{resumed:?}");
         world.kill(left).await;
         world.start(left).await;
         world.leader(&[left]).await;
         world.commit(left).await;
         let after = world.machine(left);
-        assert_eq!(after.state.founding(), before.state.founding());
+        assert_eq!(after.state.parameters(), before.state.parameters());
         assert_eq!(after.state.generation(), resumed.generation);
-        assert!(after.place.0 > 1 << 32, "{:?}", after.place);
+        assert!(after.index.0 > 1 << 32, "{:?}", after.index);
         world.boot(7, &address(leader)).await;
         world.voters(7, &[left, 7]).await;
         world.commit(7).await;
-        world.level(&[left, 7]).await;
+        world.wait_in_sync(&[left, 7]).await;
         assert_eq!(world.machine(7).state, world.machine(left).state);
     });
 }
@@ -253,7 +256,7 @@ fn one_of_three_goes_on_alone_where_the_others_are_lost_and_new_ones_join_it() {
 #[test]
 fn a_change_of_the_voters_that_was_left_halfway_is_finished_by_the_next_leader() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
 
         world.boot(7, &address(7)).await;
@@ -267,9 +270,9 @@ fn a_change_of_the_voters_that_was_left_halfway_is_finished_by_the_next_leader()
 }
 
 #[test]
-fn who_is_behind_what_is_kept_jumps_by_a_snapshot() {
+fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let late = (1..=3).find(|id| *id != leader).expect("three");
         world.cut(late, true);
         for number in 0..4 {
@@ -301,9 +304,9 @@ fn who_is_behind_what_is_kept_jumps_by_a_snapshot() {
         world.cut(late, false);
         world.leader(&[1, 2, 3]).await;
         world.commit(late).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
-        assert_eq!(world.machine(late).jumps, 1);
+        assert_eq!(world.machine(late).snapshots, 1);
         assert_eq!(world.machine(late).state, world.machine(leader).state);
     });
 }
@@ -311,19 +314,19 @@ fn who_is_behind_what_is_kept_jumps_by_a_snapshot() {
 #[test]
 fn a_leader_that_steps_down_hands_over_what_was_committed() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         world.commit(leader).await;
 
         world.node(leader).step_down().await;
         world
             .until("another leader", |machines| {
                 let mut others = machines.iter().filter(|(id, _)| **id != leader);
-                others.any(|(_, machine)| matches!(machine.leadership, Leadership::Leads { .. }))
+                others.any(|(_, machine)| matches!(machine.leadership, Leadership::Leader { .. }))
             })
             .await;
         let next = world.leader(&[1, 2, 3]).await;
         world.commit(leader).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert_ne!(next, leader);
     });
@@ -333,19 +336,19 @@ fn a_leader_that_steps_down_hands_over_what_was_committed() {
 fn a_slow_network_elects_and_commits_all_the_same() {
     run(|world| async move {
         world.slow(Duration::from_millis(15));
-        world.found(3).await;
+        world.bootstrap_cluster(3).await;
 
         for at in [1, 2, 3] {
             world.commit(at).await;
         }
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
     });
 }
 
 #[test]
-fn nobody_begins_without_all_of_the_list_and_who_comes_late_joins() {
+fn bootstrap_waits_for_all_configured_nodes() {
     run(|world| async move {
-        world.give("prod", 3);
+        world.configure("prod", 3);
         world.boot(2, &address(2)).await;
         world.boot(3, &address(3)).await;
         // This waits as long as a bootstrap takes.
@@ -357,21 +360,21 @@ fn nobody_begins_without_all_of_the_list_and_who_comes_late_joins() {
         world.boot(1, &address(1)).await;
         world.leader(&[1, 2, 3]).await;
         world.commit(3).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
-        let cluster = world.machine(1).state.founding();
+        let cluster = world.machine(1).state.parameters();
         assert!(cluster.is_some());
-        assert_eq!(world.machine(3).state.founding(), cluster);
+        assert_eq!(world.machine(3).state.parameters(), cluster);
     });
 }
 
 #[test]
-fn nodes_that_were_given_different_lists_or_names_begin_nothing() {
+fn nodes_with_different_configurations_do_not_bootstrap() {
     run(|world| async move {
-        world.give("prod", 3);
+        world.configure("prod", 3);
         world.boot(1, &address(1)).await;
         world.boot(2, &address(2)).await;
-        world.give("test", 3);
+        world.configure("test", 3);
         world.boot(3, &address(3)).await;
 
         let early = world.propose(1);
@@ -383,38 +386,41 @@ fn nodes_that_were_given_different_lists_or_names_begin_nothing() {
 }
 
 #[test]
-fn a_node_whose_disk_fails_says_so_and_the_others_go_on() {
+fn a_node_reports_its_failed_disk_and_the_others_continue() {
     run(|world| async move {
-        let leader = world.found(3).await;
+        let leader = world.bootstrap_cluster(3).await;
         let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
         world.commit(others[0]).await;
-        let health = world.node(leader).health();
+        let health = world.node(leader).status();
         assert!(health.is_ready(), "{health:?}");
-        assert_eq!((health.voters.len(), health.written), (3, health.applied));
+        assert_eq!(
+            (health.voters.len(), health.last_index),
+            (3, health.applied)
+        );
 
         world.node(leader).disk.close().await;
         let lost = world.propose(leader);
         let answer = world.answer(leader, lost).await;
         let next = world.leader(&others).await;
         world.commit(next).await;
-        let health = world.node(leader).health();
+        let health = world.node(leader).status();
         assert!(!health.is_ready(), "{health:?}");
-        let trouble = health.trouble.expect("it cannot write");
+        let fatal_error = health.fatal_error.expect("it cannot write");
         world.kill(leader).await;
         world.start(leader).await;
         world.leader(&[1, 2, 3]).await;
         world.commit(leader).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         assert!(answer.is_err(), "{answer:?}");
-        assert!(trouble.contains("raft.redb: closed"), "{trouble}");
+        assert!(fatal_error.contains("raft.redb: closed"), "{fatal_error}");
     });
 }
 
 #[test]
 fn a_network_that_loses_every_tenth_message_commits_all_the_same() {
     run(|world| async move {
-        world.found(3).await;
+        world.bootstrap_cluster(3).await;
         world.lose(10);
 
         let mut answers = Vec::new();
@@ -425,7 +431,7 @@ fn a_network_that_loses_every_tenth_message_commits_all_the_same() {
         world.lose(0);
         world.leader(&[1, 2, 3]).await;
         world.commit(1).await;
-        world.level(&[1, 2, 3]).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
 
         // The response to a committed proposal may be lost, but most arrive.
         let taken = answers.iter().filter(|answer| answer.is_ok()).count();

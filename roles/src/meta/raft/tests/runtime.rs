@@ -25,11 +25,11 @@ pub(crate) struct Runtime;
 pub(crate) struct Instant(Duration);
 
 /// The clock origin of threads without a simulation.
-static BEGAN: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
+static ORIGIN: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
 
 impl Instant {
     pub(crate) fn now() -> Self {
-        Self(Executor::running().map_or_else(|| BEGAN.elapsed(), |executor| executor.now()))
+        Self(Executor::running().map_or_else(|| ORIGIN.elapsed(), |executor| executor.now()))
     }
 
     pub(crate) fn elapsed(self) -> Duration {
@@ -154,7 +154,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        let seed = Executor::running().map_or_else(host::random, |executor| executor.draw());
+        let seed = Executor::running().map_or_else(host::random, |executor| executor.random());
         StdRng::seed_from_u64(seed)
     }
 

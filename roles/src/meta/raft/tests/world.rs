@@ -10,72 +10,74 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome};
-use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
+use rollcall_core::meta::consensus::{
+    Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
+};
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_io::executor::{Ringer, rt, run_control};
+use rollcall_io::executor::{WakeHandle, rt, run_control};
 use rollcall_io::raft_runtime::ExecutorRuntime;
 use tempfile::TempDir;
 
 use super::super::{RaftConsensus, RaftNode, RaftPeers, Unreachable};
 
 /// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) type Node = RaftNode<Peer>;
+pub(super) type Node = RaftNode<TestRaftPeers>;
 
 /// Runs a test on an executor.
 pub(super) fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce(Rc<World>) -> F) {
-    let ringer = Ringer::new().expect("a descriptor");
-    run_control(&ringer, |_| test(Rc::new(World::new()))).expect("an executor");
+    let wake_handle = WakeHandle::new().expect("a descriptor");
+    run_control(&wake_handle, |_| test(Rc::new(World::new()))).expect("an executor");
 }
 
 /// All nodes and their network.
 pub(super) struct World {
     /// The configuration for nodes that start next.
-    charter: RefCell<Charter>,
+    charter: RefCell<BootstrapConfig>,
     /// The node at each address.
-    there: RefCell<BTreeMap<String, u64>>,
+    addresses: RefCell<BTreeMap<String, u64>>,
     nodes: RefCell<BTreeMap<u64, Rc<Node>>>,
     cut: RefCell<BTreeSet<(u64, u64)>>,
     delay: Cell<Duration>,
     /// Every nth message is lost; none if zero.
-    loses: Cell<u64>,
+    loss_period: Cell<u64>,
     passed: Cell<u64>,
-    machines: RefCell<BTreeMap<u64, Machine>>,
+    machines: RefCell<BTreeMap<u64, RecordedState>>,
     disks: RefCell<BTreeMap<u64, Rc<TempDir>>>,
     wakers: RefCell<Vec<Waker>>,
     proposed: Cell<u64>,
     /// The state at each index, as the first node to reach it had it.
-    history: RefCell<BTreeMap<Place, ClusterState>>,
+    history: RefCell<BTreeMap<LogIndex, ClusterState>>,
 }
 
 /// The state that results from one node's consensus events.
 #[derive(Clone, Default)]
-pub(super) struct Machine {
+pub(super) struct RecordedState {
     pub(super) state: ClusterState,
-    pub(super) place: Place,
+    pub(super) index: LogIndex,
     pub(super) leadership: Leadership,
-    pub(super) jumps: usize,
-    pub(super) answers: BTreeMap<Proposal, Result<Outcome, NotCommitted>>,
+    pub(super) snapshots: usize,
+    pub(super) answers: BTreeMap<ProposalId, Result<CommandResult, NotCommitted>>,
 }
 
 /// One node's end of the network.
-pub(super) struct Peer(u64, Rc<World>);
+pub(super) struct TestRaftPeers(u64, Rc<World>);
 
-impl RaftPeers for Peer {
+impl RaftPeers for TestRaftPeers {
     async fn call(&self, to: NodeId, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let (me, world) = (self.0, &self.1);
-        world.pass(me, to.0).await;
+        world.transmit(me, to.0).await;
         let node = world.nodes.borrow().get(&to.0).cloned();
         let answer = node.ok_or(Unreachable)?.serve(&request).await;
-        world.pass(to.0, me).await;
+        world.transmit(to.0, me).await;
         answer.map_err(|_| Unreachable)
     }
 
-    fn at(&self, address: &str) -> Option<NodeId> {
-        let id = *self.1.there.borrow().get(address)?;
+    fn node_at(&self, address: &str) -> Option<NodeId> {
+        let id = *self.1.addresses.borrow().get(address)?;
         self.1
             .nodes
             .borrow()
@@ -87,12 +89,12 @@ impl RaftPeers for Peer {
 impl World {
     fn new() -> Self {
         Self {
-            charter: RefCell::new(Charter::new("prod", [""; 0])),
-            there: RefCell::default(),
+            charter: RefCell::new(BootstrapConfig::new("prod", [""; 0])),
+            addresses: RefCell::default(),
             nodes: RefCell::default(),
             cut: RefCell::default(),
             delay: Cell::default(),
-            loses: Cell::default(),
+            loss_period: Cell::default(),
             passed: Cell::default(),
             machines: RefCell::default(),
             disks: RefCell::default(),
@@ -103,13 +105,13 @@ impl World {
     }
 
     /// Delays a message. Never returns if the message is lost.
-    async fn pass(&self, from: u64, to: u64) {
+    async fn transmit(&self, from: u64, to: u64) {
         if !self.delay.get().is_zero() {
             rt::sleep(self.delay.get()).await;
         }
         let passed = self.passed.get() + 1;
         self.passed.set(passed);
-        let each = self.loses.get();
+        let each = self.loss_period.get();
         let is_lost = each > 0 && passed.is_multiple_of(each);
         if is_lost || self.cut.borrow().contains(&(from, to)) {
             pending::<()>().await;
@@ -123,32 +125,34 @@ impl World {
             let disk = disks.entry(id);
             Rc::clone(disk.or_insert_with(|| Rc::new(tempfile::tempdir().expect("a directory"))))
         };
-        let peer = Peer(id, Rc::clone(self));
+        let peer = TestRaftPeers(id, Rc::clone(self));
         let charter = self.charter.borrow().clone();
         let node = RaftNode::start(disk.path(), NodeId(id), charter, peer).await;
         let node = node.expect("a sound file");
         self.nodes.borrow_mut().insert(id, Rc::clone(&node));
-        self.machines.borrow_mut().insert(id, Machine::default());
+        self.machines
+            .borrow_mut()
+            .insert(id, RecordedState::default());
         rt::spawn(Self::listen(Rc::clone(self), id, Rc::downgrade(&node)));
         node
     }
 
     /// Starts a node at this address and bootstraps it.
     pub(super) async fn boot(self: &Rc<Self>, id: u64, at: &str) {
-        self.there.borrow_mut().insert(at.to_owned(), id);
+        self.addresses.borrow_mut().insert(at.to_owned(), id);
         let (node, at) = (self.start(id).await, at.to_owned());
-        rt::spawn(async move { node.boot(&at).await });
+        rt::spawn(async move { node.bootstrap(&at).await });
     }
 
     /// Sets the cluster name and size for nodes that start later.
-    pub(super) fn give(&self, name: &str, count: u64) {
+    pub(super) fn configure(&self, name: &str, count: u64) {
         self.charter
-            .replace(Charter::new(name, (1..=count).map(address)));
+            .replace(BootstrapConfig::new(name, (1..=count).map(address)));
     }
 
     /// Bootstraps a cluster of nodes 1 to `count`. Returns the leader once all nodes know it.
-    pub(super) async fn found(self: &Rc<Self>, count: u64) -> u64 {
-        self.give("prod", count);
+    pub(super) async fn bootstrap_cluster(self: &Rc<Self>, count: u64) -> u64 {
+        self.configure("prod", count);
         for id in 1..=count {
             self.boot(id, &address(id)).await;
         }
@@ -157,7 +161,7 @@ impl World {
         self.until("its name for itself", |machines| {
             machines
                 .values()
-                .all(|machine| machine.state.founding().is_some())
+                .all(|machine| machine.state.parameters().is_some())
         })
         .await;
         leader
@@ -174,7 +178,7 @@ impl World {
         Rc::clone(&self.nodes.borrow()[&id])
     }
 
-    pub(super) fn machine(&self, id: u64) -> Machine {
+    pub(super) fn machine(&self, id: u64) -> RecordedState {
         self.machines.borrow()[&id].clone()
     }
 
@@ -195,7 +199,7 @@ impl World {
 
     /// Loses every nth message; none if zero.
     pub(super) fn lose(&self, each: u64) {
-        self.loses.set(each);
+        self.loss_period.set(each);
     }
 
     async fn listen(self: Rc<Self>, id: u64, node: std::rc::Weak<Node>) {
@@ -203,46 +207,50 @@ impl World {
             let Some(mut consensus) = node.upgrade().map(RaftConsensus) else {
                 return;
             };
-            consensus.0.told().await;
-            while let Some(told) = consensus.next() {
-                self.hear(id, told);
+            consensus.0.wait_for_event().await;
+            while let Some(event) = consensus.next() {
+                self.on_event(id, event);
             }
             drop(consensus);
             rt::yield_now().await;
         }
     }
 
-    fn hear(&self, id: u64, told: Told) {
+    fn on_event(&self, id: u64, event: ConsensusEvent) {
         if let Some(machine) = self.machines.borrow_mut().get_mut(&id) {
-            machine.hear(told);
+            machine.on_event(event);
             let mut history = self.history.borrow_mut();
             let first = history
-                .entry(machine.place)
+                .entry(machine.index)
                 .or_insert_with(|| machine.state.clone());
-            assert_eq!(*first, machine.state, "two states at {:?}", machine.place);
+            assert_eq!(*first, machine.state, "two states at {:?}", machine.index);
         }
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
     /// Waits for a condition, which is checked after every event.
-    pub(super) async fn until(&self, what: &str, is_so: impl Fn(&BTreeMap<u64, Machine>) -> bool) {
+    pub(super) async fn until(
+        &self,
+        what: &str,
+        condition: impl Fn(&BTreeMap<u64, RecordedState>) -> bool,
+    ) {
         let met = poll_fn(|cx| {
-            if is_so(&self.machines.borrow()) {
+            if condition(&self.machines.borrow()) {
                 return Poll::Ready(());
             }
             self.wakers.borrow_mut().push(cx.waker().clone());
             Poll::Pending
         });
-        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(TIMEOUT, met).await;
         assert!(met.is_ok(), "never came: {what}");
     }
 
     /// Waits until one of these nodes leads and the others follow it.
     pub(super) async fn leader(&self, among: &[u64]) -> u64 {
-        let leader = |machines: &BTreeMap<u64, Machine>| {
-            let leads = |id: &&u64| matches!(machines[*id].leadership, Leadership::Leads { .. });
+        let leader = |machines: &BTreeMap<u64, RecordedState>| {
+            let leads = |id: &&u64| matches!(machines[*id].leadership, Leadership::Leader { .. });
             let leader = *among.iter().find(leads)?;
-            let follows = Leadership::Follows(NodeId(leader));
+            let follows = Leadership::Follower(NodeId(leader));
             let mut others = among.iter().filter(|id| **id != leader);
             others
                 .all(|id| machines[id].leadership == follows)
@@ -261,7 +269,7 @@ impl World {
             let known = metrics.membership_config.membership().get_joint_config();
             *known == [voters.clone()]
         });
-        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(TIMEOUT, met).await;
         assert!(
             met.is_ok_and(|met| met.is_ok()),
             "never came: voters {voters:?}"
@@ -276,32 +284,36 @@ impl World {
             let known = metrics.membership_config.membership().get_joint_config();
             known.iter().flatten().any(|&voter| voter == newcomer)
         });
-        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(TIMEOUT, met).await;
         assert!(met.is_ok_and(|met| met.is_ok()), "never came: a change");
     }
 
     /// Proposes a value at a node.
-    pub(super) fn propose(&self, at: u64) -> Proposal {
+    pub(super) fn propose(&self, at: u64) -> ProposalId {
         self.propose_value("value", format!("of node {at}"), at)
     }
 
     /// Proposes this value under this name.
-    pub(super) fn propose_value(&self, name: &str, value: String, at: u64) -> Proposal {
+    pub(super) fn propose_value(&self, name: &str, value: String, at: u64) -> ProposalId {
         let number = self.proposed.get() + 1;
         self.proposed.set(number);
-        let command = ClusterCommand::Operators(MetaCommand::Put {
+        let command = ClusterCommand::Admin(MetaCommand::Put {
             data_info_id: DataInfoId::new(name, "", ""),
             version: i64::try_from(number).expect("few"),
             value: value.into(),
         });
-        RaftConsensus(self.node(at)).propose(Proposal(number), command);
-        Proposal(number)
+        RaftConsensus(self.node(at)).propose(ProposalId(number), command);
+        ProposalId(number)
     }
 
     /// Waits for the result of a proposal.
-    pub(super) async fn answer(&self, at: u64, to: Proposal) -> Result<Outcome, NotCommitted> {
+    pub(super) async fn answer(
+        &self,
+        at: u64,
+        to: ProposalId,
+    ) -> Result<CommandResult, NotCommitted> {
         let is_answered =
-            |machines: &BTreeMap<u64, Machine>| machines[&at].answers.contains_key(&to);
+            |machines: &BTreeMap<u64, RecordedState>| machines[&at].answers.contains_key(&to);
         self.until("an answer", is_answered).await;
         self.machines.borrow()[&at].answers[&to].clone()
     }
@@ -314,44 +326,44 @@ impl World {
     }
 
     /// Waits until these nodes have all applied the same index.
-    pub(super) async fn level(&self, among: &[u64]) {
-        let newest = |machines: &BTreeMap<u64, Machine>| {
+    pub(super) async fn wait_in_sync(&self, among: &[u64]) {
+        let newest = |machines: &BTreeMap<u64, RecordedState>| {
             among
                 .iter()
-                .map(|id| machines[id].place)
+                .map(|id| machines[id].index)
                 .max()
                 .expect("nodes")
         };
-        let is_level = |machines: &BTreeMap<u64, Machine>| {
+        let is_in_sync = |machines: &BTreeMap<u64, RecordedState>| {
             among
                 .iter()
-                .all(|id| machines[id].place == newest(machines))
+                .all(|id| machines[id].index == newest(machines))
         };
-        self.until("all level", is_level).await;
+        self.until("all level", is_in_sync).await;
     }
 }
 
-impl Machine {
-    pub(super) fn hear(&mut self, told: Told) {
-        match told {
-            Told::Committed(place, command) => {
-                assert!(place > self.place, "{place:?} after {:?}", self.place);
-                self.place = place;
+impl RecordedState {
+    pub(super) fn on_event(&mut self, event: ConsensusEvent) {
+        match event {
+            ConsensusEvent::Committed(index, command) => {
+                assert!(index > self.index, "{index:?} after {:?}", self.index);
+                self.index = index;
                 // Every node refuses the same commands.
                 let _ = self.state.apply(command);
             }
-            Told::Jumped(place, state) => {
-                assert!(place >= self.place, "{place:?} after {:?}", self.place);
-                (self.place, self.state) = (place, *state);
-                self.jumps += 1;
+            ConsensusEvent::Snapshot(index, state) => {
+                assert!(index >= self.index, "{index:?} after {:?}", self.index);
+                (self.index, self.state) = (index, *state);
+                self.snapshots += 1;
             }
-            Told::Leadership(leadership) => {
+            ConsensusEvent::Leadership(leadership) => {
                 assert_ne!(leadership, self.leadership, "told twice");
                 self.leadership = leadership;
             }
-            Told::Answered(proposal, answer) => {
-                let former = self.answers.insert(proposal, answer);
-                assert_eq!(former, None, "answered twice");
+            ConsensusEvent::ProposalResult(proposal, answer) => {
+                let previous = self.answers.insert(proposal, answer);
+                assert_eq!(previous, None, "answered twice");
             }
         }
     }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::VoteResponse;
 use openraft::{LeaderId, StoredMembership};
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
-use rollcall_io::executor::{Ringer, run_control};
+use rollcall_io::executor::{WakeHandle, run_control};
 
 use super::super::node::RaftNode;
-use super::super::peers::{Malformed, RaftPeers, Unreachable, Ways};
-use super::super::types::{LogEntry, Meta};
+use super::super::peers::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
+use super::super::types::{LogEntry, RaftSnapshotMeta};
 use super::*;
 use crate::meta::database::encode;
 
@@ -31,14 +31,14 @@ impl RaftPeers for Scripted {
         Ok(self.0.borrow().clone())
     }
 
-    fn at(&self, _: &str) -> Option<NodeId> {
+    fn node_at(&self, _: &str) -> Option<NodeId> {
         None
     }
 }
 
 fn run(test: impl Future<Output = ()> + 'static) {
-    let ringer = Ringer::new().expect("a descriptor");
-    run_control(&ringer, |_| test).expect("an executor");
+    let wake_handle = WakeHandle::new().expect("a descriptor");
+    run_control(&wake_handle, |_| test).expect("an executor");
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -73,31 +73,31 @@ fn append(prev: Option<LogId>, entries: Vec<LogEntry>) -> AppendEntriesRequest<T
     }
 }
 
-fn piece(last: LogId, changed: LogId, ids: &[u64]) -> Request {
-    Request::Piece(Piece {
+fn chunk(last: LogId, changed: LogId, ids: &[u64]) -> RaftRequest {
+    RaftRequest::SnapshotChunk(RaftSnapshotChunk {
         vote: Vote::new_committed(TERM, LEADER),
-        meta: Meta {
+        meta: RaftSnapshotMeta {
             last_log_id: Some(last),
             last_membership: StoredMembership::new(Some(changed), voters(ids)),
             snapshot_id: String::new(),
         },
         total: 0,
-        at: 0,
+        offset: 0,
         bytes: Vec::new(),
     })
 }
 
 /// For a follower that has applied entries 0 to 2 of `TERM`.
-fn impossible_requests() -> Vec<(&'static str, Request)> {
+fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
     let last = Some(id(TERM, 2));
-    let entries = |prev, entries| Request::Append(append(prev, entries));
+    let entries = |prev, entries| RaftRequest::Append(append(prev, entries));
     let by = |vote| {
-        Request::Append(AppendEntriesRequest {
+        RaftRequest::Append(AppendEntriesRequest {
             vote,
             ..append(last, Vec::new())
         })
     };
-    let vote = |vote| Request::Vote(VoteRequest::new(vote, last));
+    let vote = |vote| RaftRequest::Vote(VoteRequest::new(vote, last));
     let commit = AppendEntriesRequest {
         leader_commit: Some(id(TERM - 1, 1_000)),
         ..append(last, Vec::new())
@@ -119,8 +119,8 @@ fn impossible_requests() -> Vec<(&'static str, Request)> {
             entries(Some(id(TERM, u64::MAX)), vec![blank(TERM, 0)]),
         ),
         ("no voters", entries(last, vec![change(3, &[])])),
-        ("a commit index of another log", Request::Append(commit)),
-        ("a rewrite of applied entries", Request::Append(rewrite)),
+        ("a commit index of another log", RaftRequest::Append(commit)),
+        ("a rewrite of applied entries", RaftRequest::Append(rewrite)),
         (
             "the recipient as leader",
             by(Vote::new_committed(TERM + 1, ME)),
@@ -134,15 +134,15 @@ fn impossible_requests() -> Vec<(&'static str, Request)> {
         ),
         (
             "a snapshot at the last index",
-            piece(id(TERM, u64::MAX), id(TERM, 0), &[LEADER]),
+            chunk(id(TERM, u64::MAX), id(TERM, 0), &[LEADER]),
         ),
         (
             "a snapshot before its voters",
-            piece(id(TERM, 7), id(TERM, 8), &[LEADER]),
+            chunk(id(TERM, 7), id(TERM, 8), &[LEADER]),
         ),
         (
             "a snapshot without voters",
-            piece(id(TERM, 7), id(TERM, 0), &[]),
+            chunk(id(TERM, 7), id(TERM, 0), &[]),
         ),
     ]
 }
@@ -151,13 +151,13 @@ fn impossible_requests() -> Vec<(&'static str, Request)> {
 fn a_follower_drops_impossible_requests_and_keeps_replicating() {
     run(async {
         let directory = tempfile::tempdir().expect("a directory");
-        let charter = Charter::new("prod", [""; 0]);
+        let charter = BootstrapConfig::new("prod", [""; 0]);
         let node = RaftNode::start(directory.path(), NodeId(ME), charter, Scripted::default());
         let node = node.await.expect("a new file");
         let send = async |request| {
-            let reply = node.serve(&encode(&Request::Append(request))).await;
+            let reply = node.serve(&encode(&RaftRequest::Append(request))).await;
             match decode(&reply.expect("a possible request")) {
-                Some(Reply::Append(Ok(response))) => response,
+                Some(RaftResponse::Append(Ok(response))) => response,
                 _ => panic!("no response"),
             }
         };
@@ -171,7 +171,7 @@ fn a_follower_drops_impossible_requests_and_keeps_replicating() {
 
         for (what, request) in impossible_requests() {
             let reply = node.serve(&encode(&request)).await;
-            assert_eq!(reply, Err(Malformed), "{what}");
+            assert_eq!(reply, Err(InvalidRaftMessage), "{what}");
         }
 
         let next = append(Some(id(TERM, 2)), vec![blank(TERM, 3)]);
@@ -180,7 +180,7 @@ fn a_follower_drops_impossible_requests_and_keeps_replicating() {
         deposed.vote = Vote::new_committed(TERM - 1, LEADER);
         let higher = AppendEntriesResponse::HigherVote(Vote::new_committed(TERM, LEADER));
         assert_eq!(send(deposed).await, higher);
-        assert_eq!(node.trouble(), None);
+        assert_eq!(node.fatal_error(), None);
         node.stop().await;
     });
 }
@@ -190,7 +190,7 @@ fn a_leader_drops_impossible_responses() {
     use AppendEntriesResponse::{Conflict, HigherVote, PartialSuccess, Success};
     run(async {
         let peer = Rc::new(Scripted::default());
-        let mut way = Ways(Rc::clone(&peer))
+        let mut client = RaftClientFactory(Rc::clone(&peer))
             .new_client(ME, &BasicNode::default())
             .await;
         let at = |index| Some(id(TERM, index));
@@ -212,10 +212,12 @@ fn a_leader_drops_impossible_responses() {
             (at(8), Conflict, true),
         ] {
             let what = format!("{response:?} after {prev:?}");
-            peer.0.replace(encode(&Reply::Append(Ok(response))));
+            peer.0.replace(encode(&RaftResponse::Append(Ok(response))));
             let option = RPCOption::new(Duration::from_secs(30));
 
-            let result = way.append_entries(append(prev, Vec::new()), option).await;
+            let result = client
+                .append_entries(append(prev, Vec::new()), option)
+                .await;
 
             assert_eq!(result.is_ok(), is_valid, "{what}");
         }
@@ -225,9 +227,9 @@ fn a_leader_drops_impossible_responses() {
 #[test]
 fn a_candidate_drops_a_response_with_an_impossible_vote() {
     let own = Vote::new(TERM, ME);
-    let request = Request::Vote(VoteRequest::new(own, None));
+    let request = RaftRequest::Vote(VoteRequest::new(own, None));
     let is_valid = |vote| {
-        let reply = Reply::Vote(Ok(VoteResponse::new(vote, None, false)));
+        let reply = RaftResponse::Vote(Ok(VoteResponse::new(vote, None, false)));
         decode_reply(&request, variant_of(&encode(&request)), &encode(&reply)).is_some()
     };
 
@@ -246,8 +248,8 @@ fn an_error_nested_without_end_is_not_decoded() {
     let bytes = [variants.as_flattened(), &level.repeat(1 << 20)].concat();
 
     for request in [
-        Request::Append(append(None, Vec::new())),
-        Request::Introduce,
+        RaftRequest::Append(append(None, Vec::new())),
+        RaftRequest::Introduce,
     ] {
         assert!(decode_reply(&request, variant_of(&encode(&request)), &bytes).is_none());
     }

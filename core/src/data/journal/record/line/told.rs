@@ -3,23 +3,23 @@
 
 use bincode::Options;
 
-use super::{Numbers, options};
-use crate::data::journal::record::{Entry, Service};
-use crate::encoding::delta::{self, Before, Edit};
-use crate::model::names::{Address, DataInfoId, Name, RegisterId, Uuid};
+use super::{RecordNumbers, options};
+use crate::data::journal::record::{JournalEntry, ServiceParts};
+use crate::encoding::delta::{self, ByteDelta, DeltaBase};
+use crate::model::names::{CompactAddress, DataInfoId, Name, RegisterId, Uuid};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
 /// The variant tags of an encoded record.
 const PUT: u8 = 0;
-const NEXT: u8 = 1;
+const SHORT_PUT: u8 = 1;
 const REMOVED: u8 = 2;
 const EMPTY: u8 = 3;
-const CEILING: u8 = 4;
+const VERSION_LIMIT: u8 = 4;
 const SEALED: u8 = 5;
 
 /// The size of the short form without its data bytes.
-const NEXT_BYTES: usize = 26;
+const SHORT_PUT_BYTES: usize = 26;
 
 /// The highest number that bincode stores in one byte. The next three values announce two, four or
 /// eight bytes.
@@ -28,37 +28,37 @@ const BYTE_MAX: u8 = 250;
 /// The values of the previous record in the batch being written. Names are compared by pointer,
 /// because equal names are nearly always interned.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct BatchEncoder {
     service: Option<DataInfoId>,
-    origin: Option<(Name, Name, Address)>,
-    numbers: Numbers<u64>,
-    boxes: Before,
+    origin: Option<(Name, Name, CompactAddress)>,
+    numbers: RecordNumbers<u64>,
+    boxes: DeltaBase,
 }
 
-impl Entry<'_> {
+impl JournalEntry<'_> {
     /// Appends the entry to `out`, as a delta against the encoder's previous record.
     #[inline(always)]
-    pub fn encode(&self, told: &mut Told, out: &mut Vec<u8>) {
+    pub fn encode(&self, encoder: &mut BatchEncoder, out: &mut Vec<u8>) {
         match *self {
             Self::Put {
                 version,
                 data_info_id,
                 publisher,
-            } => told.put(version, data_info_id, publisher, out),
+            } => encoder.put(version, data_info_id, publisher, out),
             Self::Removed {
                 version,
                 data_info_id,
                 register_id,
             } => {
-                told.change(REMOVED, version, data_info_id, out);
+                encoder.change(REMOVED, version, data_info_id, out);
                 write_id(register_id, out);
             }
             Self::Empty {
                 version,
                 data_info_id,
-            } => told.change(EMPTY, version, data_info_id, out),
-            Self::Ceiling { version } => {
-                out.push(CEILING);
+            } => encoder.change(EMPTY, version, data_info_id, out),
+            Self::VersionLimit { version } => {
+                out.push(VERSION_LIMIT);
                 write_number(version.number(), out);
             }
             Self::Sealed => out.push(SEALED),
@@ -66,7 +66,7 @@ impl Entry<'_> {
     }
 }
 
-impl Told {
+impl BatchEncoder {
     #[inline(always)]
     fn put(
         &mut self,
@@ -75,34 +75,38 @@ impl Told {
         publisher: &Publisher,
         out: &mut Vec<u8>,
     ) {
-        let steps = self.steps_to(version, publisher);
+        let deltas = self.deltas_to(version, publisher);
         let bytes = publisher.boxes.bytes();
-        let boxes = self.boxes.edit_to(bytes);
-        if self.is_of(service)
-            && self.is_from(publisher)
+        let boxes = self.boxes.delta_to(bytes);
+        if self.has_same_service(service)
+            && self.has_same_origin(publisher)
             && let RegisterId::Uuid(uuid) = &publisher.register_id
             && let Ok(box_count) = u8::try_from(publisher.boxes.raw_count())
-            && steps.iter().all(|&step| i8::try_from(step).is_ok())
+            && deltas
+                .iter()
+                .all(|&difference| i8::try_from(difference).is_ok())
             && boxes.between.len() <= usize::from(BYTE_MAX)
         {
-            let steps = steps.map(|step| step as u8);
-            write_next(steps, box_count, *uuid, boxes, bytes, out);
+            let deltas = deltas.map(|difference| difference as u8);
+            write_short_put(deltas, box_count, *uuid, boxes, bytes, out);
         } else {
-            self.put_at_length(steps, service, publisher, boxes, out);
+            self.put_long(deltas, service, publisher, boxes, out);
         }
     }
 
     #[inline(never)]
-    fn put_at_length(
+    fn put_long(
         &mut self,
-        steps: [i64; 4],
+        deltas: [i64; 4],
         service: &DataInfoId,
         publisher: &Publisher,
-        boxes: Edit<'_>,
+        boxes: ByteDelta<'_>,
         out: &mut Vec<u8>,
     ) {
         out.push(PUT);
-        steps.into_iter().for_each(|step| write_step(step, out));
+        deltas
+            .into_iter()
+            .for_each(|difference| write_delta(difference, out));
         self.service(service, out);
         self.origin(publisher, out);
         write_id(&publisher.register_id, out);
@@ -120,30 +124,30 @@ impl Told {
         out: &mut Vec<u8>,
     ) {
         out.push(variant);
-        write_step(step(&mut self.numbers.version, version.number()), out);
+        write_delta(advance(&mut self.numbers.version, version.number()), out);
         self.service(service, out);
     }
 
     /// The differences from the previous numbers to this publisher's, in encoding order.
     #[inline(always)]
-    fn steps_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
-        let (told, order) = (&mut self.numbers, publisher.order);
+    fn deltas_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
+        let (previous, order) = (&mut self.numbers, publisher.precedence);
         let timestamp = order.timestamp.cast_unsigned();
         let timestamp = timestamp.wrapping_sub(publisher.registered_ms);
         [
-            step(&mut told.version, version.number()),
-            step(&mut told.client_version, order.version.cast_unsigned()),
-            step(&mut told.registered_ms, publisher.registered_ms),
-            step(&mut told.timestamp, timestamp),
+            advance(&mut previous.version, version.number()),
+            advance(&mut previous.client_version, order.version.cast_unsigned()),
+            advance(&mut previous.registered_ms, publisher.registered_ms),
+            advance(&mut previous.timestamp, timestamp),
         ]
     }
 
     fn service(&mut self, service: &DataInfoId, out: &mut Vec<u8>) {
-        let is_other = !self.is_of(service);
+        let is_other = !self.has_same_service(service);
         out.push(is_other.into());
         if is_other {
             self.service = Some(service.clone());
-            let parts = Service::of(service);
+            let parts = ServiceParts::of(service);
             for part in [parts.data_id, parts.instance_id, parts.group] {
                 write_bytes(part.as_bytes(), out);
             }
@@ -151,7 +155,7 @@ impl Told {
     }
 
     fn origin(&mut self, publisher: &Publisher, out: &mut Vec<u8>) {
-        let is_other = !self.is_from(publisher);
+        let is_other = !self.has_same_origin(publisher);
         out.push(is_other.into());
         if is_other {
             let Publisher {
@@ -166,13 +170,13 @@ impl Told {
     }
 
     #[inline]
-    fn is_of(&self, service: &DataInfoId) -> bool {
-        let told = self.service.as_ref();
-        told.is_some_and(|told| told.is_same_copy(service))
+    fn has_same_service(&self, service: &DataInfoId) -> bool {
+        let previous = self.service.as_ref();
+        previous.is_some_and(|previous| previous.is_same_copy(service))
     }
 
     #[inline]
-    fn is_from(&self, publisher: &Publisher) -> bool {
+    fn has_same_origin(&self, publisher: &Publisher) -> bool {
         self.origin.as_ref().is_some_and(|(zone, app, address)| {
             Name::ptr_eq(zone, &publisher.zone)
                 && Name::ptr_eq(app, &publisher.app)
@@ -183,35 +187,35 @@ impl Told {
 
 /// Advances a number and returns the difference. It wraps, so any two numbers have one.
 #[inline]
-fn step(told: &mut u64, next: u64) -> i64 {
-    next.wrapping_sub(std::mem::replace(told, next))
+fn advance(previous: &mut u64, next: u64) -> i64 {
+    next.wrapping_sub(std::mem::replace(previous, next))
         .cast_signed()
 }
 
 /// Writes the short form of a put. If this were inlined behind all its conditions, the compiler
 /// would treat it as a cold path.
 #[inline(never)]
-fn write_next(
+fn write_short_put(
     [v, c, r, t]: [u8; 4],
     box_count: u8,
     id: Uuid,
-    boxes: Edit<'_>,
+    boxes: ByteDelta<'_>,
     bytes: &[u8],
     out: &mut Vec<u8>,
 ) {
     let (start, between) = (out.len(), boxes.between.len());
     // Fill the bytes in place. Copying a buffer just assembled byte by byte would stall on each
     // store.
-    out.extend_from_slice(&[0; NEXT_BYTES + delta::STEP]);
-    let (line, behind) = out[start..][..NEXT_BYTES + delta::STEP].split_at_mut(NEXT_BYTES);
-    line[..7].copy_from_slice(&[NEXT, v, c, r, t, box_count, 16]);
+    out.extend_from_slice(&[0; SHORT_PUT_BYTES + delta::STEP]);
+    let (line, rest) = out[start..][..SHORT_PUT_BYTES + delta::STEP].split_at_mut(SHORT_PUT_BYTES);
+    line[..7].copy_from_slice(&[SHORT_PUT, v, c, r, t, box_count, 16]);
     line[7..23].copy_from_slice(&id.to_bytes());
     line[23..].copy_from_slice(&[boxes.head, boxes.tail, between as u8]);
     if let Some(word) = delta::word_of(&bytes[boxes.head.into()..], between) {
-        behind.copy_from_slice(word);
-        out.truncate(start + NEXT_BYTES + between);
+        rest.copy_from_slice(word);
+        out.truncate(start + SHORT_PUT_BYTES + between);
     } else {
-        out.truncate(start + NEXT_BYTES);
+        out.truncate(start + SHORT_PUT_BYTES);
         out.extend_from_slice(boxes.between);
     }
 }
@@ -232,8 +236,8 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Zigzag encoding: the sign is in the lowest bit.
 #[inline]
-fn write_step(step: i64, out: &mut Vec<u8>) {
-    write_number((step << 1 ^ step >> 63).cast_unsigned(), out);
+fn write_delta(difference: i64, out: &mut Vec<u8>) {
+    write_number((difference << 1 ^ difference >> 63).cast_unsigned(), out);
 }
 
 #[inline]
@@ -257,16 +261,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_steps_are_written_as_bincode_writes_them() {
+    fn numbers_and_deltas_are_written_as_bincode_writes_them() {
         let powers = (0..64).map(|bit| 1_u64 << bit);
         let edges = powers.flat_map(|it| [it - 1, it, it.wrapping_neg(), !it]);
         for number in edges.chain(0..300) {
-            let (mut ours, step) = (Vec::new(), number.cast_signed());
+            let (mut ours, difference) = (Vec::new(), number.cast_signed());
 
             write_number(number, &mut ours);
-            write_step(step, &mut ours);
+            write_delta(difference, &mut ours);
 
-            assert_eq!(ours, options().serialize(&(number, step)).unwrap());
+            assert_eq!(ours, options().serialize(&(number, difference)).unwrap());
         }
     }
 }

@@ -8,8 +8,11 @@ fn an_oversized_record_is_skipped_as_damage() {
     let service = crate::model::names::DataInfoId::new(&name, "", "");
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
-    writer.append(&Entry::empty(&service, DatumVersion::new(8)), &mut bytes);
-    writer.append(&Entry::Sealed, &mut bytes);
+    writer.append(
+        &JournalEntry::empty(&service, DatumVersion::new(8)),
+        &mut bytes,
+    );
+    writer.append(&JournalEntry::Sealed, &mut bytes);
     writer.close(&mut bytes);
 
     let found = scan(&bytes);
@@ -28,8 +31,8 @@ fn a_fragment_with_the_largest_sequence_number_is_read() {
     let sequence = u64::MAX.to_le_bytes();
     bytes.extend(sequence);
     bytes.extend(head_crc(salt, 1, &sequence).to_le_bytes());
-    let mut fragment = vec![2, 0, Kind::Full as u8, 1];
-    Entry::Sealed.encode(&mut Default::default(), &mut fragment);
+    let mut fragment = vec![2, 0, FragmentKind::Full as u8, 1];
+    JournalEntry::Sealed.encode(&mut Default::default(), &mut fragment);
     bytes.extend(fragment_crc(salt, u64::MAX, &fragment).to_le_bytes());
     bytes.extend(fragment);
 

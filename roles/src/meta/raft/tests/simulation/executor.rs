@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 pub(super) const WORLD: u64 = 0;
 
 /// The most tasks and timers that one timer may cause. More indicate a busy loop.
-const BORN_AT_ONCE_MAX: u64 = 10_000;
+const CREATED_PER_TIMER_MAX: u64 = 10_000;
 
 thread_local! {
     static RUNNING: RefCell<Option<Rc<Executor>>> = const { RefCell::new(None) };
@@ -33,11 +33,11 @@ type Ready = Arc<Mutex<BTreeSet<u64>>>;
 /// Runs the nodes of one simulation.
 pub(in crate::meta::raft::tests) struct Executor {
     now: Cell<Duration>,
-    draws: RefCell<StdRng>,
+    rng: RefCell<StdRng>,
     /// The number of tasks and timers created so far. The next field is its value when time last
     /// advanced.
-    born: Cell<u64>,
-    born_before: Cell<u64>,
+    created: Cell<u64>,
+    created_before_timer: Cell<u64>,
     /// The node of the running task, which owns the tasks that it spawns.
     node: Cell<u64>,
     tasks: RefCell<BTreeMap<u64, Task>>,
@@ -60,9 +60,9 @@ impl Executor {
     pub(super) fn new(seed: u64) -> Rc<Self> {
         Rc::new(Self {
             now: Cell::default(),
-            draws: RefCell::new(StdRng::seed_from_u64(seed)),
-            born: Cell::default(),
-            born_before: Cell::default(),
+            rng: RefCell::new(StdRng::seed_from_u64(seed)),
+            created: Cell::default(),
+            created_before_timer: Cell::default(),
             node: Cell::new(WORLD),
             tasks: RefCell::default(),
             ready: Ready::default(),
@@ -80,7 +80,7 @@ impl Executor {
     pub(super) fn run(
         self: &Rc<Self>,
         main: impl Future<Output = ()> + 'static,
-        mut look: impl FnMut(),
+        mut after_step: impl FnMut(),
     ) {
         let _running = Running::begin(self);
         let has_ended = Rc::new(Cell::new(false));
@@ -91,26 +91,26 @@ impl Executor {
         });
         while !has_ended.get() {
             if !self.step() {
-                self.end_timer();
+                self.fire_next_timer();
             }
-            look();
+            after_step();
         }
         self.kill(|_| true);
     }
 
     /// Polls one runnable task. Returns `false` if there is none.
     fn step(self: &Rc<Self>) -> bool {
-        let able: Vec<_> = {
+        let runnable: Vec<_> = {
             let (mut ready, tasks) = (self.ready(), self.tasks.borrow());
             // A finished task may still have been woken.
             ready.retain(|id| tasks.contains_key(id));
-            let is_able = |id: &&u64| !self.is_frozen(tasks[*id].node);
-            ready.iter().filter(is_able).copied().collect()
+            let is_runnable = |id: &&u64| !self.is_frozen(tasks[*id].node);
+            ready.iter().filter(is_runnable).copied().collect()
         };
-        if able.is_empty() {
+        if runnable.is_empty() {
             return false;
         }
-        let id = able[self.below(able.len())];
+        let id = runnable[self.below(runnable.len())];
         self.ready().remove(&id);
         let task = self.tasks.borrow_mut().remove(&id);
         let mut task = task.expect("a task that is able to run");
@@ -130,7 +130,7 @@ impl Executor {
     }
 
     /// Advances time to the next timer of a node that is not frozen.
-    fn end_timer(&self) {
+    fn fire_next_timer(&self) {
         let mut timers = self.timers.borrow_mut();
         let next = timers.iter().find(|(_, timer)| !self.is_frozen(timer.node));
         let key = next
@@ -139,7 +139,7 @@ impl Executor {
         let timer = timers.remove(&key).expect("found a moment ago");
         drop(timers);
         self.now.set(self.now.get().max(key.0));
-        self.born_before.set(self.born.get());
+        self.created_before_timer.set(self.created.get());
         if let Some(waker) = timer.waker {
             waker.wake();
         }
@@ -152,7 +152,7 @@ impl Executor {
 
     /// Spawns a task for this node.
     pub(super) fn spawn_at(&self, node: u64, future: impl Future<Output = ()> + 'static) {
-        let (id, future) = (self.number(), Box::pin(future));
+        let (id, future) = (self.next_id(), Box::pin(future));
         self.tasks.borrow_mut().insert(id, Task { node, future });
         self.ready().insert(id);
     }
@@ -188,7 +188,7 @@ impl Executor {
 
     /// Completes only when its own timer fires, not as soon as the clock passes its deadline.
     pub(in crate::meta::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
-        let key = (self.now() + duration, self.number());
+        let key = (self.now() + duration, self.next_id());
         let timer = Timer {
             node: self.node.get(),
             waker: None,
@@ -197,13 +197,13 @@ impl Executor {
         Sleep(key, self)
     }
 
-    pub(in crate::meta::raft::tests) fn draw(&self) -> u64 {
-        self.draws.borrow_mut().r#gen()
+    pub(in crate::meta::raft::tests) fn random(&self) -> u64 {
+        self.rng.borrow_mut().r#gen()
     }
 
     /// A random number below `end`.
     pub(super) fn below(&self, end: usize) -> usize {
-        self.draws.borrow_mut().gen_range(0..end)
+        self.rng.borrow_mut().gen_range(0..end)
     }
 
     /// Returns `true` with this probability, in thousandths.
@@ -213,13 +213,13 @@ impl Executor {
 
     /// A random duration from a range of microseconds.
     pub(super) fn time(&self, micros: Range<u64>) -> Duration {
-        Duration::from_micros(self.draws.borrow_mut().gen_range(micros))
+        Duration::from_micros(self.rng.borrow_mut().gen_range(micros))
     }
 
-    fn number(&self) -> u64 {
-        let number = self.born.replace(self.born.get() + 1);
-        let at_once = number - self.born_before.get();
-        assert!(at_once < BORN_AT_ONCE_MAX, "somebody runs in circles");
+    fn next_id(&self) -> u64 {
+        let number = self.created.replace(self.created.get() + 1);
+        let at_once = number - self.created_before_timer.get();
+        assert!(at_once < CREATED_PER_TIMER_MAX, "somebody runs in circles");
         number
     }
 
@@ -233,8 +233,8 @@ struct Running;
 
 impl Running {
     fn begin(executor: &Rc<Executor>) -> Self {
-        let former = RUNNING.replace(Some(Rc::clone(executor)));
-        assert!(former.is_none(), "two simulations on one thread");
+        let previous = RUNNING.replace(Some(Rc::clone(executor)));
+        assert!(previous.is_none(), "two simulations on one thread");
         Self
     }
 }

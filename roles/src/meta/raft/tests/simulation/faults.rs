@@ -9,12 +9,12 @@ use openraft::AsyncRuntime;
 use rollcall_core::meta::consensus::Leadership;
 
 use super::super::runtime::Runtime;
-use super::network::QUIET;
-use super::world::{SEATS, World};
+use super::network::HEALTHY_LATENCY_MICROS;
+use super::world::{NODE_COUNT, World};
 
 /// One fault. A number is the position of a node, from 1.
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum RaftSimFault {
     PowerFails(u64),
     /// The power fails after this many storage calls.
     PowerFailsInWrite(u64, usize),
@@ -23,110 +23,112 @@ enum Fault {
     DiskStalls(u64),
     DiskIsLost(u64),
     Freezes(u64),
-    IsCutOff(u64),
+    IsPartitioned(u64),
     /// Messages from the first node to the second are dropped.
     OneWayCut(u64, u64),
     NetworkIsBad,
     Stops(u64),
     /// The node takes a snapshot and purges its log.
-    Forgets(u64),
+    PurgesLog(u64),
 }
 
 impl World {
     /// Injects a random fault for a random time.
-    pub(super) fn trouble(self: &Rc<Self>, under_way: &Rc<Cell<usize>>) {
-        let fault = self.draw_fault();
+    pub(super) fn inject_fault(self: &Rc<Self>, active_faults: &Rc<Cell<usize>>) {
+        let fault = self.random_fault();
         let time = self.executor.time(50_000..3_000_000);
         self.note(format_args!("{fault:?} for {time:?}"));
-        under_way.set(under_way.get() + 1);
-        let (world, under_way) = (Rc::clone(self), Rc::clone(under_way));
+        active_faults.set(active_faults.get() + 1);
+        let (world, active_faults) = (Rc::clone(self), Rc::clone(active_faults));
         self.executor.spawn(async move {
-            world.suffer(fault, time).await;
-            under_way.set(under_way.get() - 1);
+            world.apply_fault(fault, time).await;
+            active_faults.set(active_faults.get() - 1);
         });
     }
 
-    fn draw_fault(&self) -> Fault {
+    fn random_fault(&self) -> RaftSimFault {
         let below = |end| self.executor.below(end);
-        let seat = || 1 + below(3) as u64;
+        let position = || 1 + below(3) as u64;
         match below(11) {
-            0 => Fault::PowerFails(seat()),
-            1 => Fault::PowerFailsInWrite(seat(), below(60)),
-            2 => Fault::DiskFails(seat(), below(60)),
-            3 => Fault::DiskStalls(seat()),
-            4 => Fault::DiskIsLost(seat()),
-            5 => Fault::Freezes(seat()),
-            6 => Fault::IsCutOff(seat()),
+            0 => RaftSimFault::PowerFails(position()),
+            1 => RaftSimFault::PowerFailsInWrite(position(), below(60)),
+            2 => RaftSimFault::DiskFails(position(), below(60)),
+            3 => RaftSimFault::DiskStalls(position()),
+            4 => RaftSimFault::DiskIsLost(position()),
+            5 => RaftSimFault::Freezes(position()),
+            6 => RaftSimFault::IsPartitioned(position()),
             7 => {
-                let from = seat();
-                Fault::OneWayCut(from, 1 + (from + below(2) as u64) % SEATS)
+                let from = position();
+                RaftSimFault::OneWayCut(from, 1 + (from + below(2) as u64) % NODE_COUNT)
             }
-            8 => Fault::NetworkIsBad,
-            9 => Fault::Stops(seat()),
-            _ => Fault::Forgets(seat()),
+            8 => RaftSimFault::NetworkIsBad,
+            9 => RaftSimFault::Stops(position()),
+            _ => RaftSimFault::PurgesLog(position()),
         }
     }
 
-    async fn suffer(self: &Rc<Self>, fault: Fault, time: Duration) {
-        let id = |seat: u64| self.seats.borrow()[&seat];
+    async fn apply_fault(self: &Rc<Self>, fault: RaftSimFault, time: Duration) {
+        let id = |position: u64| self.node_ids.borrow()[&position];
         let lasts = || Runtime::sleep(time);
         match fault {
-            Fault::PowerFails(seat) => {
-                self.lose_power(id(seat));
+            RaftSimFault::PowerFails(position) => {
+                self.lose_power(id(position));
                 lasts().await;
-                self.start(seat);
+                self.start(position);
             }
-            Fault::PowerFailsInWrite(seat, calls) | Fault::DiskFails(seat, calls) => {
-                if let Some(life) = self.lives.borrow().get(&id(seat)) {
-                    let is_power = matches!(fault, Fault::PowerFailsInWrite(..));
-                    life.drive.ends_with_medium.set(is_power);
-                    life.drive.medium.fail_after(calls);
+            RaftSimFault::PowerFailsInWrite(position, calls)
+            | RaftSimFault::DiskFails(position, calls) => {
+                if let Some(process) = self.processes.borrow().get(&id(position)) {
+                    let is_power = matches!(fault, RaftSimFault::PowerFailsInWrite(..));
+                    process.disk.loses_power_on_failure.set(is_power);
+                    process.disk.storage.fail_after(calls);
                 }
                 lasts().await;
-                self.lose_power(id(seat));
-                self.start(seat);
+                self.lose_power(id(position));
+                self.start(position);
             }
-            Fault::DiskStalls(seat) => {
-                let life = self
-                    .lives
+            RaftSimFault::DiskStalls(position) => {
+                let process = self
+                    .processes
                     .borrow()
-                    .get(&id(seat))
-                    .map(|it| Rc::clone(&it.drive));
-                let Some(drive) = life else { return };
+                    .get(&id(position))
+                    .map(|it| Rc::clone(&it.disk));
+                let Some(drive) = process else { return };
                 drive.stall.set(self.executor.time(5_000..800_000));
                 lasts().await;
                 drive.stall.take();
             }
-            Fault::DiskIsLost(seat) if self.may_lose_a_disk() => {
-                self.wipe(seat);
+            RaftSimFault::DiskIsLost(position) if self.may_lose_a_disk() => {
+                self.wipe(position);
                 lasts().await;
-                self.start(seat);
+                self.start(position);
             }
-            Fault::DiskIsLost(_) => {}
-            Fault::Freezes(seat) => {
-                let id = id(seat);
+            RaftSimFault::DiskIsLost(_) => {}
+            RaftSimFault::Freezes(position) => {
+                let id = id(position);
                 self.executor.freeze(id, true);
                 lasts().await;
                 self.executor.freeze(id, false);
             }
-            Fault::IsCutOff(seat) => {
-                let ways = (1..=SEATS).filter(|other| *other != seat);
-                let ways = ways.flat_map(|other| [(id(seat), id(other)), (id(other), id(seat))]);
-                self.cut(ways.collect(), time).await;
+            RaftSimFault::IsPartitioned(position) => {
+                let directions = (1..=NODE_COUNT).filter(|other| *other != position);
+                let directions = directions
+                    .flat_map(|other| [(id(position), id(other)), (id(other), id(position))]);
+                self.cut(directions.collect(), time).await;
             }
-            Fault::OneWayCut(from, to) => self.cut([(id(from), id(to))].into(), time).await,
-            Fault::NetworkIsBad => self.spoil_network(time).await,
-            Fault::Stops(seat) => {
-                let id = id(seat);
+            RaftSimFault::OneWayCut(from, to) => self.cut([(id(from), id(to))].into(), time).await,
+            RaftSimFault::NetworkIsBad => self.degrade_network(time).await,
+            RaftSimFault::Stops(position) => {
+                let id = id(position);
                 self.at_node(id, |node| async move {
                     node.step_down().await;
                     node.stop().await;
                 });
                 lasts().await;
                 self.lose_power(id);
-                self.start(seat);
+                self.start(position);
             }
-            Fault::Forgets(seat) => self.at_node(id(seat), |node| async move {
+            RaftSimFault::PurgesLog(position) => self.at_node(id(position), |node| async move {
                 let applied = node.raft.metrics().borrow().last_applied;
                 let trigger = node.raft.trigger();
                 // Raft may have stopped, or be about to.
@@ -138,39 +140,41 @@ impl World {
         }
     }
 
-    async fn spoil_network(&self, time: Duration) {
+    async fn degrade_network(&self, time: Duration) {
         let network = &self.network;
         network.lost.set(self.executor.below(300));
-        network.doubled.set(self.executor.below(300));
+        network.duplicated.set(self.executor.below(300));
         network
             .micros
             .replace(100..self.executor.below(150_000) as u64 + 1_000);
         Runtime::sleep(time).await;
         network.lost.take();
-        network.doubled.take();
-        network.micros.replace(QUIET);
+        network.duplicated.take();
+        network.micros.replace(HEALTHY_LATENCY_MICROS);
     }
 
-    async fn cut(&self, ways: BTreeSet<(u64, u64)>, time: Duration) {
-        self.network.cut.borrow_mut().extend(&ways);
+    async fn cut(&self, directions: BTreeSet<(u64, u64)>, time: Duration) {
+        self.network.cut.borrow_mut().extend(&directions);
         Runtime::sleep(time).await;
         self.network
             .cut
             .borrow_mut()
-            .retain(|way| !ways.contains(way));
+            .retain(|direction| !directions.contains(direction));
     }
 
     /// Raft tolerates a lost disk only after the previous one has been replaced.
     fn may_lose_a_disk(&self) -> bool {
-        let present: BTreeSet<_> = self.seats.borrow().values().copied().collect();
-        let lives = self.lives.borrow();
-        let mut nodes = lives.values().filter_map(|life| life.node.as_ref());
+        let present: BTreeSet<_> = self.node_ids.borrow().values().copied().collect();
+        let processes = self.processes.borrow();
+        let mut nodes = processes
+            .values()
+            .filter_map(|process| process.node.as_ref());
         let all_vote = nodes.clone().all(|node| {
             let metrics = node.raft.metrics();
             let known = metrics.borrow().membership_config.clone();
             *known.membership().get_joint_config() == [present.clone()]
         });
-        let is_led = nodes.any(|node| matches!(node.leadership(), Leadership::Leads { .. }));
-        all_vote && is_led && lives.len() == present.len()
+        let is_led = nodes.any(|node| matches!(node.leadership(), Leadership::Leader { .. }));
+        all_vote && is_led && processes.len() == present.len()
     }
 }

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use openraft::Vote;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use rollcall_core::meta::cluster::ClusterState;
-use rollcall_core::meta::consensus::{Leadership, Place};
+use rollcall_core::meta::consensus::{Leadership, LogIndex};
 
 use super::super::super::file::RaftFile;
-use super::super::super::peers::{Reply, Request};
+use super::super::super::peers::{RaftRequest, RaftResponse};
 use super::super::super::types::LogId;
-use super::super::world::Machine;
+use super::super::world::RecordedState;
 use super::world::Node;
 use crate::meta::database::encode;
 
 /// The history that the invariants need.
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct RaftInvariants {
     /// The leader of each term. openraft may elect two in succession, but only one can commit, and
     /// only that one counts as the leader.
     leaders: BTreeMap<u64, u64>,
@@ -27,7 +27,7 @@ pub(super) struct Ledger {
     /// The last applied entry of each running process.
     applied: BTreeMap<u64, Option<LogId>>,
     /// The state at each index, as the first node to reach it had it.
-    states: BTreeMap<Place, ClusterState>,
+    states: BTreeMap<LogIndex, ClusterState>,
     promises: BTreeMap<u64, Promise>,
 }
 
@@ -40,21 +40,24 @@ struct Promise {
 }
 
 /// Like `max`, for votes, which are only partially ordered.
-fn raise<T: PartialOrd>(held: &mut T, said: T) {
-    if said > *held {
-        *held = said;
+fn raise<T: PartialOrd>(current: &mut T, value: T) {
+    if value > *current {
+        *current = value;
     }
 }
 
-impl Ledger {
+impl RaftInvariants {
     /// Records what a node acknowledges in a response.
-    pub(super) fn note(&mut self, node: u64, request: &Request, reply: &Reply) {
+    pub(super) fn on_response(&mut self, node: u64, request: &RaftRequest, reply: &RaftResponse) {
         let promise = self.promises.entry(node).or_default();
         match (request, reply) {
-            (_, Reply::Vote(Ok(VoteResponse { vote, .. }))) => {
+            (_, RaftResponse::Vote(Ok(VoteResponse { vote, .. }))) => {
                 raise(&mut promise.vote, Some(*vote));
             }
-            (Request::Append(request), Reply::Append(Ok(AppendEntriesResponse::Success))) => {
+            (
+                RaftRequest::Append(request),
+                RaftResponse::Append(Ok(AppendEntriesResponse::Success)),
+            ) => {
                 raise(&mut promise.vote, Some(request.vote));
                 let last = request.entries.last().map(|entry| entry.log_id);
                 let last = last
@@ -67,7 +70,7 @@ impl Ledger {
     }
 
     /// Checks that a starting node's file has everything that it acknowledged.
-    pub(super) fn start(&mut self, node: u64, file: &RaftFile) {
+    pub(super) fn check_start(&mut self, node: u64, file: &RaftFile) {
         let promise = self.promises.entry(node).or_default();
         let (vote, last) = (file.vote().expect("sound"), file.last().expect("sound"));
         assert!(
@@ -88,11 +91,11 @@ impl Ledger {
     }
 
     /// Checks that a node's applied entries match those of the other nodes.
-    pub(super) fn look(&mut self, id: u64, node: &Node, file: Option<&RaftFile>) {
+    pub(super) fn check_applied(&mut self, id: u64, node: &Node, file: Option<&RaftFile>) {
         let applied = node.raft.metrics().borrow().last_applied;
-        let former = self.applied.get(&id).copied().flatten();
-        if let Some(file) = file.filter(|_| applied > former) {
-            let from = former.map_or(0, |former| former.index + 1);
+        let previous = self.applied.get(&id).copied().flatten();
+        if let Some(file) = file.filter(|_| applied > previous) {
+            let from = previous.map_or(0, |previous| previous.index + 1);
             let to = applied.expect("later than another").index;
             for entry in file.entries(from..=to, usize::MAX).unwrap_or_default() {
                 let (log_id, bytes) = (entry.log_id, encode(&entry));
@@ -111,10 +114,10 @@ impl Ledger {
     }
 
     /// Checks that at most one node leads, and that it has applied the commits of earlier terms.
-    pub(super) fn compare<'a>(&mut self, nodes: impl Iterator<Item = (u64, &'a Node)>) {
+    pub(super) fn check_leaders<'a>(&mut self, nodes: impl Iterator<Item = (u64, &'a Node)>) {
         let mut leading = None;
         for (id, node) in nodes {
-            let Leadership::Leads { term } = node.leadership() else {
+            let Leadership::Leader { term } = node.leadership() else {
                 continue;
             };
             assert_eq!(leading.replace(id), None, "node {id} leads as well");
@@ -130,9 +133,9 @@ impl Ledger {
     }
 
     /// Checks that a node's state matches that of the other nodes at the same index.
-    pub(super) fn hear(&mut self, machine: &Machine) {
-        let first = self.states.entry(machine.place);
+    pub(super) fn check_state(&mut self, machine: &RecordedState) {
+        let first = self.states.entry(machine.index);
         let first = first.or_insert_with(|| machine.state.clone());
-        assert_eq!(*first, machine.state, "two states at {:?}", machine.place);
+        assert_eq!(*first, machine.state, "two states at {:?}", machine.index);
     }
 }

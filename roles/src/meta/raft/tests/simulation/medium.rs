@@ -10,29 +10,29 @@ use super::executor::Executor;
 
 /// The storage of one process. Clones share the content.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Medium(Arc<Mutex<Content>>);
+pub(super) struct SimStorage(Arc<Mutex<SimStorageContent>>);
 
 #[derive(Debug, Default)]
-struct Content {
+struct SimStorageContent {
     /// The bytes that reads return.
-    seen: Vec<u8>,
+    visible: Vec<u8>,
     /// The bytes that survive any fault.
     synced: Vec<u8>,
     /// The changes since the last sync, in order.
-    changes: Vec<Change>,
+    changes: Vec<UnsyncedChange>,
     /// The number of calls until the storage fails, if a failure is scheduled.
-    left: Option<usize>,
+    calls_left: Option<usize>,
     /// A planted bug: the bytes that survive instead, without the last sync.
     outdated: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug)]
-enum Change {
+enum UnsyncedChange {
     Length(usize),
     Bytes(usize, Vec<u8>),
 }
 
-impl Change {
+impl UnsyncedChange {
     fn apply(self, to: &mut Vec<u8>) {
         match self {
             Self::Length(length) => to.resize(length, 0),
@@ -45,54 +45,54 @@ impl Change {
     }
 }
 
-impl Medium {
+impl SimStorage {
     /// Makes every later sync persist only the changes of the previous sync.
-    pub(super) fn lie(&self) {
+    pub(super) fn fake_syncs(&self) {
         let mut content = self.content();
         content.outdated = Some(content.synced.clone());
     }
 
     /// Fails all calls after this many more.
     pub(super) fn fail_after(&self, calls: usize) {
-        self.content().left = Some(calls);
+        self.content().calls_left = Some(calls);
     }
 
     /// Whether the storage has failed.
     pub(super) fn has_failed(&self) -> bool {
-        self.content().left == Some(0)
+        self.content().calls_left == Some(0)
     }
 
     /// The storage after a power failure. Each unsynced write is kept, torn or lost.
     pub(super) fn after_power_failure(&self, chance: &Executor) -> Self {
         let mut content = self.content();
-        content.left = Some(0);
-        let mut seen = content.synced.clone();
+        content.calls_left = Some(0);
+        let mut visible = content.synced.clone();
         for change in mem::take(&mut content.changes) {
             match change {
-                Change::Bytes(at, mut bytes) if chance.chance(100) => {
+                UnsyncedChange::Bytes(at, mut bytes) if chance.chance(100) => {
                     bytes.truncate(chance.below(bytes.len().max(1)));
-                    Change::Bytes(at, bytes).apply(&mut seen);
+                    UnsyncedChange::Bytes(at, bytes).apply(&mut visible);
                 }
-                change if chance.chance(500) => change.apply(&mut seen),
+                change if chance.chance(500) => change.apply(&mut visible),
                 _ => {}
             }
         }
-        let seen = content.outdated.take().unwrap_or(seen);
-        let synced = seen.clone();
-        Self(Arc::new(Mutex::new(Content {
-            seen,
+        let visible = content.outdated.take().unwrap_or(visible);
+        let synced = visible.clone();
+        Self(Arc::new(Mutex::new(SimStorageContent {
+            visible,
             synced,
-            ..Content::default()
+            ..SimStorageContent::default()
         })))
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
+    fn content(&self) -> MutexGuard<'_, SimStorageContent> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn call(&self) -> io::Result<MutexGuard<'_, Content>> {
+    fn call(&self) -> io::Result<MutexGuard<'_, SimStorageContent>> {
         let mut content = self.content();
-        match &mut content.left {
+        match &mut content.calls_left {
             Some(0) => return Err(io::Error::other("the medium fails")),
             Some(left) => *left -= 1,
             None => {}
@@ -100,37 +100,37 @@ impl Medium {
         Ok(content)
     }
 
-    fn change(&self, change: Change) -> io::Result<()> {
+    fn change(&self, change: UnsyncedChange) -> io::Result<()> {
         let mut content = self.call()?;
-        change.clone().apply(&mut content.seen);
+        change.clone().apply(&mut content.visible);
         content.changes.push(change);
         Ok(())
     }
 }
 
-fn place(offset: u64) -> usize {
+fn to_usize(offset: u64) -> usize {
     usize::try_from(offset).expect("a small file")
 }
 
-impl StorageBackend for Medium {
+impl StorageBackend for SimStorage {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.content().seen.len() as u64)
+        Ok(self.content().visible.len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let (content, at) = (self.call()?, place(offset));
-        let bytes = content.seen.get(at..at + out.len());
+        let (content, at) = (self.call()?, to_usize(offset));
+        let bytes = content.visible.get(at..at + out.len());
         out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.change(Change::Length(place(length)))
+        self.change(UnsyncedChange::Length(to_usize(length)))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let mut content = self.call()?;
-        let Content {
+        let SimStorageContent {
             synced,
             changes,
             outdated,
@@ -146,6 +146,6 @@ impl StorageBackend for Medium {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(Change::Bytes(place(offset), data.to_vec()))
+        self.change(UnsyncedChange::Bytes(to_usize(offset), data.to_vec()))
     }
 }

@@ -26,70 +26,70 @@ pub(super) struct Network {
     /// Lost messages per thousand.
     pub(super) lost: Cell<usize>,
     /// Duplicated requests per thousand.
-    pub(super) doubled: Cell<usize>,
+    pub(super) duplicated: Cell<usize>,
     pub(super) micros: RefCell<Range<u64>>,
 }
 
 /// The latency of a healthy network, in microseconds.
-pub(super) const QUIET: Range<u64> = 100..2_000;
+pub(super) const HEALTHY_LATENCY_MICROS: Range<u64> = 100..2_000;
 
 impl Default for Network {
     fn default() -> Self {
         Self {
             cut: RefCell::default(),
             lost: Cell::default(),
-            doubled: Cell::default(),
-            micros: RefCell::new(QUIET),
+            duplicated: Cell::default(),
+            micros: RefCell::new(HEALTHY_LATENCY_MICROS),
         }
     }
 }
 
 impl Network {
     /// Delays a message and returns whether it arrives.
-    async fn pass(&self, from: u64, to: u64, executor: &Rc<Executor>) -> bool {
-        let takes = executor.time(self.micros.borrow().clone());
-        Rc::clone(executor).sleep(takes).await;
+    async fn transmit(&self, from: u64, to: u64, executor: &Rc<Executor>) -> bool {
+        let delay = executor.time(self.micros.borrow().clone());
+        Rc::clone(executor).sleep(delay).await;
         !executor.chance(self.lost.get()) && !self.cut.borrow().contains(&(from, to))
     }
 }
 
 /// One node's end of the network.
-pub(super) struct Peer(pub(super) u64, pub(super) Rc<World>);
+pub(super) struct SimRaftPeers(pub(super) u64, pub(super) Rc<World>);
 
-impl RaftPeers for Peer {
+impl RaftPeers for SimRaftPeers {
     async fn call(&self, to: NodeId, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let Self(me, world) = self;
-        let (answered, answer) = Runtime::oneshot();
-        let answered = Rc::new(Cell::new(Some(answered)));
-        let copies = 1 + usize::from(world.executor.chance(world.network.doubled.get()));
+        let (responder, answer) = Runtime::oneshot();
+        let responder = Rc::new(Cell::new(Some(responder)));
+        let copies = 1 + usize::from(world.executor.chance(world.network.duplicated.get()));
         for _ in 0..copies {
             let (me, world) = (*me, Rc::clone(world));
-            let (request, answered) = (request.clone(), Rc::clone(&answered));
+            let (request, responder) = (request.clone(), Rc::clone(&responder));
             world.executor.clone().spawn_at(WORLD, async move {
                 let (network, executor) = (&world.network, &world.executor);
-                if !network.pass(me, to.0, executor).await {
+                if !network.transmit(me, to.0, executor).await {
                     return;
                 }
                 let reply = world.serve(me, to.0, request).await;
-                if network.pass(to.0, me, executor).await
-                    && let Some(answered) = answered.take()
+                if network.transmit(to.0, me, executor).await
+                    && let Some(responder) = responder.take()
                 {
                     // The requester may have been killed or timed out.
-                    let _ = answered.send(reply);
+                    let _ = responder.send(reply);
                 }
             });
         }
-        drop(answered);
+        drop(responder);
         match answer.await {
             Ok(reply) => reply,
             Err(_) => {
-                Runtime::sleep(3 * limits::LINK_LOOK_EVERY).await;
+                Runtime::sleep(3 * limits::LINK_CHECK_INTERVAL).await;
                 Err(Unreachable)
             }
         }
     }
 
-    fn at(&self, address: &str) -> Option<NodeId> {
-        self.1.at(address).map(NodeId)
+    fn node_at(&self, address: &str) -> Option<NodeId> {
+        self.1.node_at(address).map(NodeId)
     }
 }

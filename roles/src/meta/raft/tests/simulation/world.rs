@@ -10,89 +10,95 @@ use std::time::Duration;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::AsyncOneshotSendExt;
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterCommand, Outcome};
-use rollcall_core::meta::consensus::{Consensus, NotCommitted, Proposal, Told};
-use rollcall_core::meta::founding::Charter;
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, NotCommitted, ProposalId};
+use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use super::super::super::{RaftConsensus, RaftNode, Unreachable};
 use super::super::runtime::Runtime;
-use super::super::world::{Machine, address};
-use super::drive::Drive;
+use super::super::world::{RecordedState, address};
+use super::drive::SimRaftDisk;
 use super::executor::{Executor, WORLD};
-use super::ledger::Ledger;
-use super::medium::Medium;
-use super::network::{Network, Peer};
+use super::ledger::RaftInvariants;
+use super::medium::SimStorage;
+use super::network::{Network, SimRaftPeers};
 use crate::meta::database::decode;
 
-pub(super) type Node = RaftNode<Peer>;
+pub(super) type Node = RaftNode<SimRaftPeers>;
 
 /// The number of nodes. Each has its own address.
-pub(super) const SEATS: u64 = 3;
+pub(super) const NODE_COUNT: u64 = 3;
 
 /// The whole simulation.
 pub(super) struct World {
     pub(super) executor: Rc<Executor>,
     pub(super) network: Network,
     /// A planted bug: see [`SimStorage::fake_syncs`].
-    disks_lie: bool,
+    fakes_syncs: bool,
     /// The id of the node at each position. It changes when the disk is lost.
-    pub(super) seats: RefCell<BTreeMap<u64, u64>>,
-    pub(super) lives: RefCell<BTreeMap<u64, Life>>,
+    pub(super) node_ids: RefCell<BTreeMap<u64, u64>>,
+    pub(super) processes: RefCell<BTreeMap<u64, SimRaftProcess>>,
     /// The storage of the nodes that are powered off.
-    media: RefCell<BTreeMap<u64, Medium>>,
-    pub(super) ledger: RefCell<Ledger>,
+    powered_off: RefCell<BTreeMap<u64, SimStorage>>,
+    pub(super) invariants: RefCell<RaftInvariants>,
     pub(super) trace: RefCell<Vec<String>>,
     proposed: Cell<i64>,
 }
 
 /// One run of a node.
-pub(super) struct Life {
+pub(super) struct SimRaftProcess {
     /// `None` until the node has read its disk.
     pub(super) node: Option<Rc<Node>>,
-    pub(super) drive: Rc<Drive>,
-    pub(super) machine: Machine,
+    pub(super) disk: Rc<SimRaftDisk>,
+    pub(super) machine: RecordedState,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, disks_lie: bool) -> Rc<Self> {
+    pub(super) fn new(seed: u64, fakes_syncs: bool) -> Rc<Self> {
         Rc::new(Self {
             executor: Executor::new(seed),
             network: Network::default(),
-            disks_lie,
-            seats: RefCell::new((1..=SEATS).map(|seat| (seat, seat)).collect()),
-            lives: RefCell::default(),
-            media: RefCell::default(),
-            ledger: RefCell::default(),
+            fakes_syncs,
+            node_ids: RefCell::new(
+                (1..=NODE_COUNT)
+                    .map(|position| (position, position))
+                    .collect(),
+            ),
+            processes: RefCell::default(),
+            powered_off: RefCell::default(),
+            invariants: RefCell::default(),
             trace: RefCell::default(),
             proposed: Cell::default(),
         })
     }
 
     /// Runs a scenario and checks the invariants after each step.
-    pub(super) fn run(self: &Rc<Self>, life: impl Future<Output = ()> + 'static) {
-        self.executor.run(life, || self.look());
-        self.lives.take();
+    pub(super) fn run(self: &Rc<Self>, scenario: impl Future<Output = ()> + 'static) {
+        self.executor.run(scenario, || self.after_step());
+        self.processes.take();
     }
 
-    fn look(self: &Rc<Self>) {
-        let (lives, mut ledger) = (self.lives.borrow(), self.ledger.borrow_mut());
-        for (id, life) in &*lives {
-            if let Some(order) = life.drive.next() {
-                let (world, id, drive) = (Rc::clone(self), *id, Rc::clone(&life.drive));
+    fn after_step(self: &Rc<Self>) {
+        let (processes, mut invariants) = (self.processes.borrow(), self.invariants.borrow_mut());
+        for (id, process) in &*processes {
+            if let Some(disk_command) = process.disk.next() {
+                let (world, id, drive) = (Rc::clone(self), *id, Rc::clone(&process.disk));
                 self.executor.spawn_at(WORLD, async move {
-                    drive.carry_out(order, &world.executor).await;
+                    drive.execute(disk_command, &world.executor).await;
                     if drive.has_lost_power() {
                         world.lose_power(id);
                     }
                 });
             }
-            if let Some(node) = &life.node {
-                ledger.look(*id, node, life.drive.file.borrow().as_ref());
+            if let Some(node) = &process.node {
+                invariants.check_applied(*id, node, process.disk.file.borrow().as_ref());
             }
         }
-        let nodes = lives.iter();
-        ledger.compare(nodes.filter_map(|(id, life)| Some((*id, &**life.node.as_ref()?))));
+        let nodes = processes.iter();
+        invariants.check_leaders(
+            nodes.filter_map(|(id, process)| Some((*id, &**process.node.as_ref()?))),
+        );
     }
 
     pub(super) fn note(&self, what: fmt::Arguments<'_>) {
@@ -101,80 +107,84 @@ impl World {
     }
 
     /// Powers on the node at this position, unless it is running.
-    pub(super) fn start(self: &Rc<Self>, seat: u64) {
-        let id = self.seats.borrow()[&seat];
-        if self.lives.borrow().contains_key(&id) {
+    pub(super) fn start(self: &Rc<Self>, position: u64) {
+        let id = self.node_ids.borrow()[&position];
+        if self.processes.borrow().contains_key(&id) {
             return;
         }
-        let medium = self.media.borrow_mut().remove(&id).unwrap_or_default();
-        let (disk, drive) = Drive::open(medium, id);
-        if self.disks_lie {
-            drive.medium.lie();
+        let storage = self
+            .powered_off
+            .borrow_mut()
+            .remove(&id)
+            .unwrap_or_default();
+        let (disk, drive) = SimRaftDisk::open(storage, id);
+        if self.fakes_syncs {
+            drive.storage.fake_syncs();
         }
         if let Some(file) = &*drive.file.borrow() {
-            self.ledger.borrow_mut().start(id, file);
+            self.invariants.borrow_mut().check_start(id, file);
         }
         self.note(format_args!("{id} starts"));
-        let life = Life {
+        let process = SimRaftProcess {
             node: None,
-            drive,
-            machine: Machine::default(),
+            disk: drive,
+            machine: RecordedState::default(),
         };
-        self.lives.borrow_mut().insert(id, life);
+        self.processes.borrow_mut().insert(id, process);
         let world = Rc::clone(self);
         self.executor.spawn_at(id, async move {
-            let charter = Charter::new("prod", (1..=SEATS).map(address));
-            let peer = Peer(id, Rc::clone(&world));
-            let node = match RaftNode::go_on(disk, NodeId(id), charter, peer).await {
+            let charter = BootstrapConfig::new("prod", (1..=NODE_COUNT).map(address));
+            let peer = SimRaftPeers(id, Rc::clone(&world));
+            let node = match RaftNode::start_on(disk, NodeId(id), charter, peer).await {
                 Ok(node) => node,
                 Err(why) => return world.note(format_args!("{id} does not start: {why}")),
             };
-            let life = |life: &mut Life| life.node = Some(Rc::clone(&node));
-            world.lives.borrow_mut().get_mut(&id).map(life);
+            let process = |process: &mut SimRaftProcess| process.node = Some(Rc::clone(&node));
+            world.processes.borrow_mut().get_mut(&id).map(process);
             Runtime::spawn(Self::listen(Rc::clone(&world), id, Rc::downgrade(&node)));
-            node.boot(&address(seat)).await;
+            node.bootstrap(&address(position)).await;
         });
     }
 
     async fn listen(self: Rc<Self>, id: u64, node: Weak<Node>) {
         while let Some(mut consensus) = node.upgrade().map(RaftConsensus) {
-            consensus.0.told().await;
-            while let Some(told) = consensus.next() {
-                self.hear(id, told);
+            consensus.0.wait_for_event().await;
+            while let Some(event) = consensus.next() {
+                self.on_event(id, event);
             }
         }
     }
 
-    fn hear(&self, id: u64, told: Told) {
-        if let Some(life) = self.lives.borrow_mut().get_mut(&id) {
-            match &told {
-                Told::Committed(place, _) | Told::Jumped(place, _) => {
-                    self.note(format_args!("{id} has {place:?}"));
+    fn on_event(&self, id: u64, event: ConsensusEvent) {
+        if let Some(process) = self.processes.borrow_mut().get_mut(&id) {
+            match &event {
+                ConsensusEvent::Committed(index, _) | ConsensusEvent::Snapshot(index, _) => {
+                    self.note(format_args!("{id} has {index:?}"));
                 }
-                told => self.note(format_args!("{id} hears {told:?}")),
+                event => self.note(format_args!("{id} hears {event:?}")),
             }
-            life.machine.hear(told);
-            self.ledger.borrow_mut().hear(&life.machine);
+            process.machine.on_event(event);
+            self.invariants.borrow_mut().check_state(&process.machine);
         }
     }
 
     /// Kills a node. Some of its unsynced writes are lost.
     pub(super) fn lose_power(&self, id: u64) {
-        let Some(life) = self.lives.borrow_mut().remove(&id) else {
+        let Some(process) = self.processes.borrow_mut().remove(&id) else {
             return;
         };
         self.note(format_args!("{id} loses its power"));
-        let medium = life.drive.lose_power(&self.executor);
-        self.media.borrow_mut().insert(id, medium);
+        let storage = process.disk.lose_power(&self.executor);
+        self.powered_off.borrow_mut().insert(id, storage);
         self.executor.kill(|node| node == id);
     }
 
     /// Replaces the node at this position with a new node that has an empty disk.
-    pub(super) fn wipe(&self, seat: u64) {
-        let id = self.seats.borrow()[&seat];
+    pub(super) fn wipe(&self, position: u64) {
+        let id = self.node_ids.borrow()[&position];
         self.lose_power(id);
-        self.media.borrow_mut().remove(&id);
-        self.seats.borrow_mut().insert(seat, id + 10);
+        self.powered_off.borrow_mut().remove(&id);
+        self.node_ids.borrow_mut().insert(position, id + 10);
         self.note(format_args!("{id} loses its disk"));
     }
 
@@ -190,13 +200,15 @@ impl World {
     }
 
     pub(super) fn node(&self, id: u64) -> Option<Rc<Node>> {
-        self.lives.borrow().get(&id)?.node.clone()
+        self.processes.borrow().get(&id)?.node.clone()
     }
 
     /// The running node at this address.
-    pub(super) fn at(&self, at: &str) -> Option<u64> {
-        let seats = self.seats.borrow();
-        let (_, id) = seats.iter().find(|(seat, _)| address(**seat) == at)?;
+    pub(super) fn node_at(&self, at: &str) -> Option<u64> {
+        let node_ids = self.node_ids.borrow();
+        let (_, id) = node_ids
+            .iter()
+            .find(|(position, _)| address(**position) == at)?;
         self.node(*id).map(|_| *id)
     }
 
@@ -211,11 +223,16 @@ impl World {
         let world = Rc::clone(self);
         self.at_node(to, |node| async move {
             let answer = node.serve(&request).await.expect("a message of ours");
-            let (asked, said) = (decode(&request), decode(&answer));
-            let (asked, said) = (asked.expect("a request"), said.expect("a reply"));
-            world.ledger.borrow_mut().note(to, &asked, &said);
-            let (asked, said) = (request.len(), answer.len());
-            world.note(format_args!("{from} asks {to}: {asked}, {said} bytes"));
+            let (incoming, outgoing) = (decode(&request), decode(&answer));
+            let (incoming, outgoing) = (incoming.expect("a request"), outgoing.expect("a reply"));
+            world
+                .invariants
+                .borrow_mut()
+                .on_response(to, &incoming, &outgoing);
+            let (incoming, outgoing) = (request.len(), answer.len());
+            world.note(format_args!(
+                "{from} asks {to}: {incoming}, {outgoing} bytes"
+            ));
             // The requester may be gone.
             let _ = done.send(answer);
         });
@@ -223,11 +240,11 @@ impl World {
     }
 
     /// Proposes a unique command at a node.
-    pub(super) fn propose(&self, at: u64) -> Proposal {
+    pub(super) fn propose(&self, at: u64) -> ProposalId {
         let number = self.proposed.get() + 1;
         self.proposed.set(number);
-        let proposal = Proposal(number.unsigned_abs());
-        let command = ClusterCommand::Operators(MetaCommand::Put {
+        let proposal = ProposalId(number.unsigned_abs());
+        let command = ClusterCommand::Admin(MetaCommand::Put {
             data_info_id: DataInfoId::new(&format!("value-{}", number % 8), "", ""),
             version: number,
             value: format!("of node {at}").into(),
@@ -239,15 +256,24 @@ impl World {
     }
 
     /// The result of a proposal, once it is known.
-    pub(super) fn answer(&self, at: u64, to: Proposal) -> Option<Result<Outcome, NotCommitted>> {
-        let lives = self.lives.borrow();
-        lives[&at].machine.answers.get(&to).cloned()
+    pub(super) fn answer(
+        &self,
+        at: u64,
+        to: ProposalId,
+    ) -> Option<Result<CommandResult, NotCommitted>> {
+        let processes = self.processes.borrow();
+        processes[&at].machine.answers.get(&to).cloned()
     }
 
     /// Waits for a condition, and panics after the timeout.
-    pub(super) async fn until(&self, what: &str, within: Duration, is_so: impl Fn(&Self) -> bool) {
+    pub(super) async fn until(
+        &self,
+        what: &str,
+        within: Duration,
+        condition: impl Fn(&Self) -> bool,
+    ) {
         let end = self.executor.now() + within;
-        while !is_so(self) {
+        while !condition(self) {
             assert!(self.executor.now() < end, "never came: {what}");
             Runtime::sleep(Duration::from_millis(20)).await;
         }
