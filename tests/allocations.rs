@@ -14,8 +14,8 @@ use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, Regis
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::Protocol;
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, Session, SessionIdentity};
 use rollcall_core::support::tables::Seed;
 

@@ -20,8 +20,8 @@ use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Protocol};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{self, Session, SessionIdentity};
 use rollcall_core::support::tables::Seed;
 

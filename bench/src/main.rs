@@ -20,7 +20,7 @@ use args::roster::ServerSelection;
 use args::{Args, Scenario};
 use harness::host::CpuLayout;
 use harness::options::CommonOptions;
-use harness::steal::StealTime;
+use harness::steal_time::StealTime;
 use report::Report;
 
 fn main() -> ExitCode {

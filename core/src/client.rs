@@ -9,7 +9,7 @@
 //! on_frame ◀── responses: accepted, or retried later; lists     client/list.rs
 //! ```
 
-mod line;
+mod connection;
 mod list;
 mod registration;
 mod servers;
@@ -29,12 +29,12 @@ use crate::protocol::sofa::{
     received_config_data, received_data, register_response, result,
 };
 
-pub use line::HeartbeatTimeout;
+pub use connection::HeartbeatTimeout;
 pub use list::{Change, List, Provider, ProviderLists};
 pub use registration::RegistrationKey;
 pub use servers::ServerList;
 
-use line::{PendingRegistration, ServerConnection};
+use connection::{PendingRegistration, ServerConnection};
 use registration::{RegistrationPhase, RegistrationState};
 
 /// The maximum size of a frame from a server: the largest list plus its prefix.

@@ -12,20 +12,20 @@
 //! `ShardWriter` on a single node, `Replicator` in a cluster. `Replicator` in turn uses
 //! `ShardWriter` for every change that this node makes as the owner.
 
+mod capacity;
 mod claims;
 pub mod datum;
-mod datums;
 mod event;
 mod interests;
 pub mod journal;
-mod lately;
 mod outbox;
 mod previous_processes;
-mod questions;
+mod queries;
+mod recent_changes;
 mod replication;
 mod report;
 mod retention;
-mod room;
+mod store;
 mod topology;
 
 use std::sync::Arc;
@@ -46,23 +46,23 @@ use crate::stats::Stats;
 use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
 
+use capacity::ShardCapacity;
 use datum::{Datum, ListChange};
-use datums::DatumStore;
 pub use event::Event;
 use interests::InterestHandler;
 use journal::replay::ReplayedService;
 use journal::{DiskOperation, DiskQueue, Journal};
-use lately::RecentChanges;
 use outbox::{PendingInterest, SessionOutbox};
+use recent_changes::RecentChanges;
 use replication::Replicator;
 use replication::cluster::ShardCluster;
 pub use replication::cluster::ShardIdentity;
 pub use report::DataReport;
 use retention::Retention;
-use retention::emptied::EmptyDatums;
+use retention::empty_datums::EmptyDatums;
 use retention::protection::{self, ListProtection};
-use retention::returning::{self, RestartHandler};
-use room::ShardCapacity;
+use retention::restart::{self, RestartHandler};
+use store::DatumStore;
 use topology::{Standalone, Topology};
 
 /// An output of a data shard.
@@ -170,7 +170,7 @@ impl Data {
     /// After a power loss the journal may be incomplete. Each list is then withheld until all its
     /// publishers are back, for a limited time.
     pub fn recover(&mut self, now: Instant, grace: Duration, replayed: Vec<ReplayedService>) {
-        returning::restore(&mut self.state, now, grace, replayed);
+        restart::restore(&mut self.state, now, grace, replayed);
     }
 
     /// Starts the restart grace period: clients can reach the shard. This is separate from
@@ -231,8 +231,8 @@ impl Data {
     /// The number of publishers from before the restart that await one of `clients`.
     pub fn count_awaited_of(&self, clients: &ClientSelector) -> u64 {
         let awaited = match self.cluster.as_deref() {
-            Some(cluster) => returning::find_awaited(&self.state, cluster, clients),
-            None => returning::find_awaited(&self.state, &Standalone, clients),
+            Some(cluster) => restart::find_awaited(&self.state, cluster, clients),
+            None => restart::find_awaited(&self.state, &Standalone, clients),
         };
         awaited.iter().map(|(_, ids)| ids.len() as u64).sum()
     }

@@ -105,8 +105,12 @@ impl<O: Observer> Engine<O> {
     }
 
     /// The session, after it has handled all queued events.
+    #[inline]
     pub fn session(&mut self) -> &mut Session {
-        self.handle_queued();
+        // Called for every push, nearly always with an empty queue.
+        if !self.queued.is_empty() {
+            self.handle_queued();
+        }
         &mut self.session
     }
 

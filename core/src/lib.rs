@@ -1,24 +1,71 @@
-//! What is true: the protocol and the decisions of a service registry, as pure functions of (state, now, event).
+//! The codecs and state machines of Rollcall, as pure functions of state, time and event.
 //!
-//! No socket, no clock, no randomness and no `async` in here. The modules stand in reading order: the shape of a machine and
-//! the words it uses, the wire, what is stored and said about it, and the machines themselves.
+//! This crate has no socket, clock, randomness or `async`, so the simulator runs the same code as a
+//! node. Start with [`engine`], which joins the [`session`] and [`data`] roles of one core. The
+//! modules are declared from the top down: each imports only those after it.
+//!
+//! # Stability
+//!
+//! These parts are stable, and a program that uses them keeps compiling with later releases:
+//!
+//! - the [`bolt`], [`hessian`] and [`message`] codecs, with the types in their signatures;
+//! - the types that `rollcall-client` re-exports.
+//!
+//! Everything else is internal. It is public only for the other Rollcall crates, and its items may
+//! change in any release. A module that has moved stays reachable at its old path.
 #![forbid(unsafe_code)]
 
-pub mod cluster;
-pub mod encoding;
-pub mod limits;
-pub mod machine;
-pub mod model;
-pub mod protocol;
-pub mod support;
+pub mod engine;
 
-pub mod auth;
+// The state machines.
 pub mod client;
 
-pub mod data;
-pub mod engine;
-pub mod meta;
 pub mod session;
 
+pub mod data;
+
+// What the roles report to operators.
 pub mod query;
 pub mod stats;
+
+// Replicated state, and the protocol between nodes.
+pub mod auth;
+
+pub mod meta;
+
+pub mod cluster;
+
+// Client protocols, and the types and encodings under them.
+pub mod protocol;
+
+pub mod model;
+
+pub mod encoding;
+pub mod support;
+
+pub mod machine;
+
+pub mod limits;
+
+pub use encoding::hessian;
+pub use protocol::{bolt, sofa as message};
+
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use {
+    auth as access,
+    cluster::{
+        digest, exchange, fence, link, peer_message as parcel, replication as copy,
+        resync as declare, slots,
+    },
+    meta::centers,
+    model::{clients, names, publisher, version},
+    protocol::{dns, json as plain},
+    support::{budget, sets, tables},
+};
+
+#[doc(hidden)]
+pub mod nacos {
+    pub use crate::protocol::grpc;
+    pub use crate::protocol::nacos::*;
+}

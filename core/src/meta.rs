@@ -5,12 +5,12 @@
 //! cluster, they are part of the replicated [`cluster`] state, behind the [`consensus`] interface.
 
 pub mod balance;
+pub mod bootstrap;
 pub mod centers;
 pub mod cluster;
 pub mod consensus;
 mod difference;
 pub mod drained;
-pub mod founding;
 pub mod leases;
 pub mod planner;
 pub mod reports;
@@ -25,6 +25,9 @@ use serde::{Deserialize, Serialize};
 
 pub use difference::SettingsDifference;
 pub use state::MetaState;
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use bootstrap as founding;
 
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};

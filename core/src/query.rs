@@ -4,7 +4,7 @@
 //! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
 //! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
-mod gathered;
+mod page_builder;
 pub mod topic;
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::stats::Stats;
 
-pub(crate) use gathered::{PageBuilder, RowSize};
+pub(crate) use page_builder::{PageBuilder, RowSize};
 use topic::TopicKey;
 
 /// A query to a core. Each core answers for its own state, and the caller merges the results.

@@ -10,16 +10,16 @@
 //! The sides exchange the messages of [`lane`]. A message crosses cores at most once in each
 //! direction, and is a plain call when the socket and the home are on the same core.
 
-pub mod answer;
 mod connection_side;
 mod context;
+pub mod core_message;
 mod event;
-pub mod lane;
+mod identity;
 mod operator;
 mod options;
-mod place;
 pub mod refusal;
 pub mod request;
+pub mod response;
 mod service_side;
 
 use std::net::SocketAddr;
@@ -37,19 +37,22 @@ use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use connection_side::pushes::{PushAction, PushContent, PushSuffix};
-use connection_side::questions::TransportInfo;
+use connection_side::queries::TransportInfo;
 use connection_side::{ConnectionSide, HomeMessage, SubscriptionRequest};
 use context::SessionContext;
-use lane::{CoreMessage, RequestOrigin, ToHome};
+use core_message::{CoreMessage, RequestOrigin, ToHome};
 use request::ClientRequest;
 use service_side::{ServiceHandler, ServiceSide};
 
-pub use connection_side::{connections, pushes, questions};
+pub use connection_side::{connections, pushes, queries};
+pub use core_message::ClosedBy;
 pub use event::{CenterList, Effect, Event};
-pub use lane::ClosedBy;
+pub use identity::SessionIdentity;
 pub use options::SessionOptions;
-pub use place::SessionIdentity;
 pub use refusal::{RefusalReason, RefusedRegistration};
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use self::{core_message as lane, queries as questions, response as answer};
 
 /// The session state machine of one core.
 #[derive(Debug)]
@@ -284,7 +287,7 @@ impl Session {
             ClientRequest::Refused(refused) => {
                 return out.push(Effect::respond(
                     origin,
-                    answer::ClientResponse::refused(refused, &mut context.stats),
+                    response::ClientResponse::refused(refused, &mut context.stats),
                 ));
             }
         };

@@ -1,11 +1,11 @@
 //! The executors of a process: one pinned data core per usable CPU, a control executor, and one for
 //! Raft on meta nodes.
 
-mod bell;
 mod cpus;
-mod dozing;
 mod mailbox;
 pub mod rt;
+mod short_sleep;
+mod wakeup;
 
 use std::cell::Cell;
 use std::fmt;
@@ -18,9 +18,9 @@ use std::thread;
 use rollcall_core::model::names::CoreId;
 
 pub use crate::wake_handle::WakeHandle;
-pub use bell::Wakeup;
 pub use cpus::{Cpus, available_cpus};
 pub use mailbox::Mailbox;
+pub use wakeup::Wakeup;
 
 use crate::{probe, sys};
 

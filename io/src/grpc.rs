@@ -4,7 +4,7 @@
 //! Requests run as tasks. Their responses, and the messages that the service pushes, wait in the
 //! connection's [`Line`] until the core flushes.
 
-mod line;
+mod send_queue;
 
 use std::cell::Cell;
 use std::fmt;
@@ -33,8 +33,8 @@ use crate::net::{
 };
 use crate::tls::PeerCertificate;
 
-pub use line::GrpcSendQueue;
-use line::{FlushList, PendingGrpcMessage};
+pub use send_queue::GrpcSendQueue;
+use send_queue::{FlushList, PendingGrpcMessage};
 
 /// Handles the gRPC clients of a core.
 pub trait GrpcService: 'static {

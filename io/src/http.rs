@@ -7,10 +7,10 @@
 
 mod body;
 mod connection;
-mod passage;
-mod places;
-mod telling;
-mod wire;
+mod handoff;
+mod permits;
+mod streaming;
+mod transport;
 
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
@@ -25,18 +25,18 @@ use socket2::SockRef;
 
 use crate::executor::rt::{sleep, spawn};
 use crate::listener::bind_exclusive;
+use crate::log_limit::LogLimiter;
 use crate::runtime::{self, TcpStream};
-use crate::seldom::LogLimiter;
 use crate::stream::{canonical, shut_down};
 use crate::tls::PortTls;
 
 use connection::ConnectionOrigin;
-use places::{HttpPermits, StopMode};
-use wire::HttpProgress;
+use permits::{HttpPermits, StopMode};
+use transport::HttpProgress;
 
 pub use body::{HttpBody, Interrupted, Sink};
+pub use handoff::HandoffChannel;
 pub use hyper::http::request::Parts as RequestHead;
-pub use passage::HandoffChannel;
 
 /// An HTTP response.
 pub type HttpResponse = hyper::Response<HttpBody>;

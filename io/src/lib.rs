@@ -3,9 +3,9 @@
 //! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control
 //! executor. Each core runs one event loop, which `examples/echo_server.rs` shows in full. [`net`]
 //! delivers the frames of its connections and [`mesh`] the messages of other cores. When neither
-//! has work, the core sleeps on its [`executor::Bell`].
+//! has work, the core sleeps on its [`executor::Wakeup`].
 //!
-//! [`grpc`], [`http`], [`datagrams`] and [`desk`] serve other protocols. [`links`] connects nodes.
+//! [`grpc`], [`http`], [`datagrams`] and [`udp_server`] serve other protocols. [`links`] connects nodes.
 //! [`mod@file`] writes the journal, and [`raft_runtime`] runs Raft. [`listener`], [`signal`],
 //! [`clock`], [`interfaces`] and [`host`] provide the other host services.
 //!
@@ -15,12 +15,16 @@
 //! 3. The transport owns all memory that the kernel may access, until the kernel reports
 //!    completion.
 //! 4. State machines get their time only from [`clock`].
+//!
+//! # Stability
+//!
+//! This crate is internal, and its items may change in any release. A module that has moved stays
+//! reachable at its old path.
 
 pub mod allocator;
 mod cgroup;
 pub mod clock;
 pub mod datagrams;
-pub mod desk;
 pub mod executor;
 pub mod file;
 pub mod grpc;
@@ -30,16 +34,21 @@ pub mod interfaces;
 pub mod links;
 pub mod listener;
 mod locked_memory;
+pub mod log_limit;
 pub mod mesh;
 pub mod net;
+mod peer_socket;
 pub mod probe;
 pub mod raft_runtime;
-pub mod reach;
 mod runtime;
-pub mod seldom;
 pub mod signal;
 mod stream;
 mod sys;
+pub mod tcp_client;
 pub mod tls;
+pub mod udp_server;
 mod wake_handle;
-mod wire;
+
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use self::{log_limit as seldom, tcp_client as reach, udp_server as desk};

@@ -6,15 +6,15 @@
 //! that purpose, so its traffic needs no other executor. The dialing side sends requests. The other
 //! side uses the same link if it has not dialed one itself.
 
+mod acceptor;
 mod dial;
-mod door;
 mod inbox;
 mod link;
 mod local;
-mod parcels;
-mod register;
+mod peer_messages;
+mod pending;
 mod relay;
-mod strangers;
+mod table;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -38,11 +38,11 @@ use dial::Dialer;
 use inbox::LinkInbox;
 use link::{LinkEnd, NodeLink};
 
-pub use door::PeerListener;
+pub use acceptor::PeerListener;
 pub use link::{LinkRequestError, SendError};
 pub use local::LinkEndpoint;
-pub use parcels::{PeerArrival, PeerMessenger};
-pub use register::{Direction, LinkCounts, LinkInfo, LinkTable};
+pub use peer_messages::{PeerArrival, PeerMessenger};
+pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.
 pub type ReplyFuture = Pin<Box<dyn Future<Output = Option<Vec<u8>>>>>;

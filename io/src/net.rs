@@ -17,10 +17,10 @@ mod sending;
 mod service;
 mod settings;
 mod slots;
-mod speech;
-mod standstill;
+mod stall;
 #[cfg(test)]
 mod tests;
+mod tls_mode;
 mod transport;
 
 use std::collections::VecDeque;
@@ -49,8 +49,8 @@ use pool::Pool;
 use ring::NetRing;
 use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
-use speech::CoreTlsState;
-use standstill::DeferredCloses;
+use stall::DeferredCloses;
+use tls_mode::CoreTlsState;
 use transport::{Event, SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.

@@ -3,17 +3,17 @@
 //!
 //! The files can be reloaded while the node runs. A reload affects only new connections.
 
-mod asking;
-mod between;
-mod conversation;
+mod client;
+mod peer;
+mod session;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::SystemTime;
 
-use between::PeerTlsConfigs;
 use futures_rustls::TlsAcceptor;
+use peer::PeerTlsConfigs;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
@@ -22,10 +22,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig, version};
 
-pub use asking::{BlockingTlsStream, TlsClientFiles};
-pub(crate) use between::CertificateNames;
-pub use between::LinkTls;
-pub(crate) use conversation::{TlsBuffers, TlsSession, TlsSessionError};
+pub use client::{BlockingTlsStream, TlsClientFiles};
+pub(crate) use peer::CertificateNames;
+pub use peer::LinkTls;
+pub(crate) use session::{TlsBuffers, TlsSession, TlsSessionError};
 
 /// The first byte of a TLS handshake. No other supported protocol starts with it.
 pub(crate) const FIRST_BYTE: u8 = 0x16;

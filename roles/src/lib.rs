@@ -1,20 +1,43 @@
-//! What to run where: joins the machines of `rollcall-core` to `rollcall-io`.
+//! The Rollcall server and command line. This crate connects the state machines of `rollcall-core`
+//! to the sockets and files of `rollcall-io`.
 //!
-//! A reader's way through: [`args`] and [`config`] (what was asked for), [`host`] (whether this machine can do it),
-//! [`log`], then [`node`] (the roles on the cores), and around them [`systemd`] and [`error`].
+//! Start with [`node`], which starts a node and runs the event loop of each core. The modules are
+//! declared from the top down: each imports only those after it.
+//!
+//! # Stability
+//!
+//! The stable interface is that of the `rollcall` binary: flags, variables, configuration keys,
+//! exit codes, routes, JSON fields, metrics and log targets. The Rust items of this crate are
+//! internal and may change in any release; applications use `rollcall-client`. A module that has
+//! moved stays reachable at its old path.
 #![forbid(unsafe_code)]
 
 pub mod cli;
+
+pub mod node;
+
+pub mod session;
+
+pub mod admin;
 mod data;
 pub mod meta;
 pub mod runtime;
-pub mod session;
+
+pub mod config;
 
 use std::sync::OnceLock;
 
-pub mod admin;
-pub mod config;
-pub mod node;
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use {
+    admin::metrics,
+    cli::{
+        admin_commands as orders, args, certificates, completion, demo, error, inspect as look,
+        journal, shell, status, top,
+    },
+    runtime::{admin_client as door, host, log, systemd},
+    session::connections,
+};
 
 /// Version, platform and kind of build: `0.1.0 (linux x86_64, release)`.
 pub fn version() -> &'static str {

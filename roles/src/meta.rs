@@ -3,3 +3,7 @@
 pub(crate) mod database;
 pub mod raft;
 pub(crate) mod store;
+
+// The old paths of these items.
+#[doc(hidden)]
+pub use raft::*;

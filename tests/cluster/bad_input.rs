@@ -1,8 +1,8 @@
 //! Malformed input. Each case gets the error that a Java server would return, or a closed
 //! connection, and other clients are unaffected.
 
+use rollcall_tests::bystander::Bystander;
 use rollcall_tests::frame::{Frame, FrameKind, Layout};
-use rollcall_tests::neighbour::Bystander;
 use rollcall_tests::{CLOSE_TIMEOUT, Registration, Rollcall};
 
 const SERVER_EXCEPTION: u16 = 2;

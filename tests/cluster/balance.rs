@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Random, Registration, Rollcall, WAIT_TIMEOUT, http};
 
-use rollcall_tests::truth::wait_until_settled;
+use rollcall_tests::cluster_checks::wait_until_settled;
 
 const CLIENTS: usize = 100;
 const SERVICE: &str = "moving";

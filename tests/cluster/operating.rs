@@ -9,7 +9,7 @@ use rollcall_tests::program::{Addresses, binary, wait};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Certificates, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http};
 
-use rollcall_tests::truth::{
+use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
 

@@ -8,7 +8,7 @@ use rollcall_tests::messages::Registration;
 use rollcall_tests::{Certificates, Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, http};
 
 use rollcall_tests::access::add_key;
-use rollcall_tests::truth::wait_until_settled;
+use rollcall_tests::cluster_checks::wait_until_settled;
 
 const SERVICE: &str = "com.example.Echo";
 /// More registrations than the client sends to a server in one batch.

@@ -3,10 +3,10 @@
 
 use std::net::TcpStream;
 
-use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::truth::{
+use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
 
 fn start(cluster: &Cluster) -> Vec<Rollcall> {

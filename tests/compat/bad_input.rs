@@ -1,7 +1,7 @@
 //! The deadline for an incomplete frame, in real time.
 
+use rollcall_tests::bystander::Bystander;
 use rollcall_tests::frame::Frame;
-use rollcall_tests::neighbour::Bystander;
 use rollcall_tests::{CLOSE_TIMEOUT, Rollcall, cpu};
 
 on_one_and_two_cores! {

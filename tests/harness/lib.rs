@@ -7,10 +7,11 @@
 
 pub mod access;
 pub mod browser;
+pub mod bystander;
 pub mod client;
 pub mod cluster;
+pub mod cluster_checks;
 pub mod container;
-mod copied_root;
 pub mod cpu;
 pub mod drivers;
 mod epoll_tier;
@@ -22,8 +23,8 @@ pub mod http;
 pub mod journal;
 pub mod ledger;
 pub mod messages;
-pub mod neighbour;
 pub mod network;
+mod overlay_root;
 pub mod package;
 pub mod program;
 pub mod raw;
@@ -33,7 +34,6 @@ pub mod systemd;
 pub mod text;
 pub mod timing;
 pub mod tls;
-pub mod truth;
 pub mod workload;
 
 use std::time::{Duration, Instant};

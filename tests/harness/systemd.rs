@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::WAIT_TIMEOUT;
-use crate::copied_root::OverlayRoot;
 use crate::drivers::require_root;
 use crate::network::enter_namespace;
+use crate::overlay_root::OverlayRoot;
 use crate::program::binary;
 
 const TOOL: &str = "systemd-nspawn";

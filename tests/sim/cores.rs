@@ -11,7 +11,7 @@ use rollcall_core::data::journal::DiskOperation;
 use rollcall_core::engine::Engine;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{Incarnation, NodeCore, NodeId};
-use rollcall_core::session::lane::CoreMessage;
+use rollcall_core::session::core_message::CoreMessage;
 
 use crate::disk::{DiskResult, SimDisk};
 use crate::observer::ShardObserver;

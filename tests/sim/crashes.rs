@@ -13,11 +13,11 @@ use rollcall_core::support::tables::Seed;
 
 use crate::cores::SimCore;
 use crate::disk::Survival;
-use crate::life::{self, TICK};
 use crate::planted::PlantedBug;
 use crate::random::Random;
 use crate::script;
 use crate::sockets::ReceivedPush;
+use crate::workload::{self, TICK};
 use crate::world::{ConnectionKey, SimWorld, WorldSize};
 
 pub(crate) const SYNC_EVERY: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ pub(crate) fn run_with(
         let busy = 20 + world.random.below(300);
         for _ in 0..busy {
             world.act_without_client_faults();
-            life::step(&mut world, TICK)?;
+            workload::step(&mut world, TICK)?;
         }
         world.crash(match round % 3 {
             2 => CrashKind::Power,
@@ -93,13 +93,13 @@ pub(crate) fn run_with(
         } else {
             TICK * 20
         };
-        life::step(&mut world, step)?;
+        workload::step(&mut world, step)?;
         if is_over {
             break;
         }
     }
     for _ in 0..500 {
-        life::step(&mut world, TICK)?;
+        workload::step(&mut world, TICK)?;
     }
     if let Err(what) = crate::invariants::check_quiet(&world) {
         world.report_violation(what);

@@ -5,10 +5,10 @@
 mod client;
 mod consensus;
 mod cores;
+mod crash_points;
 mod crashes;
 mod disk;
 mod invariants;
-mod life;
 mod model_log;
 mod network;
 mod observer;
@@ -18,18 +18,18 @@ mod random;
 mod script;
 mod soak;
 mod sockets;
-mod steps;
 mod thieves;
+mod workload;
 mod world;
 
 use std::time::Duration;
 
+use crash_points::CrashScenario;
 use owners::OmittedRule;
 use planted::PlantedBug;
 use random::Random;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::support::tables::Seed;
-use steps::CrashScenario;
 use world::WorldSize;
 
 const SIZES: [WorldSize; 6] = [
@@ -57,9 +57,9 @@ fn number_from_env(variable: &str) -> Option<u64> {
 /// Runs a seed twice with different hash seeds. The effects must be identical, so none depends on
 /// the order of a hash table.
 fn holds(seed: u64, size: WorldSize) {
-    let first = life::run(seed, size, None);
+    let first = workload::run(seed, size, None);
     let trace = first.unwrap_or_else(|what| panic!("{size:?} {what}"));
-    let again = life::run_with(seed, size, None, Seed(!seed));
+    let again = workload::run_with(seed, size, None, Seed(!seed));
     assert_eq!(again, Ok(trace), "seed={seed} {size:?} differs from itself");
 }
 
@@ -103,7 +103,7 @@ fn three_nodes_of_two_cores() {
 fn a_client_cannot_unregister_the_publisher_of_another() {
     for seed in SEEDS {
         for size in SIZES {
-            let lived = life::run_among_thieves(seed, size, None);
+            let lived = workload::run_among_thieves(seed, size, None);
             lived.unwrap_or_else(|what| panic!("{size:?} {what}"));
         }
     }
@@ -113,7 +113,7 @@ fn a_client_cannot_unregister_the_publisher_of_another() {
 fn a_node_that_stops_removes_nothing() {
     for seed in SEEDS {
         for size in &SIZES[..3] {
-            let drained = life::run_drain(seed, *size, None);
+            let drained = workload::run_drain(seed, *size, None);
             drained.unwrap_or_else(|what| panic!("{size:?} {what}"));
         }
     }
@@ -154,22 +154,22 @@ fn settings(durability: Durability) -> impl Iterator<Item = CrashScenario> {
 
 #[test]
 fn a_node_that_goes_down_at_any_step_of_its_disk_loses_nothing() {
-    settings(crashes::INTERVAL).for_each(steps::at_every_operation);
+    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation);
 }
 
 #[test]
 fn a_node_that_syncs_always_loses_nothing_with_the_power_at_any_step() {
-    settings(Durability::Always).for_each(steps::at_every_operation);
+    settings(Durability::Always).for_each(crash_points::at_every_operation);
 }
 
 #[test]
 fn a_node_that_goes_down_again_at_any_step_of_its_start_loses_nothing() {
-    settings(crashes::INTERVAL).for_each(steps::at_every_operation_of_a_start);
+    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation_of_a_start);
 }
 
 #[test]
 fn recovery_from_a_power_loss_resumes_after_an_early_shutdown() {
-    settings(crashes::INTERVAL).for_each(steps::at_every_operation_and_stopped_early);
+    settings(crashes::INTERVAL).for_each(crash_points::at_every_operation_and_stopped_early);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn many_seeds() {
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(1);
     for seed in 100..100 + count {
         for size in SIZES {
-            if let Err(what) = life::run(seed, size, None) {
+            if let Err(what) = workload::run(seed, size, None) {
                 panic!("{size:?} {what}");
             }
         }
@@ -309,17 +309,17 @@ fn what_an_owner_takes_from_the_lists_of_sessions_is_in_the_journal() {
 
 #[test]
 fn a_removed_publisher_does_not_return_in_an_older_version_after_all_replicas_are_lost() {
-    cluster_holds(&[11_792]);
+    cluster_holds(&[11_792, 71_398]);
 }
 
 #[test]
 fn a_list_that_was_empty_when_it_was_copied_is_in_the_journal() {
-    cluster_holds(&[16_098]);
+    cluster_holds(&[2, 4, 16_098]);
 }
 
 #[test]
 fn an_incomplete_owner_does_not_have_the_newest_list_after_another_kill() {
-    cluster_holds(&[10_790]);
+    cluster_holds(&[10_790, 77_542]);
 }
 
 /// Every sixteenth world has a second data center.
@@ -346,8 +346,8 @@ fn slots_change_owners_without_effect_on_clients() {
 }
 
 /// Seeds that detect the omission of a rule that few worlds depend on.
-const FINDERS: [u64; 13] = [
-    23, 48, 11, 97, 104, 149, 197, 295, 393, 566, 773, 1_027, 2_278,
+const FINDERS: [u64; 14] = [
+    23, 11, 97, 104, 134, 149, 197, 257, 295, 1_012, 2_074, 6_236, 20_262, 20_903,
 ];
 
 /// Asserts that some cluster world fails without this rule.
@@ -371,10 +371,10 @@ fn is_found(bug: PlantedBug) {
             | PlantedBug::GraceForgotten
     );
     let run = match bug {
-        PlantedBug::DrainRemoves => life::run_drain,
-        PlantedBug::AnybodyUnregisters => life::run_among_thieves,
+        PlantedBug::DrainRemoves => workload::run_drain,
+        PlantedBug::AnybodyUnregisters => workload::run_among_thieves,
         _ if is_of_restart => crashes::run,
-        _ => life::run,
+        _ => workload::run,
     };
     let sizes = if is_of_restart {
         &SIZES[..3]

@@ -7,10 +7,9 @@
 //! every push, and in the end the state must converge.
 
 mod clients;
-mod elsewhere;
 mod faults;
+mod invariants;
 mod journals;
-mod library;
 mod links;
 mod members;
 mod meta;
@@ -18,7 +17,8 @@ mod nodes;
 mod omissions;
 mod operators;
 mod processes;
-mod rules;
+mod remote_center;
+mod rust_client;
 mod sockets;
 
 use std::time::Duration;

@@ -5,7 +5,7 @@
 
 use rollcall_core::data::journal::{self, DiskOperation};
 use rollcall_core::session::Event;
-use rollcall_core::session::lane::{CoreMessage, ToHome};
+use rollcall_core::session::core_message::{CoreMessage, ToHome};
 
 use crate::disk::DiskResult;
 use crate::world::{ConnectionKey, SimWorld};

@@ -15,7 +15,7 @@ use rollcall_core::support::tables::Seed;
 
 use crate::client::{ClientPublisher, ClientSubscriber, SendState, SimClient};
 use crate::invariants;
-use crate::life::ZoneName;
+use crate::workload::ZoneName;
 use crate::world::{SimWorld, WorldSize};
 
 const TICK: Duration = Duration::from_millis(10);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 use rollcall_core::protocol::bolt::{self, Decoded, Protocol};
 use rollcall_core::protocol::sofa::ReceivedData;
-use rollcall_core::session::answer::{ClientResponse, ReplyTo};
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{self, ClosedBy, RefusalReason};
 
 use crate::client::TextsByZone;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rollcall_core::model::names::{Owner, RegisterId};
 use rollcall_core::session::Event;
-use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::ReplyTo;
 
 use crate::client::declared;
 use crate::planted::PlantedBug;

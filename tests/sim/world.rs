@@ -21,6 +21,7 @@ use rollcall_core::support::tables::Seed;
 
 use crate::client::SimClient;
 use crate::cores::{SimCore, table_of};
+use crate::crash_points::{CrashTrigger, OperationStage};
 use crate::crashes::INTERVAL;
 use crate::disk::SimDisk;
 use crate::invariants::{self, OwnerHistory, OwnerState};
@@ -29,7 +30,6 @@ use crate::observer::{Observation, ShardObserver};
 use crate::planted::PlantedBug;
 use crate::random::Random;
 use crate::sockets::SimConnection;
-use crate::steps::{CrashTrigger, OperationStage};
 
 /// Identifies a connection in the world. A `ConnectId` is unique only on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

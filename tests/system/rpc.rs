@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::program::{free_port, freeze, signal};
 use rollcall_tests::{ClientKind, Cluster, Network, Rollcall, SimClient, timing};
 
-use rollcall_tests::truth::wait_until_settled;
+use rollcall_tests::cluster_checks::wait_until_settled;
 
 /// The service, which is also the name of its publishers and subscribers.
 const ECHO: &str = "echo";

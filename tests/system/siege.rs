@@ -8,7 +8,7 @@ use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::workload::{Workload, WorkloadOptions};
 use rollcall_tests::{ClientKind, Cluster, Random, Rollcall};
 
-use rollcall_tests::truth::wait_until_settled;
+use rollcall_tests::cluster_checks::wait_until_settled;
 
 const SERVICES: usize = 60;
 const PROCESSES: usize = 2;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Network, PacketFaults, Rollcall, eventually, http};
 
-use rollcall_tests::truth::{
+use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
 

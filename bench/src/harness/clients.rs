@@ -17,7 +17,7 @@ use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use socket2::{Domain, Socket, Type};
 
 use crate::harness::interrupt;
-use crate::harness::network::NetnsGuard;
+use crate::harness::netns::NetnsGuard;
 use crate::harness::tls::TlsClient;
 use crate::harness::wire;
 

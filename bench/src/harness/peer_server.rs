@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::harness::clients::Address;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
-use crate::harness::network::{self, NetnsGuard};
+use crate::harness::netns::{self, NetnsGuard};
 
 /// The startup time limit. A JVM on a busy CPU needs most of it.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -147,7 +147,7 @@ fn probes(kind: Kind, port: u16) -> Vec<Probe> {
 
 fn passes_probe(address: Address, probe: Probe) -> bool {
     let attempt = || -> io::Result<bool> {
-        if address.netns_pid.is_some_and(network::is_shared_with) {
+        if address.netns_pid.is_some_and(netns::is_shared_with) {
             return Ok(false);
         }
         let _netns = address.netns_pid.map(NetnsGuard::enter).transpose()?;

@@ -7,8 +7,8 @@ use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 
 use super::{PUBLISHER, PubSubProtocol, Received};
 use crate::harness::clients::first_frame;
-use crate::harness::crowd::is_accepted;
 use crate::harness::kind::Kind;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::wire::{self, ExpectedList, Registration};
 
 const DATA_ID: &str = "com.example.Fanout:1.0@DEFAULT";

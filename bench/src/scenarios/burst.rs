@@ -11,10 +11,10 @@ use serde_json::json;
 
 use crate::args::Burst;
 use crate::harness::clients::{Clients, FrameHandler};
-use crate::harness::crowd::is_accepted;
 use crate::harness::host::CpuLayout;
 use crate::harness::meter::{Meter, Window};
 use crate::harness::options::CommonOptions;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{latency_histogram, nanos};

@@ -5,17 +5,17 @@
 //! the next one starts new nodes.
 
 mod centers;
-mod deaths;
+mod change_probe;
 mod fleet;
+mod footprint;
 mod growth;
+mod latency;
 mod leaderless;
-mod length;
+mod list_length;
 mod load;
+mod node_kills;
 mod nodes;
-mod paths;
-mod rest;
 mod rolling;
-mod scene;
 mod takeover;
 
 use std::io;
@@ -77,10 +77,10 @@ const UPGRADE: &str = "nodes are upgraded";
 /// The steps that run on three nodes with all roles, in order.
 const STEPS: [(&str, Step); 10] = [
     ("idle nodes", |context, nodes, report| {
-        rest::idle(nodes, context.sizes.rest, report)
+        footprint::idle(nodes, context.sizes.rest, report)
     }),
     ("memory of copies", |context, nodes, report| {
-        rest::memory(
+        footprint::memory(
             nodes,
             context.sizes.publishers,
             context.sizes.rest / 5,
@@ -88,10 +88,10 @@ const STEPS: [(&str, Step); 10] = [
         )
     }),
     ("one change at a time", |context, nodes, report| {
-        paths::run(nodes, context.sizes.changes, report)
+        latency::run(nodes, context.sizes.changes, report)
     }),
     ("one change in a long list", |context, nodes, report| {
-        length::run(nodes, &context.sizes.lengths, context.sizes.changes, report)
+        list_length::run(nodes, &context.sizes.lengths, context.sizes.changes, report)
     }),
     ("registrations", |context, nodes, report| {
         let options = load::options(context.sizes.connections, context.sizes.round_ms);
@@ -117,9 +117,9 @@ const STEPS: [(&str, Step); 10] = [
                 observe_for,
                 ..
             } = *context.sizes;
-            deaths::kill_one(nodes, storm, observe_for, report)?;
+            node_kills::kill_one(nodes, storm, observe_for, report)?;
             nodes.wait_until_empty()?;
-            deaths::kill_one(nodes, clients, observe_for, report)
+            node_kills::kill_one(nodes, clients, observe_for, report)
         },
     ),
     (
@@ -140,7 +140,7 @@ const STEPS: [(&str, Step); 10] = [
             observe_for,
             ..
         } = *context.sizes;
-        deaths::kill_all(nodes, restarted_clients, restarts, observe_for, report)
+        node_kills::kill_all(nodes, restarted_clients, restarts, observe_for, report)
     }),
 ];
 
@@ -261,17 +261,17 @@ impl Sizes {
 fn evaluate_latency(report: &mut Report) {
     let p50 = |report: &Report, owner: &str, event: &str| {
         let row = [("owned_by", json!(owner)), ("event", json!(event))];
-        report.figure(paths::TITLE, &row, "p50_ms")
+        report.figure(latency::TITLE, &row, "p50_ms")
     };
     // Use the slower case, to avoid cherry-picking.
     let later = |one: Option<f64>, other: Option<f64>| Some(one?.max(other?));
     let delivered = later(
-        p50(report, paths::REMOTE_OWNER, paths::PUSHED_LOCALLY),
-        p50(report, paths::REMOTE_OWNER, paths::PUSHED_AT_THIRD_NODE),
+        p50(report, latency::REMOTE_OWNER, latency::PUSHED_LOCALLY),
+        p50(report, latency::REMOTE_OWNER, latency::PUSHED_AT_THIRD_NODE),
     );
     let answered = later(
-        p50(report, paths::LOCAL_OWNER, paths::ANSWERED),
-        p50(report, paths::REMOTE_OWNER, paths::ANSWERED),
+        p50(report, latency::LOCAL_OWNER, latency::ANSWERED),
+        p50(report, latency::REMOTE_OWNER, latency::ANSWERED),
     );
     let measure = "publish at one node, owned by another, until a subscriber elsewhere has it, p50";
     at_most(report, measure, " ms", delivered, 2.0, 0.8);
@@ -306,7 +306,7 @@ fn evaluate_growth(report: &mut Report) {
     let wrong = fault_count(report, growth::TITLE);
     must_be_zero(report, "the same: lists shorter, versions back", wrong);
     let longest = |report: &Report, name: &str| {
-        let all = report.figures(length::TITLE, &[], name);
+        let all = report.figures(list_length::TITLE, &[], name);
         all.last().copied()
     };
     let (bytes, cpu) = (
@@ -342,7 +342,7 @@ fn evaluate_failures(report: &mut Report) {
     let measure = "leader of Raft killed: a new one";
     at_most(report, measure, " s", elected, 1.2, 0.8);
     let name = "all_served_after_last_reconnect_ms";
-    let back = report.figure(deaths::ONE_TITLE, &[], name);
+    let back = report.figure(node_kills::ONE_TITLE, &[], name);
     report.goal(Goal {
         measure: "node with 3,000 clients killed: all have their lists after the last reconnect",
         measured: figure(back.map(|ms| ms / 1e3)),
@@ -351,8 +351,8 @@ fn evaluate_failures(report: &mut Report) {
         stretch: None,
     });
     let (one, all) = (
-        fault_count(report, deaths::ONE_TITLE),
-        fault_count(report, deaths::ALL_TITLE),
+        fault_count(report, node_kills::ONE_TITLE),
+        fault_count(report, node_kills::ALL_TITLE),
     );
     must_be_zero(report, "the same: lists shorter, versions back", one);
     must_be_zero(
@@ -401,7 +401,7 @@ fn evaluate_restarts(report: &mut Report, wrong: Option<f64>) {
 }
 
 fn evaluate_footprint(report: &mut Report) {
-    let busiest = report.figures(rest::IDLE_TITLE, &[], "cpu_percent");
+    let busiest = report.figures(footprint::IDLE_TITLE, &[], "cpu_percent");
     let busiest = busiest.into_iter().max_by(f64::total_cmp);
     at_most(
         report,
@@ -411,8 +411,8 @@ fn evaluate_footprint(report: &mut Report) {
         0.5,
         0.2,
     );
-    let row = [("node", json!(rest::REPLICA_ONLY))];
-    let replica = report.figure(rest::MEMORY_TITLE, &row, "overhead_bytes_each");
+    let row = [("node", json!(footprint::REPLICA_ONLY))];
+    let replica = report.figure(footprint::MEMORY_TITLE, &row, "overhead_bytes_each");
     let measure = "memory of a copied publisher, all but its own text";
     at_most(report, measure, " B", replica, 350.0, 200.0);
 }

@@ -16,10 +16,10 @@ use serde_json::{Value as Json, json};
 
 use crate::args::Curious;
 use crate::harness::clients::{Clients, FrameHandler};
-use crate::harness::crowd::{PassiveClients, is_accepted};
 use crate::harness::host::{self, CpuLayout};
 use crate::harness::meter::{Meter, Window};
 use crate::harness::options::CommonOptions;
+use crate::harness::passive_clients::{PassiveClients, is_accepted};
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, latency_histogram, nanos};

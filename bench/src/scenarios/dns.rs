@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rollcall_io::desk::UdpServer;
 use rollcall_io::executor::WakeHandle;
+use rollcall_io::udp_server::UdpServer;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 

@@ -7,8 +7,8 @@
 //! loop, with the protocols in [`crate::peers`].
 
 mod failures;
-mod findings;
-mod turns;
+mod results;
+mod rounds;
 
 use std::fmt;
 use std::io;
@@ -29,8 +29,8 @@ use crate::peers::{self, PUBLISHER, PubSubProtocol, Received};
 use crate::report::{Report, bytes, format_number, median, ms};
 
 use failures::Failures;
-use turns::IdleServers;
-pub(crate) use turns::{alternate, run_servers};
+use rounds::IdleServers;
+pub(crate) use rounds::{alternate, run_servers};
 
 /// The time after which a ping counts as lost.
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -108,18 +108,18 @@ fn compare(
         return Ok(());
     };
     let remaining = failures.without_failed(common, first);
-    let targets = turns::targets(&remaining, layout, &mut failures.handler_for(first))?;
-    let mut benches = turns::set_up(targets, first, &mut failures.handler_for(first))?;
+    let targets = rounds::targets(&remaining, layout, &mut failures.handler_for(first))?;
+    let mut benches = rounds::set_up(targets, first, &mut failures.handler_for(first))?;
     for &load in loads {
         benches.retain(|bench| failures.find(bench.target.kind, load).is_none());
-        turns::run_rounds(
+        rounds::run_rounds(
             &mut benches,
             load,
             common.rounds,
             &mut failures.handler_for(load),
         )?;
-        findings::write_rows(&benches, load, report);
-        findings::draw(&benches, load, report);
+        results::write_rows(&benches, load, report);
+        results::draw(&benches, load, report);
         failures.write_rows(common, load, report);
         benches.iter_mut().for_each(FanoutBench::reset);
     }

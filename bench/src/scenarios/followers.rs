@@ -1,7 +1,7 @@
 //! The `followers` scenario: HTTP watchers and `rollcall-client` subscribers. It compares their
 //! fan-out latency with raw Bolt clients and measures the memory of an idle watcher.
 
-mod programs;
+mod rust_clients;
 
 use std::io;
 
@@ -15,7 +15,7 @@ use crate::report::{Report, rounded};
 use crate::scenarios::fanout::{self, FanoutLoad, RoundLength};
 use crate::scenarios::idle;
 
-use programs::RustClients;
+use rust_clients::RustClients;
 
 /// The table titles.
 const RUST_CLIENTS: &str = "followers: a change for programs with the Rust client";

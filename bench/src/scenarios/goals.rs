@@ -16,7 +16,7 @@ use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
 use crate::harness::options::peer_result;
-use crate::harness::steal::StealTime;
+use crate::harness::steal_time::StealTime;
 use crate::report::goal::{at_least, at_most, figure, measurement};
 use crate::report::{Bound, Goal, Measured, Report, median, rounded};
 use crate::scenarios::{

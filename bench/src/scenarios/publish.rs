@@ -14,10 +14,10 @@ use serde_json::json;
 
 use crate::args::Publish;
 use crate::harness::clients::{Clients, FrameHandler};
-use crate::harness::crowd::is_accepted;
 use crate::harness::host::CpuLayout;
 use crate::harness::meter::{self, Meter, Window};
 use crate::harness::options::CommonOptions;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, latency_histogram, nanos};

@@ -16,13 +16,13 @@ use serde_json::json;
 
 use crate::args::Storm;
 use crate::harness::clients::{Clients, FrameHandler};
-use crate::harness::crowd::is_accepted;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
 use crate::harness::options::CommonOptions;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::progress::Progress;
-use crate::harness::resends::Retries;
+use crate::harness::retries::Retries;
 use crate::harness::target::Target;
 use crate::harness::timeline::{latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};

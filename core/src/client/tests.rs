@@ -1,6 +1,6 @@
 //! Tests of the client against a scripted server.
 
-use super::line::UNANSWERED_MAX;
+use super::connection::UNANSWERED_MAX;
 use super::*;
 use crate::model::names::RegisterId;
 use crate::protocol::bolt::{Decoded, decode};

@@ -13,9 +13,9 @@ use crate::model::publisher::{Holder, NotReplaced, Precedence, Publisher, Publis
 use crate::model::version::DatumVersion;
 
 use super::Effect;
+use super::capacity::ShardCapacity;
 use super::claims::{Claim, Claims};
 use super::previous_processes::PredecessorIndex;
-use super::room::ShardCapacity;
 
 /// The authoritative state of one service.
 #[derive(Debug)]

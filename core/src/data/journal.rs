@@ -11,23 +11,23 @@
 //!
 //! The journal only decides and encodes. The caller performs its disk operations.
 
-mod accounts;
+mod active_segment;
 mod background;
-mod ceiling;
-mod condition;
 mod disk;
+mod failure;
+mod gap_marker;
 mod gate;
-mod life;
-mod live;
+mod health;
 pub mod manifest;
-mod mark;
+mod options;
 pub mod record;
 pub mod replay;
 mod seal;
 pub mod segment;
-mod shelf;
+mod segment_set;
 mod snapshot;
-mod trouble;
+mod usage;
+mod version_limit;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -36,22 +36,22 @@ use crate::model::publisher::Publisher;
 use crate::model::version::{DatumVersion, Reservation, VersionClock};
 
 use super::Effect;
-use super::datums::DatumStore;
 use super::report::DataReport;
-use accounts::JournalUsage;
+use super::store::DatumStore;
+use active_segment::ActiveSegment;
 use background::JournalTask;
-use ceiling::VersionLimit;
-use condition::JournalHealth;
 pub use disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
+use gap_marker::GapMarker;
 use gate::{InFlightWrite, PushGate};
-pub use life::{Durability, ExistingLog, JournalOptions};
-use live::ActiveSegment;
-use mark::GapMarker;
+use health::JournalHealth;
+pub use options::{Durability, ExistingLog, JournalOptions};
 use record::JournalEntry;
 use seal::Seal;
 use segment::SegmentHeader;
-use shelf::SegmentSet;
+use segment_set::SegmentSet;
 use snapshot::JournalSnapshot;
+use usage::JournalUsage;
+use version_limit::VersionLimit;
 
 /// The boot id of a journal that has a gap. It matches no real boot.
 const NO_BOOT_ID: [u8; 16] = [0; 16];

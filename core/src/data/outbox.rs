@@ -8,7 +8,7 @@ use crate::model::names::{DataInfoId, NodeCore};
 use crate::model::version::DatumVersion;
 
 use super::Effect;
-use super::datums::DatumStore;
+use super::store::DatumStore;
 
 /// What a shard has yet to send to sessions.
 #[derive(Debug, Default)]

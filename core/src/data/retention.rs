@@ -1,11 +1,11 @@
 //! Keeps publishers listed for a grace period after a restart or a lost session, so that lists do not
 //! shrink while their clients reconnect.
 
-mod awaiting;
-pub(super) mod emptied;
+pub(super) mod empty_datums;
 pub(super) mod graces;
 pub(super) mod protection;
-pub(super) mod returning;
+pub(super) mod restart;
+mod restart_grace;
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::machine::Instant;
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
+use super::capacity::ShardCapacity;
 use super::datum::Datum;
-use super::datums::DatumStore;
 use super::journal::Journal;
-use super::room::ShardCapacity;
-use awaiting::RestartGrace;
+use super::store::DatumStore;
 use graces::{GracePeriods, SessionIncarnation};
+use restart_grace::RestartGrace;
 
 /// The restart and grace period state of a shard.
 #[derive(Debug)]

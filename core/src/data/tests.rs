@@ -26,11 +26,11 @@ const OTHER: NodeCore = NodeCore {
 
 mod claims;
 mod cluster;
+mod disk_failure;
 mod journal;
 mod protection;
 mod restart;
 mod seal;
-mod trouble;
 
 struct TestShard {
     data: Data,

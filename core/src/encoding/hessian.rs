@@ -8,7 +8,7 @@
 mod class;
 mod cursor;
 mod error;
-mod heads;
+mod headers;
 mod reader;
 mod skim;
 mod spill;

@@ -9,8 +9,8 @@ use crate::data::journal::{self, DiskOperation};
 use crate::data::{self, DataReport, OwnerReport};
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
 use crate::session;
-use crate::session::answer::{ClientResponse, ReplyTo};
-use crate::session::lane::CoreMessage;
+use crate::session::core_message::CoreMessage;
+use crate::session::response::{ClientResponse, ReplyTo};
 
 /// The effects that leave an engine. The driver drains all queues in every turn, which bounds them.
 #[derive(Debug, Default)]

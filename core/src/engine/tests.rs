@@ -4,8 +4,8 @@ use crate::data::journal::Journal;
 use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt;
-use crate::session::answer::ReplyTo;
 use crate::session::request::{ClientRequest, RegistrationInfo};
+use crate::session::response::ReplyTo;
 use crate::session::{Event, SessionIdentity, SessionOptions};
 
 use super::*;

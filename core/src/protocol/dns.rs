@@ -19,8 +19,8 @@ pub mod answer;
 pub mod names;
 pub mod providers;
 pub mod question;
-pub mod rates;
-pub mod sought;
+pub mod rate_limit;
+pub mod search;
 pub mod zones;
 
 pub use hickory_proto::op::ResponseCode as Code;
@@ -30,6 +30,9 @@ pub use answer::{DnsAnswer, DnsAuthority};
 pub use names::DnsTarget;
 pub use providers::DnsProviders;
 pub use question::DnsQuestion;
-pub use rates::DnsRateLimiter;
-pub use sought::{NameMatch, NameSearch};
+pub use rate_limit::DnsRateLimiter;
+pub use search::{NameMatch, NameSearch};
 pub use zones::NetworkZones;
+// The old paths of internal modules.
+#[doc(hidden)]
+pub use self::{rate_limit as rates, search as sought};

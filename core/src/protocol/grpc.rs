@@ -10,7 +10,7 @@
 //! server hold is bounded: headers, calls and partial messages.
 
 mod frame;
-mod heads;
+mod hpack;
 mod message;
 #[cfg(test)]
 mod tests;
@@ -27,7 +27,7 @@ use crate::machine::Instant;
 use super::nacos::GrpcMessage;
 pub use frame::{Http2Error, measure};
 use frame::{Http2Frame, Http2FrameType};
-use heads::{GrpcMethod, HpackDecoder};
+use hpack::{GrpcMethod, HpackDecoder};
 use message::{GrpcMessageDecoder, PartialBudget};
 
 /// The paths of the two gRPC methods.

@@ -3,14 +3,14 @@
 //! This side never calls the service side. It returns the messages for home cores to the router,
 //! and receives their replies in [`ConnectionSide::on_message`].
 
-mod chain;
 pub mod connections;
 mod credits;
 mod in_flight;
 mod index;
-mod pages;
+mod intrusive_list;
+mod paged_slab;
 pub mod pushes;
-pub mod questions;
+pub mod queries;
 mod subscriptions;
 
 use std::net::SocketAddr;
@@ -30,19 +30,19 @@ use crate::query::topic::{Projection, TopicKey};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use super::answer::{ClientResponse, RegistrationKind};
 use super::context::SessionContext;
+use super::core_message::{CountChange, RequestOrigin, ServiceRefusal, ToHome, ToSocket};
 use super::event::Effect;
-use super::lane::{CountChange, RequestOrigin, ServiceRefusal, ToHome, ToSocket};
+use super::identity::SessionIdentity;
 use super::options::SessionOptions;
-use super::place::SessionIdentity;
 use super::refusal::{RefusalReason, RefusedRegistration};
 use super::request::RegistrationInfo;
+use super::response::{ClientResponse, RegistrationKind};
 use connections::{ClientConnection, ConnectionTable};
 use credits::Credits;
 use index::ConnectionIndex;
 use pushes::{PushAction, PushContent, PushScheduler, PushSuffix};
-use questions::ConnectionQueries;
+use queries::ConnectionQueries;
 use subscriptions::SubscriptionHandler;
 pub(super) use subscriptions::SubscriptionRequest;
 

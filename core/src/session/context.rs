@@ -7,10 +7,10 @@ use crate::model::names::{ConnectId, CoreId};
 use crate::model::publisher::Holder;
 use crate::stats::Stats;
 
+use super::core_message::CoreMessage;
 use super::event::Effect;
-use super::lane::CoreMessage;
+use super::identity::SessionIdentity;
 use super::options::SessionOptions;
-use super::place::SessionIdentity;
 
 /// Owned by the session, and lent to the side that handles an event.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
 use crate::query::AdminCommand;
 
-use super::answer::{ClientResponse, ReplyTo};
-use super::lane::{ClosedBy, CoreMessage, RequestOrigin};
+use super::core_message::{ClosedBy, CoreMessage, RequestOrigin};
 use super::request::ClientRequest;
+use super::response::{ClientResponse, ReplyTo};
 
 /// An input of the session.
 #[derive(Debug)]

@@ -16,9 +16,9 @@ use crate::query::AdminCommand;
 use crate::query::topic::{Projection, TopicKey};
 
 use super::Session;
-use super::answer::ClientResponse;
+use super::core_message::{CoreMessage, RequestOrigin, ToHome};
 use super::event::Effect;
-use super::lane::{CoreMessage, RequestOrigin, ToHome};
+use super::response::ClientResponse;
 
 impl Session {
     /// Sets the operator settings known at startup. Must be called before any client connects.

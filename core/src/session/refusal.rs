@@ -6,7 +6,7 @@ use crate::model::publisher::Precedence;
 use crate::protocol::sofa::glance::excerpt;
 use crate::stats::Stats;
 
-use super::answer::RegistrationKind;
+use super::response::RegistrationKind;
 
 /// A refused registration.
 #[derive(Clone, Debug, PartialEq, Eq)]

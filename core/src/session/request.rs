@@ -13,8 +13,8 @@ use crate::protocol::sofa::{
 
 use crate::auth::Permission;
 
-use super::answer::RegistrationKind;
 use super::refusal::{RefusalReason, RefusedRegistration};
+use super::response::RegistrationKind;
 
 /// A client request.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ mod cluster;
 mod interests;
 mod queries;
 mod registrations;
-mod roster;
+mod service_index;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ use crate::support::tables::Seed;
 
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
+use super::core_message::{CoreMessage, RequestOrigin, ToHome, ToSocket};
 use super::event::{CenterList, Effect, Event};
-use super::lane::{CoreMessage, RequestOrigin, ToHome, ToSocket};
 use super::options::SessionOptions;
 use super::request::ClientRequest;
 use centers::RemoteCenters;

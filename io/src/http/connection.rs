@@ -21,10 +21,10 @@ use hyper::{StatusCode, http};
 use rollcall_core::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
 use super::body::{HttpBody, Interrupted};
-use super::passage::{HandoffChannel, TransferredConnection, serialize_request};
-use super::places::{HttpPermit, StopMode};
-use super::telling;
-use super::wire::{HttpPhase, HttpProgress, HttpStream, HttpTransport};
+use super::handoff::{HandoffChannel, TransferredConnection, serialize_request};
+use super::permits::{HttpPermit, StopMode};
+use super::streaming;
+use super::transport::{HttpPhase, HttpProgress, HttpStream, HttpTransport};
 use super::{Admitted, Http2Connection, HttpLimits, HttpRequest, HttpResponse, HttpService};
 use crate::runtime::{TcpStream, Timer};
 use crate::stream::{duplicate_socket, shut_down};
@@ -125,7 +125,7 @@ async fn serve_stream<S: HttpService>(
             return;
         }
         ConnectionOutcome::Endless(response) => {
-            match telling::stream_response(&transport, &permit, *response).await {
+            match streaming::stream_response(&transport, &permit, *response).await {
                 Ok(()) => {}
                 Err(reason) => {
                     tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")

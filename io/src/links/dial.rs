@@ -16,15 +16,15 @@ use rollcall_core::cluster::link::{
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
-use super::door::{HandshakeFailure, dial_handshake};
+use super::acceptor::{HandshakeFailure, dial_handshake};
 use super::link::{LinkEnd, NodeLink};
 use super::{Links, relay};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::host::random;
-use crate::reach;
+use crate::peer_socket::PeerSocket;
 use crate::runtime::{TcpStream, Timer};
-use crate::wire::PeerSocket;
+use crate::tcp_client;
 
 /// Maintains the link to one address.
 pub(super) struct Dialer {
@@ -305,7 +305,7 @@ impl Dialer {
 
 /// Resolves `address`, without caching.
 pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, DialError> {
-    let resolved = reach::resolve(address).await;
+    let resolved = tcp_client::resolve(address).await;
     resolved.map_err(|error| DialError::Network(error.to_string()))
 }
 

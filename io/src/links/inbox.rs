@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use rollcall_core::cluster::link::Peer;
 
 use crate::executor::Mailbox;
-use crate::wire::DetachedSocket;
+use crate::peer_socket::DetachedSocket;
 
 /// A link whose handshake is done.
 #[derive(Debug)]

@@ -19,10 +19,10 @@ use rollcall_core::machine::Instant;
 
 use super::dial::PeerRoute;
 use super::inbox::AcceptedLink;
-use super::register::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
+use super::table::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
 use super::{LinkService, LinksState};
 use crate::executor::rt;
-use crate::wire::PeerSocket;
+use crate::peer_socket::PeerSocket;
 
 /// The reader yields to other tasks after this many bytes.
 const READ_PER_TURN_BYTES: usize = 256 << 10;

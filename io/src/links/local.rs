@@ -13,10 +13,10 @@ use rollcall_core::cluster::link::{
 };
 
 use super::inbox::{AcceptedLink, LinkInbox};
-use super::register::LinkTable;
+use super::table::LinkTable;
 use crate::clock::Clock;
 use crate::host::random_bytes;
-use crate::seldom::KeyedLogLimiter;
+use crate::log_limit::KeyedLogLimiter;
 use crate::tls::LinkTls;
 
 /// This node's side of all its links.

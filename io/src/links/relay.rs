@@ -17,12 +17,12 @@ use rollcall_core::cluster::link::{
 };
 use rollcall_core::limits;
 
+use super::acceptor::dial_handshake;
 use super::dial::{PeerRoute, connect, resolve};
-use super::door::dial_handshake;
 use super::local::LinkEndpoint;
-use super::register::{Direction, LinkInfo};
+use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
-use crate::wire::PeerSocket;
+use crate::peer_socket::PeerSocket;
 
 /// Asks reachable nodes to relay a connection to an unreachable one.
 pub(super) async fn find_route(local: &LinkEndpoint, target: &DialTarget) -> Option<PeerRoute> {

@@ -11,9 +11,9 @@ use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
 use crate::listener;
-use crate::seldom::LogLimiter;
+use crate::log_limit::LogLimiter;
 
-use super::speech::ConnectionTls;
+use super::tls_mode::ConnectionTls;
 use super::{
     Admission, AdmissionError, Deadline, FrameService, Framing, Net, NetConnection, SocketKey,
 };

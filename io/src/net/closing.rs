@@ -12,7 +12,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
-use super::speech::ConnectionTls;
+use super::tls_mode::ConnectionTls;
 use super::{
     CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
     SocketEndedBy, SocketKey,

@@ -9,7 +9,7 @@ use super::outgoing::{InFlightSend, Outgoing};
 use super::service::SocketEndedBy;
 use super::settings::NetOptions;
 use super::slots::Deadline;
-use super::speech::ConnectionTls;
+use super::tls_mode::ConnectionTls;
 
 /// A connection's state between turns. An idle connection holds no buffer.
 #[derive(Debug)]

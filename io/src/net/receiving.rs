@@ -10,7 +10,7 @@ use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use super::pool::Pool;
-use super::speech::ConnectionTls;
+use super::tls_mode::ConnectionTls;
 use super::transport::{Chunk, lacks_resource};
 use super::{
     CloseReason, ConnectionPhase, Deadline, Flow, FrameLen, FrameService, Framing, Net,

@@ -9,7 +9,7 @@ use std::io;
 use rollcall_core::limits;
 
 use super::outgoing::InFlightSend;
-use super::speech::ConnectionTls;
+use super::tls_mode::ConnectionTls;
 use super::{
     CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, NetConnection,
     SocketEndedBy, SocketKey,

@@ -4,7 +4,7 @@ mod ends;
 mod flow;
 mod limits;
 mod server;
-mod standstill;
+mod stall;
 mod tls;
 
 /// Makes two tests of each function: over the ring and over plain sockets.

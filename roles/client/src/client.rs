@@ -8,7 +8,9 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use crate::driver::ThreadDriver;
-use crate::kept::{ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts};
+use crate::handle::{
+    ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts,
+};
 use crate::wait::wait;
 use crate::{Change, Error, List, Scope, Service, Settings};
 

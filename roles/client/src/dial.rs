@@ -12,7 +12,7 @@ use rollcall_core::protocol::http;
 use crate::Settings;
 use crate::clock::random;
 use crate::registry::Registry;
-use crate::speech::ClientTlsMode;
+use crate::tls_mode::ClientTlsMode;
 
 /// The timeout for each read and write of a discovery request.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);

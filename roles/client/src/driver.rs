@@ -12,7 +12,7 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::clock::random;
-use crate::conversation::{READ_BYTES, ServerLink};
+use crate::connection::{READ_BYTES, ServerLink};
 use crate::dial::{ServerSocket, dial};
 use crate::registry::Registry;
 use crate::{Error, Settings};

@@ -45,21 +45,21 @@
 pub mod balance;
 mod client;
 mod clock;
-mod conversation;
+mod connection;
 mod dial;
 mod driver;
 mod error;
 mod event;
-mod kept;
+mod handle;
 mod registry;
 mod service;
 mod settings;
-mod speech;
 #[cfg(feature = "tls")]
 mod tls;
+mod tls_mode;
 #[cfg(feature = "tokio")]
 pub mod tokio;
-mod topic;
+mod tracked;
 mod wait;
 
 pub use client::{Calls, Client, Configurator, Publisher, Subscriber};

@@ -18,7 +18,7 @@ use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::Boxes;
 
 use crate::clock::{self, random};
-use crate::topic::{AckStatus, TrackedRegistration};
+use crate::tracked::{AckStatus, TrackedRegistration};
 use crate::{Event, Settings};
 
 pub(crate) struct Registry {

@@ -16,7 +16,7 @@
 //! # }
 //! ```
 
-mod courtesy;
+mod ack_delay;
 mod driver;
 
 use std::fmt;
@@ -28,7 +28,9 @@ use std::task::{Context, Poll};
 use ::tokio::time::timeout;
 use futures_core::Stream;
 
-use crate::kept::{ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts};
+use crate::handle::{
+    ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts,
+};
 use crate::{Change, Error, List, Scope, Service, Settings};
 
 /// An async registry client for tokio.

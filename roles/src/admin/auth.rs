@@ -2,5 +2,5 @@
 
 pub(crate) mod access;
 pub(super) mod audit;
-pub(super) mod sign_in;
 pub(super) mod throttle;
+pub(super) mod tickets;

@@ -5,12 +5,12 @@
 //! scripts or styles, so names that clients chose are always plain text. The admin server
 //! authorizes console requests like any others.
 
+mod actions;
 mod address;
-mod chronicle;
 mod cluster;
 mod connections;
-mod deeds;
 pub(crate) mod figures;
+mod history;
 mod operators;
 mod overview;
 mod parts;
@@ -34,9 +34,9 @@ use crate::admin::node::AdminNode;
 use crate::admin::params::Params;
 use crate::admin::reply::{ApiError, typed};
 
+pub(crate) use actions::result_page;
 pub(crate) use address::url;
-pub(crate) use chronicle::{RecentHistory, record_history};
-pub(crate) use deeds::result_page;
+pub(crate) use history::{RecentHistory, record_history};
 pub(crate) use overview::STAGES;
 
 /// The path prefix of the console.
@@ -108,7 +108,7 @@ pub(super) async fn render(
         ConsolePage::Confirm(action) => (
             "Confirm",
             MENU[3].0,
-            deeds::confirmation(context, action).await?,
+            actions::confirmation(context, action).await?,
         ),
         ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
         ConsolePage::Asset(file) => return Ok(file.response()),

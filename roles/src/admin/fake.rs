@@ -18,7 +18,7 @@ use rollcall_core::query::{
     DatumRow, PageCursor, PublisherRow, Query, QueryResult, RegistrationRow, ResultPage, Selection,
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
-use rollcall_core::session::lane;
+use rollcall_core::session::core_message;
 use rollcall_core::session::pushes::TopicKey;
 use rollcall_core::stats::Stats;
 
@@ -363,7 +363,7 @@ impl FakeCore {
         let ids = self.datums.iter().map(|datum| &datum.data_info_id);
         let parts = ids.filter(|id| of.contains(id)).map(|id| TopicKey {
             data_info_id: id.clone(),
-            projection: lane::Projection::All,
+            projection: core_message::Projection::All,
         });
         parts.collect()
     }

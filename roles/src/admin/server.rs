@@ -17,8 +17,8 @@ use rollcall_io::http::{
 use super::api::{self, ApiCall};
 use super::auth::access::{AccessPolicy, AdminGrant};
 use super::auth::audit::AuditLog;
-use super::auth::sign_in::Tickets;
 use super::auth::throttle::AuthThrottle;
+use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::endpoint::{
     AdminChange, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, SessionEndpoint,

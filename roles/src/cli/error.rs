@@ -7,7 +7,8 @@ use crate::cli::journal::JournalError;
 use crate::cli::status::StatusError;
 use crate::config::ConfigErrors;
 use crate::node::StartError;
-use crate::runtime::exit::Exit;
+#[doc(hidden)]
+pub use crate::runtime::exit::Exit;
 use crate::runtime::host::HostError;
 
 /// Why the program failed.

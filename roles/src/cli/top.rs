@@ -4,7 +4,7 @@
 //! computed from two consecutive samples, and drawing uses nothing else.
 
 mod draw;
-mod facts;
+mod sample;
 mod view;
 
 use std::io::IsTerminal;
@@ -20,7 +20,7 @@ use crate::cli::error::Error;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::AdminClient;
 
-use facts::TopSample;
+use sample::TopSample;
 use view::{TopOptions, TopView};
 
 /// The interval between samples.

@@ -3,21 +3,21 @@
 //! A standalone node runs none of this. openraft is confined to this folder: other code proposes
 //! commands and receives events through the types of `rollcall_core::meta::consensus`.
 
-mod arriving;
-mod boot;
+mod bootstrap;
 mod disk;
 mod election;
+mod event_queue;
 mod executor;
-mod feed;
 mod file;
 mod generation;
-mod health;
+mod incoming_snapshot;
 mod log;
+mod network;
 mod node;
-mod peers;
 mod proposals;
 mod record;
-mod replica;
+mod state_machine;
+mod status;
 mod types;
 mod validation;
 mod voters;
@@ -25,10 +25,10 @@ mod voters;
 pub(crate) use executor::{RaftHandle, RaftOptions};
 pub(crate) use file::RaftFile;
 pub use generation::RecoveryPoint;
-pub use health::{LatencyTotals, RaftStatus};
+pub use network::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use node::{RaftNode, RaftStartError};
-pub use peers::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use proposals::RaftConsensus;
+pub use status::{LatencyTotals, RaftStatus};
 
 #[cfg(test)]
 mod tests;

@@ -1,17 +1,17 @@
 //! Cluster mode: the node's id, its peer listener and links, and its membership.
 
-mod clients;
-mod facts;
-mod following;
-mod inquiries;
+mod client_balance;
+mod follower;
 mod lifecycle;
 mod local_node;
 mod member;
 mod messages;
 mod node_id;
+mod node_requests;
 mod recent;
 mod service;
 mod slots;
+mod status;
 mod voters;
 
 use std::cell::OnceCell;
@@ -23,8 +23,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
@@ -36,7 +36,7 @@ pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
 pub(crate) use node_id::NodeIdError;
 
-use following::MetaFollower;
+use follower::MetaFollower;
 use member::{ConsensusSource, MemberOptions};
 use service::MembershipService;
 

@@ -3,9 +3,9 @@
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
-use rollcall_io::desk::UdpServerSockets;
 use rollcall_io::http::{HandoffChannel, HttpListener};
 use rollcall_io::listener::{self, BoundPort, ListenError};
+use rollcall_io::udp_server::UdpServerSockets;
 
 use crate::admin::Role;
 use crate::config::{Config, Listen, ListenOrOff};

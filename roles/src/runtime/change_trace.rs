@@ -22,7 +22,7 @@ use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId, Registe
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, Session};
-use rollcall_io::seldom::LogLimiter;
+use rollcall_io::log_limit::LogLimiter;
 
 use crate::runtime::messages::NodeLabels;
 

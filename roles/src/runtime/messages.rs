@@ -13,7 +13,7 @@ use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
-use rollcall_core::session::lane::CoreMessage;
+use rollcall_core::session::core_message::CoreMessage;
 use serde::{Deserialize, Serialize};
 
 /// A message between two executors.

@@ -14,15 +14,15 @@ use rollcall_core::protocol::bolt::{
 use rollcall_core::protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
 };
-use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{self, Event, RefusedRegistration};
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
+use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::net::{
     CloseReason, Flow, FrameLen, FrameService, Framing, Net, Outgoing, SocketEndedBy,
 };
-use rollcall_io::seldom::LogLimiter;
 use rollcall_io::tls::PeerCertificate;
 
 use crate::runtime::change_trace::ChangeTracer;

@@ -10,9 +10,9 @@
 //! search of the cluster finds. DNS has no authentication: it reveals only services that anonymous
 //! clients may subscribe to.
 
-mod names;
-mod seeking;
-mod waiting;
+mod cache;
+mod pending;
+mod search;
 
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, SocketAddr};
@@ -32,13 +32,13 @@ use rollcall_core::protocol::dns::{
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
-use rollcall_io::desk::{TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets};
 use rollcall_io::executor::WakeHandle;
+use rollcall_io::udp_server::{TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets};
 
 use crate::config::{Config, DnsConfig, ListenOrOff};
 use crate::session::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
-use names::DnsCache;
-use waiting::{DnsReplyTo, PendingQuestion};
+use cache::DnsCache;
+use pending::{DnsReplyTo, PendingQuestion};
 
 /// How often idle names and overdue questions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);

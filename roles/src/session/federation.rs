@@ -29,8 +29,8 @@ use rollcall_core::session::CenterList;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::host::random;
-use rollcall_io::reach::OutboundConnection;
-use rollcall_io::seldom::LogLimiter;
+use rollcall_io::log_limit::LogLimiter;
+use rollcall_io::tcp_client::OutboundConnection;
 use rollcall_io::tls::TlsClientFiles;
 
 use crate::config::Advertise;

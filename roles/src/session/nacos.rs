@@ -8,15 +8,15 @@
 //! Clients that use HTTP hold no connection. The gateway gives each a virtual one, which ends when
 //! its heartbeats or polls stop.
 
-mod api;
-mod beats;
-mod calls;
+mod auth;
+mod grpc_calls;
+mod heartbeats;
 mod home;
 mod http;
 pub(crate) mod persistent;
 mod polls;
-mod rights;
-mod services;
+mod service_settings;
+mod versions;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::request::NacosStreamMessage;
 use rollcall_core::protocol::nacos::{GrpcMessage, datagram, response, service_info, settings};
 use rollcall_core::query::ClientInfo;
-use rollcall_core::session::lane::Projection;
+use rollcall_core::session::core_message::Projection;
 use rollcall_core::session::pushes::PushContent;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
@@ -42,7 +42,7 @@ use rollcall_io::tls::PeerCertificate;
 
 use crate::runtime::messages::ClusterTopology;
 use crate::session::gateway::{Gateway, GatewayConnection, GatewayEvent};
-use beats::HeartbeatClients;
+use heartbeats::HeartbeatClients;
 use persistent::PersistentInstances;
 use polls::Pollers;
 

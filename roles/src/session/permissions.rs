@@ -8,8 +8,8 @@ use rollcall_core::auth::{ANONYMOUS, AccessKeys};
 use rollcall_core::model::names::{ConnectId, Owner};
 use rollcall_core::protocol::bolt::Frame;
 use rollcall_core::protocol::sofa::Credentials;
-use rollcall_core::session::answer::ClientResponse;
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::ClientResponse;
 
 /// The access keys, shared by all front ends of one core.
 pub(crate) type SharedKeys = Rc<RefCell<AccessKeys>>;
@@ -129,8 +129,8 @@ mod tests {
     use rollcall_core::cluster::link::Secret;
     use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
     use rollcall_core::protocol::bolt::{self, Decoded};
-    use rollcall_core::session::answer::RegistrationKind;
     use rollcall_core::session::request::RegistrationInfo;
+    use rollcall_core::session::response::RegistrationKind;
 
     use super::*;
 

@@ -8,11 +8,11 @@ use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
-use rollcall_core::session::answer::{ClientResponse, ReplyTo};
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::response::{ClientResponse, ReplyTo};
 
-use super::library::{RustClientRequest, SimRustClient};
-use super::rules::{ConfirmedChange, PushedList, RegistrationStatus, SeenList};
+use super::invariants::{ConfirmedChange, PushedList, RegistrationStatus, SeenList};
+use super::rust_client::{RustClientRequest, SimRustClient};
 
 /// A client connection: its node, its id there, and its number in the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 
 use super::clients::ClusterSubscriber;
+use super::invariants::ListsByVersion;
 use super::nodes::{ClusterWorld, SERVICES, publisher};
 use super::processes::{CORES, SimProcess};
-use super::rules::ListsByVersion;
 use crate::world::{node_id, node_index};
 
 impl ClusterWorld {

@@ -11,14 +11,14 @@ use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
 use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
-use super::elsewhere::SimRemoteCenter;
+use super::invariants::{ListsByVersion, PushedList};
 use super::journals::SavedJournals;
-use super::library::SimRustClient;
 use super::links::{ClusterLink, OneWayPartition};
 use super::meta::SimMeta;
 use super::omissions::OmittedRule;
 use super::processes::SimProcess;
-use super::rules::{ListsByVersion, PushedList};
+use super::remote_center::SimRemoteCenter;
+use super::rust_client::SimRustClient;
 use crate::random::Random;
 use crate::world::node_index;
 

@@ -6,15 +6,15 @@ use rollcall_core::cluster::slots::Epoch;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::ReceivedData;
-use rollcall_core::session::answer::{ClientResponse, ReplyTo};
 use rollcall_core::session::request::ClientRequest;
+use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{self, ClosedBy, Session};
 
 use super::clients::{ClusterConnection, parse_entry, subscription};
+use super::invariants::PushedList;
 use super::meta::SLOTS;
 use super::nodes::{ClusterWorld, SERVICES};
 use super::processes::SimProcess;
-use super::rules::PushedList;
 use crate::world::{node_id, node_index};
 
 /// The address of all clients.

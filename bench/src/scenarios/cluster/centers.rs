@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use super::paths::data_ids;
-use super::scene::ChangeProbe;
+use super::change_probe::ChangeProbe;
+use super::latency::data_ids;
 use crate::harness::clients::loopback;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;

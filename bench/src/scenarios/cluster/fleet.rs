@@ -8,8 +8,8 @@ use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{Boxes, received_data};
 
 use crate::harness::clients::{Address, Clients, FrameHandler};
-use crate::harness::crowd::is_accepted;
 use crate::harness::interrupt;
+use crate::harness::passive_clients::is_accepted;
 use crate::harness::timeline::Timeline;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report};

@@ -8,11 +8,11 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use super::fleet::Fleet;
+use super::latency::{LatencyProbe, data_ids};
 use super::nodes::{ALL_ROLES, Nodes};
-use super::paths::{LatencyProbe, data_ids};
 use crate::harness::clients::{Address, Clients};
-use crate::harness::crowd::PassiveClients;
 use crate::harness::host::CpuLayout;
+use crate::harness::passive_clients::PassiveClients;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, quantile_ms, rounded};
 

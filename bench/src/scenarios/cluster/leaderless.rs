@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::latency::LatencyProbe;
 use super::nodes::Nodes;
-use super::paths::LatencyProbe;
 use crate::harness::host::CpuLayout;
 use crate::report::{Report, quantile_ms, rounded};
 

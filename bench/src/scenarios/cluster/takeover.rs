@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
+use super::change_probe::ChangeProbe;
+use super::latency::data_ids;
 use super::nodes::{self, Nodes};
-use super::paths::data_ids;
-use super::scene::ChangeProbe;
 use crate::harness::target::Target;
 use crate::report::{Report, median, ms};
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::FanoutLoad;
-use super::turns::OnFailure;
+use super::rounds::OnFailure;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;

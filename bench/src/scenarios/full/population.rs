@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use rollcall_core::protocol::sofa::Boxes;
 
 use crate::harness::clients::Clients;
-use crate::harness::crowd::PassiveClients;
 use crate::harness::host;
+use crate::harness::passive_clients::PassiveClients;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::wire::{self, Registration};

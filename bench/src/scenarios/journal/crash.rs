@@ -11,9 +11,9 @@ use serde_json::json;
 
 use crate::args::Journal;
 use crate::harness::clients::Clients;
-use crate::harness::crowd::PassiveClients;
 use crate::harness::host::CpuLayout;
 use crate::harness::options::CommonOptions;
+use crate::harness::passive_clients::PassiveClients;
 use crate::harness::progress::Progress;
 use crate::harness::target::{Startup, Target};
 use crate::harness::wire::{self, Registration};

@@ -9,14 +9,14 @@ use super::{NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode};
 use crate::limits;
 use crate::model::names::NodeId;
 
+mod placement;
 mod quotas;
 mod ring;
-mod seats;
 #[cfg(test)]
 mod tests;
 
+use placement::SlotPlacement;
 use ring::HashRing;
-use seats::SlotPlacement;
 
 /// The target assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 
-use super::condition::{JournalHealth, slow_disk_message};
+use super::health::{JournalHealth, slow_disk_message};
 use super::{DataReport, DiskFailure};
 
 /// The write that pushes wait for.

@@ -3,7 +3,7 @@
 //! Each record carries the version of its datum, so replay does not depend on order or repetition.
 //! Both forms borrow their data: a `JournalEntry` is written, and a [`Record`] is read.
 
-mod line;
+mod encoding;
 #[cfg(test)]
 pub(crate) mod samples;
 
@@ -17,7 +17,7 @@ use crate::model::names::{
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
-pub use line::{BatchEncoder, read};
+pub use encoding::{BatchEncoder, read};
 
 /// A journal record to be written.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 //! everything is fsynced.
 
 use super::Journal;
-use super::live::ActiveSegment;
+use super::active_segment::ActiveSegment;
 use super::record::JournalEntry;
 use super::snapshot::JournalSnapshot;
 use crate::machine::Instant;

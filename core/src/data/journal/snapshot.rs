@@ -9,8 +9,8 @@ use crate::machine::{Instant, Now};
 use crate::model::names::{Name, RegisterId};
 use crate::model::version::VersionClock;
 
-use super::condition::JournalHealth;
-use super::live::ActiveSegment;
+use super::active_segment::ActiveSegment;
+use super::health::JournalHealth;
 use super::manifest::Manifest;
 use super::record::JournalEntry;
 use super::seal::Seal;

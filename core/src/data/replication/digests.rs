@@ -10,7 +10,7 @@ use crate::model::publisher::Holder;
 use crate::stats::Stats;
 
 use super::cluster::ShardCluster;
-use crate::data::datums::DatumStore;
+use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
 /// Compares a session's digests with the claims that this shard stores for it.

@@ -17,7 +17,7 @@ use crate::model::version::DatumVersion;
 use super::cluster::ShardCluster;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
-use crate::data::datums::DatumStore;
+use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
 /// Sends the replication streams of a shard. It only reads the datums.

@@ -198,7 +198,7 @@ fn address_of(label: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sought::{NameMatch, NameSearch, match_service};
+    use super::super::search::{NameMatch, NameSearch, match_service};
     use super::*;
 
     fn domain() -> Name {

@@ -10,8 +10,8 @@ use crate::model::names::{CompactAddress, ConnectId, CoreId, Name};
 
 use super::in_flight::UnacknowledgedIds;
 use super::index::{ConnectionIndex, GroupIndex, TableIndex};
-use super::pages::PagedSlab;
-use crate::session::answer::ReplyTo;
+use super::paged_slab::PagedSlab;
+use crate::session::response::ReplyTo;
 
 /// A client connection.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 
-use super::chain::{IntrusiveList, ListEntry, ListLinks};
 use super::index::{ConnectionIndex, GroupIndex, PushIndex, TableIndex};
+use super::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
 /// The low bits of a request id hold the position. The others, below the sign bit, hold the
 /// generation.

@@ -8,17 +8,17 @@
 //! so a newer body replaces an older one that is still waiting, at no cost. The run queue picks the
 //! next topic, and `delivery.rs` handles the outcome of a push.
 
-mod agenda;
 mod body;
-mod census;
 mod delivery;
-mod firsts;
 mod frame;
 mod group;
+mod group_heads;
+mod membership;
 mod retry;
-mod seats;
+mod run_queue;
 mod subscriber;
 mod topic;
+mod totals;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -41,18 +41,18 @@ pub use body::SharedBody;
 pub use frame::{PushContent, PushSuffix};
 pub use subscriber::SubscriberState;
 
-use census::SubscriberTotals;
-use firsts::GroupHeads;
 pub(super) use group::SubscriberGroup;
+use group_heads::GroupHeads;
+pub(super) use membership::{GroupKey, JoinOutcome};
 use retry::PushTimer;
-pub(super) use seats::{GroupKey, JoinOutcome};
 use topic::PushTopic;
+use totals::SubscriberTotals;
 
-use super::chain::IntrusiveList;
 use super::connections::ConnectionTable;
 use super::in_flight::{InFlightPushes, PushTarget};
 use super::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
-use super::pages::PagedSlab;
+use super::intrusive_list::IntrusiveList;
+use super::paged_slab::PagedSlab;
 
 /// Work that the push scheduler leaves to the router.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::{received_config_data, received_data};
 use crate::query::topic::{Projection, TopicKey};
-use crate::session::lane::ServiceRefusal;
+use crate::session::core_message::ServiceRefusal;
 use crate::session::refusal::RefusalReason;
 use crate::session::request::RegistrationInfo;
 

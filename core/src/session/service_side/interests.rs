@@ -28,7 +28,7 @@ use crate::protocol::sofa::packed;
 use crate::stats::Stats;
 use crate::support::tables::{Seed, SeededMap};
 
-use super::roster::ServiceIndex;
+use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
 use crate::session::options::SessionOptions;
 use view::DatumView;

@@ -13,7 +13,7 @@ use crate::query::{
 
 use super::interests::Interests;
 use super::registrations::SessionRegistrations;
-use super::roster::merged;
+use super::service_index::merged;
 
 /// A read-only view of the service side.
 pub(in crate::session) struct ServiceQueries<'a> {

@@ -23,7 +23,7 @@ use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use crate::session::lane::{ClosedBy, CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::core_message::{ClosedBy, CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::options::SessionOptions;
 use crate::session::refusal::RefusalReason;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};

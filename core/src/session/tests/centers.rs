@@ -8,8 +8,8 @@ use crate::meta::centers::Center;
 use crate::meta::{MetaCommand, OffClient};
 use crate::model::names::{ConnectId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::answer::ClientResponse;
 use crate::session::request::ClientRequest;
+use crate::session::response::ClientResponse;
 use crate::session::{CenterList, ClosedBy, Event, SessionOptions};
 use crate::support::budget::MemoryBudget;
 

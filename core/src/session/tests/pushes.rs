@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::node::{TestSessionNode, ZONE, service};
 use crate::model::names::{CoreId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::lane::{CoreMessage, Projection, ToSocket};
+use crate::session::core_message::{CoreMessage, Projection, ToSocket};
 use crate::session::{ClosedBy, Event};
 
 #[test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::node::{TestSessionNode, ZONE, accepted, registration_info};
 use crate::limits;
 use crate::model::names::{DataInfoId, NodeCore, Scope};
-use crate::session::answer::{ClientResponse, RegistrationKind};
 use crate::session::request::ClientRequest;
+use crate::session::response::{ClientResponse, RegistrationKind};
 use crate::session::{ClosedBy, RefusalReason, SessionOptions};
 use crate::support::budget::MemoryBudget;
 

@@ -16,9 +16,9 @@ use ::tokio::runtime::Handle;
 use ::tokio::sync::oneshot;
 use ::tokio::time::{Instant, Sleep, sleep, timeout};
 
-use super::courtesy::delay_ack;
+use super::ack_delay::delay_ack;
 use crate::clock::random;
-use crate::conversation::{READ_BYTES, ServerLink};
+use crate::connection::{READ_BYTES, ServerLink};
 use crate::dial::{ServerSocket, dial};
 use crate::registry::{Registry, RegistryState};
 use crate::{Error, Settings};

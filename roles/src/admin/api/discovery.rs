@@ -5,9 +5,9 @@
 //! gets all servers, and an IPv6 address is the last resort. `local_address` chooses this node's
 //! own address.
 
-mod own;
+mod local_address;
 
-pub(in crate::admin) use own::DiscoveryWarnings;
+pub(in crate::admin) use local_address::DiscoveryWarnings;
 
 use rollcall_io::host;
 use rollcall_io::http::{HttpRequest, HttpResponse};
@@ -91,7 +91,7 @@ pub(in crate::admin) fn local_host(
     facts: &NodeFacts,
     request: &HttpRequest,
 ) -> String {
-    match own::choose(node, facts, request) {
+    match local_address::choose(node, facts, request) {
         Ok(local) => local.host,
         Err(_) => request.local.ip().to_string(),
     }
@@ -149,7 +149,7 @@ fn preferred(servers: Vec<SessionServer>) -> Vec<SessionServer> {
 /// All session servers that accept clients and serve the same data, this node first.
 fn all_servers(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Vec<SessionServer> {
     // A client behind a tunnel can reach only the node at the tunnel's end.
-    let is_tunnelled = own::tunnel(&call.request).is_some();
+    let is_tunnelled = local_address::tunnel(&call.request).is_some();
     let others = facts.peers.iter().filter(|other| other.roles.session);
     let others = others.filter(|_| !is_tunnelled);
     let others = others.map(|other| SessionServer {
@@ -170,7 +170,7 @@ fn local_server(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Opti
     if !facts.roles.session || facts.phase != NodePhase::Serving {
         return None;
     }
-    let local = own::choose(node, facts, &call.request);
+    let local = local_address::choose(node, facts, &call.request);
     call.warnings.log(facts, &call.request, &local);
     let local = local.ok()?;
     Some(SessionServer {

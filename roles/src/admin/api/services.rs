@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::sought::{NameMatch, NameSearch, match_service};
+use rollcall_core::protocol::dns::search::{NameMatch, NameSearch, match_service};
 use rollcall_core::query::{DatumRow, Query};
 
 use crate::admin::gather::{deadline, for_each};

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
-use rollcall_io::seldom::LogLimiter;
+use rollcall_io::log_limit::LogLimiter;
 use serde_json::Value;
 
 use super::access::AdminGrant;

@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use rollcall_core::query::CoreCounts;
 use rollcall_core::stats::{Histogram, Stats};
 
-use super::chronicle::{LoadSample, sum};
 use super::cluster;
+use super::history::{LoadSample, sum};
 use super::{PageContext, figures, parts, plot};
 use crate::admin::gather::stats;
 use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};

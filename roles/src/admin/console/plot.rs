@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::chronicle::{LoadSample, RecentHistory};
 use super::figures;
+use super::history::{LoadSample, RecentHistory};
 
 /// The size of a chart in SVG units; the page scales it.
 const WIDTH: f64 = 240.0;

@@ -9,7 +9,7 @@ use rollcall_io::http::{HttpResponse, RequestHead};
 
 use super::AdminServer;
 use crate::admin::api::ApiCall;
-use crate::admin::auth::sign_in::{Tickets, is_read_or_same_origin, with_bearer};
+use crate::admin::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
 use crate::admin::console::{self, ConsoleUser, PageContext};
 use crate::admin::params::Params;
 use crate::admin::reply::ApiError;

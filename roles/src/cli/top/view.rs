@@ -10,7 +10,7 @@ use crate::admin::params::data_info_id;
 use crate::admin::{BusyService, NodeLoad};
 use crate::cli::status::{ClusterStatus, NodeStatus, StatusError};
 
-use super::facts::TopSample;
+use super::sample::TopSample;
 
 /// The options that the user sets with keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 use rollcall_core::limits;
 
 use super::file::{RaftFile, RaftFileError};
-use super::health::LatencyTotals;
+use super::status::LatencyTotals;
 
 type DiskJob = Box<dyn FnOnce(&RaftFile) + Send>;
 

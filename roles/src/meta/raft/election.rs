@@ -12,8 +12,8 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, ServerState};
 use rollcall_core::meta::consensus::Leadership;
 
+use super::network::{RaftPeers, RaftRequest, RaftResponse, send_to_all};
 use super::node::{ELECTION_MAX, ELECTION_MIN, RaftNode};
-use super::peers::{RaftPeers, RaftRequest, RaftResponse, send_to_all};
 use super::types::{Instant, LogId, Runtime};
 
 /// How long the other nodes may take to answer a pre-vote.

@@ -14,19 +14,19 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer};
 use rollcall_core::limits;
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, ProposalId};
-use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 
 use super::file::RaftFile;
 use super::generation::RecoveryPoint;
-use super::health::RaftStatus;
+use super::network::{RaftPeers, Unreachable};
 use super::node::{JOIN_TIMEOUT, RaftNode};
-use super::peers::{RaftPeers, Unreachable};
 use super::proposals::RaftConsensus;
+use super::status::RaftStatus;
 
 /// The link topic of all requests between meta nodes.
 const RAFT: LinkTopic = LinkTopic(1);

@@ -9,9 +9,9 @@ use openraft::{BasicNode, LogId, Membership, StoredMembership};
 use rollcall_core::meta::cluster::next_generation;
 
 use super::file::{RaftFile, RaftFileError};
+use super::network::RaftPeers;
 use super::node::RaftNode;
-use super::peers::RaftPeers;
-use super::replica::AppliedState;
+use super::state_machine::AppliedState;
 use crate::meta::database::encode;
 
 /// The point from which a recovered cluster continues.

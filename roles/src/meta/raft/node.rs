@@ -16,21 +16,21 @@ use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
 use openraft::{AsyncRuntime, BasicNode, Config, RaftMetrics, ServerState, SnapshotPolicy};
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::consensus::Leadership;
-use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 
-use super::arriving::IncomingSnapshot;
 use super::disk::RaftDisk;
-use super::feed::ConsensusEventQueue;
+use super::event_queue::ConsensusEventQueue;
 use super::file::RaftFile;
+use super::incoming_snapshot::IncomingSnapshot;
 use super::log::RaftLog;
-use super::peers::{
+use super::network::{
     ChunkResponse, InvalidRaftMessage, RaftClientFactory, RaftPeers, RaftRequest, RaftResponse,
     send_request,
 };
-use super::replica::ClusterStateMachine;
+use super::state_machine::ClusterStateMachine;
 use super::types::{Instant, LogId, Runtime, TypeConfig};
 use super::validation::Recipient;
 use crate::meta::database::{decode, encode};

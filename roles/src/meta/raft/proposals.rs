@@ -12,8 +12,8 @@ use rollcall_core::meta::consensus::{
 };
 use rollcall_core::model::names::NodeId;
 
+use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::{HEARTBEAT, RaftNode};
-use super::peers::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::types::{Instant, Runtime};
 
 /// After this time the outcome of a proposal is reported as unknown.

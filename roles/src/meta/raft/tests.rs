@@ -13,10 +13,10 @@ use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::disk::RaftDisk;
-use super::feed::ConsensusEventQueue;
+use super::event_queue::ConsensusEventQueue;
 use super::file::RaftFile;
 use super::log::RaftLog;
-use super::replica::ClusterStateMachine;
+use super::state_machine::ClusterStateMachine;
 use super::types::{StorageError, TypeConfig};
 
 struct Stores;

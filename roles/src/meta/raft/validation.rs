@@ -6,7 +6,7 @@
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::{BasicNode, EntryPayload, LogIdOptionExt, Membership};
 
-use super::peers::{ChunkResponse, RaftRequest, RaftResponse, RaftSnapshotChunk};
+use super::network::{ChunkResponse, RaftRequest, RaftResponse, RaftSnapshotChunk};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::meta::database::decode;
 

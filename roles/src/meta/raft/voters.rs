@@ -8,8 +8,8 @@ use openraft::{AsyncRuntime, BasicNode};
 use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
 
+use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::{HEARTBEAT, JOIN_TIMEOUT, RaftNode};
-use super::peers::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::types::{Instant, Runtime};
 
 impl<P: RaftPeers> RaftNode<P> {

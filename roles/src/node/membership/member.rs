@@ -31,8 +31,8 @@ use rollcall_io::executor::{RunningCore, rt};
 use rollcall_io::links::{LinkEndpoint, Links};
 use rollcall_io::signal::Signals;
 
-use super::clients::ClientCounts;
-use super::following::MetaFollower;
+use super::client_balance::ClientCounts;
+use super::follower::MetaFollower;
 use super::local_node::LocalNode;
 use super::messages::{FollowRequest, FollowResponse, LeaseRenewal, ProposeResponse};
 use super::recent::RecentCommands;

@@ -10,7 +10,7 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::following::MetaFollower;
+use super::follower::MetaFollower;
 use super::member::{ClusterMember, ConsensusSource};
 use crate::meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 

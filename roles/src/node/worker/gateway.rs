@@ -10,7 +10,7 @@ use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
 use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::session::Event;
-use rollcall_core::session::answer::ReplyTo;
+use rollcall_core::session::response::ReplyTo;
 use rollcall_io::net::{CloseReason, FrameService, SocketEndedBy};
 
 use crate::session::bolt::{Bolt, ClientHandler};

@@ -2,7 +2,7 @@
 
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::query::{Query, QueryResult};
-use rollcall_core::session::questions::TransportInfo;
+use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 

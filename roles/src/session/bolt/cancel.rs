@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_io::seldom::LogLimiter;
+use rollcall_io::log_limit::LogLimiter;
 
 /// The most connections that one log line names.
 const NAMED_MAX: usize = 16;

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 
 use rollcall_core::machine::Instant;
-use rollcall_io::seldom::KeyedLogLimiter;
+use rollcall_io::log_limit::KeyedLogLimiter;
 
 /// How many applications of one address get their own lines. The rest share theirs, because a client can invent names.
 const APPS_OF_ADDRESS_MAX: usize = 16;

@@ -9,8 +9,8 @@ use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::session::RefusalReason;
-use rollcall_core::session::answer::ClientResponse;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::response::ClientResponse;
 use rollcall_io::clock::Clock;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse};

@@ -18,9 +18,9 @@ use serde_json::json;
 use crate::runtime::messages::ForwardedRequest;
 use crate::session::gateway::{Endpoints, HttpError, access};
 
-use super::api::{HEARTBEAT_UNKNOWN, INSTANCE_LIST, NacosHttpCall, NacosHttpResult};
 use super::home::ForwardedResponse;
-use super::{Nacos, services};
+use super::versions::{HEARTBEAT_UNKNOWN, INSTANCE_LIST, NacosHttpCall, NacosHttpResult};
+use super::{Nacos, service_settings};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance";
 const SERVICE: &str = "/nacos/v1/ns/service";
@@ -347,7 +347,7 @@ impl Nacos {
             }
             "DELETE" => None,
             _ => Some(
-                services::apply_form(stored_settings.unwrap_or_default(), form)
+                service_settings::apply_form(stored_settings.unwrap_or_default(), form)
                     .map_err(bad_request)?,
             ),
         };

@@ -19,7 +19,7 @@ use rollcall_core::protocol::nacos::{
     Form, Instance, NacosService, PersistentInstance, ServiceSettings, register_id,
 };
 use rollcall_io::executor::rt;
-use rollcall_io::reach;
+use rollcall_io::tcp_client;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse};
 use crate::session::gateway::{Endpoints, GatewayConnection, RequestPermit};
@@ -246,10 +246,11 @@ impl Nacos {
             rt::spawn(async move {
                 let is_reachable = match &check {
                     InstanceCheck::Http { path } => {
-                        reach::probe_http(address, path, limits::NACOS_HEALTH_CHECK_TIMEOUT).await
+                        tcp_client::probe_http(address, path, limits::NACOS_HEALTH_CHECK_TIMEOUT)
+                            .await
                     }
                     InstanceCheck::Tcp | InstanceCheck::None => {
-                        reach::probe_tcp(address, limits::NACOS_HEALTH_CHECK_TIMEOUT).await
+                        tcp_client::probe_tcp(address, limits::NACOS_HEALTH_CHECK_TIMEOUT).await
                     }
                 };
                 nacos

@@ -5,10 +5,10 @@ use smallvec::SmallVec;
 use crate::machine::Instant;
 use crate::model::names::{Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::connection_side::chain::{IntrusiveList, ListEntry, ListLinks};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
+use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
-use super::seats::GroupKey;
+use super::membership::GroupKey;
 use super::subscriber::SubscriberState;
 
 /// The subscribers of one connection that one push can serve: same service, scope and zone.

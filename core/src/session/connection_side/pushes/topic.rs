@@ -6,8 +6,8 @@ use std::rc::Rc;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 use crate::query::topic::TopicKey;
-use crate::session::connection_side::chain::{IntrusiveList, ListEntry, ListLinks};
 use crate::session::connection_side::index::{GroupIndex, TopicIndex};
+use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
 use super::body::SharedBody;
 

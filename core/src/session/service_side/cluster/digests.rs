@@ -8,7 +8,7 @@ use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
-use crate::session::place::SessionIdentity;
+use crate::session::identity::SessionIdentity;
 use crate::session::service_side::registrations::SessionRegistrations;
 
 /// The position at which the next round of digests starts.

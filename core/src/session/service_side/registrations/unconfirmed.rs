@@ -11,7 +11,7 @@ use crate::machine::Instant;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use crate::session::lane::CountChange;
+use crate::session::core_message::CountChange;
 
 use super::PendingResponse;
 

@@ -6,12 +6,12 @@
 //! --workspace --lib a_fresh_seed` replays one, and `ROLLCALL_SIM_SEEDS=1000` sets how many seeds
 //! run.
 
-mod drive;
+mod disk;
 pub(super) mod executor;
 mod faults;
-mod ledger;
-mod medium;
+mod invariants;
 mod network;
+mod storage;
 mod world;
 
 use std::cell::Cell;

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
 use rollcall_core::meta::consensus::{
     Consensus, ConsensusEvent, Leadership, LogIndex, NotCommitted, ProposalId,
 };
-use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_io::executor::{WakeHandle, rt, run_control};
 use rollcall_io::raft_runtime::ExecutorRuntime;

@@ -8,12 +8,12 @@ use std::time::Duration;
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::VoteResponse;
 use openraft::{LeaderId, StoredMembership};
-use rollcall_core::meta::founding::BootstrapConfig;
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{WakeHandle, run_control};
 
+use super::super::network::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
 use super::super::node::RaftNode;
-use super::super::peers::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
 use super::super::types::{LogEntry, RaftSnapshotMeta};
 use super::*;
 use crate::meta::database::encode;

@@ -10,19 +10,19 @@ use std::time::Duration;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::AsyncOneshotSendExt;
 use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
 use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, NotCommitted, ProposalId};
-use rollcall_core::meta::founding::BootstrapConfig;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use super::super::super::{RaftConsensus, RaftNode, Unreachable};
 use super::super::runtime::Runtime;
 use super::super::world::{RecordedState, address};
-use super::drive::SimRaftDisk;
+use super::disk::SimRaftDisk;
 use super::executor::{Executor, WORLD};
-use super::ledger::RaftInvariants;
-use super::medium::SimStorage;
+use super::invariants::RaftInvariants;
 use super::network::{Network, SimRaftPeers};
+use super::storage::SimStorage;
 use crate::meta::database::decode;
 
 pub(super) type Node = RaftNode<SimRaftPeers>;

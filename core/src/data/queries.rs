@@ -1,0 +1,199 @@
+//! Answers admin queries and metrics requests about a data shard. Long results are paginated.
+
+use std::sync::Arc;
+
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::memory;
+use crate::model::names::{DataInfoId, Name, RegisterId};
+use crate::model::publisher::Publisher;
+use crate::query::{
+    BusyRow, CoreCounts, DatumRow, PageBuilder, PageCursor, Query, QueryResult, ResultPage,
+    Selection, SharedPublisher, contains_ignoring_case,
+};
+use crate::stats::Stats;
+
+use super::Data;
+use super::datum::Datum;
+use super::store::DatumStore;
+
+impl Data {
+    /// Answers a query about datums. Returns `None` for a query that belongs to the session role.
+    pub fn answer(&self, query: &Query) -> Option<QueryResult> {
+        let datums = &self.state.datums;
+        Some(match query {
+            Query::Datum { data_info_id } => {
+                let datum = datums.get(data_info_id);
+                QueryResult::Datum(datum.map(|datum| datum_row(data_info_id, datum)))
+            }
+            Query::Datums { after } => QueryResult::Datums(datum_rows(datums, after)),
+            Query::StoredPublishers { selection, after } => {
+                QueryResult::Publishers(match selection {
+                    Selection::DataInfoId(wanted) => publishers_of(datums, wanted, after),
+                    Selection::All | Selection::Connections(_) => {
+                        stored_publishers(datums, selection, after)
+                    }
+                })
+            }
+            _ => return None,
+        })
+    }
+
+    /// The services with the most recent changes, among those whose dataId contains the given text.
+    pub fn busiest(&self, now: Instant, name_part: &str) -> Vec<BusyRow> {
+        let busy = self
+            .state
+            .recent_changes
+            .busiest(now, &self.state.datums)
+            .into_iter();
+        let matching = busy.filter(|it| contains_ignoring_case(it.id.data_id(), name_part));
+        let rows = matching.take(limits::BUSIEST_MAX).map(|it| BusyRow {
+            datum: datum_row(it.id, it.datum),
+            changes_per_second: it.rate,
+        });
+        rows.collect()
+    }
+
+    /// Fills in this shard's counts.
+    pub fn count(&self, counts: &mut CoreCounts) {
+        counts.datums = self.state.datums.len() as u64;
+        counts.stored_publishers = self.state.stored.count as u64;
+        counts.awaiting_publishers = self.awaited_count() as u64;
+    }
+
+    /// Refreshes the gauges, and returns all metrics.
+    pub fn refresh_stats(&mut self) -> &Stats {
+        let state = &mut self.state;
+        let stats = &mut state.stats;
+        stats.datums = state.datums.len() as u64;
+        stats.stored_publishers = state.stored.count as u64;
+        stats.memory_publishers =
+            (state.stored.record_bytes() + state.stored.list_entry_bytes()) as u64;
+        stats.memory_removals = state.tombstones.bytes() as u64;
+        stats.removals_forgotten_early = state.tombstones.evicted_early();
+        stats.memory_services = (state.datums.len() * memory::SERVICE_BYTES) as u64;
+        stats.memory_buffers = state.journal.pending_bytes() as u64;
+        stats.queue_changes = state.outbox.changed.len() as u64;
+        stats.publishers_awaiting = state.retention.awaited_count() as u64;
+        let cluster = self.cluster.as_ref();
+        stats.said_awaiting_copies = cluster.map_or(0, |it| it.unreplicated_count() as u64);
+        stats.journal_degraded = u64::from(state.journal.degraded_reason().is_some());
+        stats.journal_written_bytes = state.journal.written_bytes();
+        stats.journal_disk_bytes = state.journal.disk_bytes();
+        stats.journal_live_bytes = state.journal.live_bytes();
+        stats.journal_pending_bytes = state.journal.pending_bytes() as u64;
+        stats
+    }
+}
+
+fn datum_rows(datums: &DatumStore, after: &PageCursor) -> ResultPage<DatumRow> {
+    let (start, _) = after.position();
+    let mut page = PageBuilder::default();
+    for (index, entry) in datums.entries_from(start) {
+        if page.is_full() {
+            return page.finish(Some(PageCursor::at(index)));
+        }
+        page.count_scanned();
+        if let Some((id, datum)) = entry {
+            page.add(datum_row(id, datum));
+        }
+    }
+    page.finish(None)
+}
+
+fn publishers_of(
+    datums: &DatumStore,
+    id: &DataInfoId,
+    after: &PageCursor,
+) -> ResultPage<SharedPublisher> {
+    let mut page = PageBuilder::default();
+    let datum = datums.get(id);
+    let stopped = datum.map(|datum| {
+        let all = |_: &Publisher| true;
+        collect_publishers(id, datum, resume_point(after), all, &mut page)
+    });
+    match stopped {
+        None | Some(Ok(())) => page.finish(None),
+        Some(Err(last_returned)) => page.finish(Some(PageCursor::Datum {
+            position: 0,
+            after: last_returned,
+        })),
+    }
+}
+
+fn stored_publishers(
+    datums: &DatumStore,
+    of: &Selection,
+    after: &PageCursor,
+) -> ResultPage<SharedPublisher> {
+    let (start, _) = after.position();
+    // Only the datum at which the previous page ended is partly returned already.
+    let mut resume_after = resume_point(after);
+    let mut page = PageBuilder::default();
+    for (index, entry) in datums.entries_from(start) {
+        let resume_after = resume_after.take();
+        if page.is_full() {
+            return page.finish(Some(PageCursor::at(index)));
+        }
+        page.count_scanned();
+        let Some((id, datum)) = entry else {
+            continue;
+        };
+        let matches = |publisher: &Publisher| of.includes_peer(publisher.address.into());
+        if let Err(last_returned) = collect_publishers(id, datum, resume_after, matches, &mut page)
+        {
+            return page.finish(Some(PageCursor::Datum {
+                position: index,
+                after: last_returned,
+            }));
+        }
+    }
+    page.finish(None)
+}
+
+fn datum_row(data_info_id: &DataInfoId, datum: &Datum) -> DatumRow {
+    DatumRow {
+        data_info_id: data_info_id.clone(),
+        version: datum.version().wire(),
+        publishers: datum.publishers().len() as u64,
+    }
+}
+
+/// The last publisher returned of the datum at which the previous page ended.
+fn resume_point(after: &PageCursor) -> Option<&(Name, RegisterId)> {
+    match after {
+        PageCursor::Datum {
+            after: last_returned,
+            ..
+        } => last_returned.as_ref(),
+        _ => None,
+    }
+}
+
+/// Collects the matching publishers of a datum that follow `resume_after`. If the page fills up,
+/// the error is the publisher after which the next page resumes.
+fn collect_publishers(
+    id: &DataInfoId,
+    datum: &Datum,
+    resume_after: Option<&(Name, RegisterId)>,
+    matches: impl Fn(&Publisher) -> bool,
+    page: &mut PageBuilder<SharedPublisher>,
+) -> Result<(), Option<(Name, RegisterId)>> {
+    let mut last: Option<&Publisher> = None;
+    for publisher in datum.publishers().iter_after(resume_after) {
+        if page.is_full() {
+            let last_returned =
+                last.map(|last| (Name::clone(&last.zone), last.register_id.clone()));
+            return Err(last_returned.or_else(|| resume_after.cloned()));
+        }
+        page.count_scanned();
+        if matches(publisher) {
+            page.add(SharedPublisher {
+                data_info_id: id.clone(),
+                publisher: Arc::clone(publisher),
+            });
+        }
+        last = Some(publisher);
+    }
+    Ok(())
+}

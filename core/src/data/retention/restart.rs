@@ -1,0 +1,255 @@
+//! Handles the publishers from before a restart: loads them, and settles each one when its client
+//! comes back or its grace period ends.
+
+use std::time::Duration;
+
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::model::clients::ClientSelector;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Publisher;
+
+use super::restart_grace::{GraceStep, ListWaiters, RestartGrace};
+use crate::data::datum::Datum;
+use crate::data::journal::replay::ReplayedService;
+use crate::data::outbox::PendingInterest;
+use crate::data::report::DataReport;
+use crate::data::topology::Topology;
+use crate::data::{Effect, ShardState, ShardWriter};
+
+/// Loads replayed services into a shard. Their publishers await their clients for `grace`.
+pub(in crate::data) fn restore(
+    state: &mut ShardState,
+    now: Instant,
+    grace: Duration,
+    replayed: Vec<ReplayedService>,
+) {
+    let is_complete = state.journal.is_complete();
+    let mut awaited = Vec::new();
+    for service in replayed {
+        let data_info_id = service.data_info_id;
+        // One update per service: all cores share the memory budget, and they start together.
+        let weights = service.publishers.iter().map(|it| it.weight());
+        state.capacity.reserve_for_awaited(weights.sum());
+        for publisher in &service.publishers {
+            state.journal.count_unlogged(&data_info_id, publisher, None);
+        }
+        let datum = Datum::replayed(service.version, service.publishers);
+        state.stored.add(datum.publishers());
+        let is_empty = datum.publishers().is_empty();
+        *state.datums.get_or_insert(&data_info_id) = datum;
+        if is_empty {
+            state.schedule_expiry(now, &data_info_id);
+        } else {
+            awaited.push(data_info_id);
+        }
+    }
+    let (retention, publishers) = (&mut state.retention, state.stored.count);
+    retention.return_grace = grace;
+    retention.awaited_count = publishers;
+    if !is_complete {
+        retention.uncertain_through = state.versions.highest();
+        retention.renew_cursor = Some(0);
+    }
+    if publishers > 0 || !is_complete {
+        retention.restart_grace = Some(RestartGrace::new(grace, awaited, publishers, is_complete));
+    }
+}
+
+/// The publishers that await one of `clients` and that this shard may remove, by service.
+pub(in crate::data) fn find_awaited(
+    state: &ShardState,
+    topology: &impl Topology,
+    clients: &ClientSelector,
+) -> Vec<(DataInfoId, Vec<RegisterId>)> {
+    let mut found = Vec::new();
+    if state.retention.awaited_count == 0 {
+        return found;
+    }
+    for (data_info_id, datum) in state.datums.iter() {
+        if datum.awaited_count == 0 || !topology.may_remove(data_info_id) {
+            continue;
+        }
+        let awaited = datum.awaited();
+        let matching = awaited.filter(|it| clients.matches(it.address.into(), &it.app));
+        let register_ids: Vec<_> = matching.map(|it| it.register_id.clone()).collect();
+        if !register_ids.is_empty() {
+            found.push((data_info_id.clone(), register_ids));
+        }
+    }
+    found
+}
+
+/// Settles awaited publishers, and releases the lists that were withheld after a power loss.
+pub(in crate::data) struct RestartHandler<'a, T> {
+    writer: ShardWriter<'a, T>,
+}
+
+impl<'a, T: Topology> RestartHandler<'a, T> {
+    pub(in crate::data) fn new(writer: ShardWriter<'a, T>) -> Self {
+        Self { writer }
+    }
+
+    /// Counts a publisher without a client that becomes visible, so that its removal has something
+    /// to subtract. Only a peer can cause this.
+    #[inline]
+    pub(in crate::data) fn count_if_awaited(
+        &mut self,
+        data_info_id: &DataInfoId,
+        publisher: &Publisher,
+    ) {
+        let state = &mut *self.writer.state;
+        if publisher.awaits_client()
+            && let Some(datum) = state.datums.get_mut(data_info_id)
+        {
+            datum.awaited_count += 1;
+            state.retention.add_awaited(publisher, &mut state.capacity);
+        }
+    }
+
+    /// An awaited publisher was replaced or removed. The last one of a list releases that list.
+    pub(in crate::data) fn on_no_longer_awaited(
+        &mut self,
+        now: Now,
+        data_info_id: &DataInfoId,
+        publisher: &Publisher,
+    ) {
+        let state = &mut *self.writer.state;
+        state.capacity.release_awaited(publisher.weight());
+        let Some(datum) = state.datums.get_mut(data_info_id) else {
+            return;
+        };
+        state.retention.awaited_count -= 1;
+        datum.awaited_count -= 1;
+        datum.has_recovered = datum.awaited_count == 0;
+        if !datum.has_recovered {
+            return;
+        }
+        datum.drop_predecessor_index();
+        if let Some(grace) = &mut state.retention.restart_grace
+            && let Some(waiters) = grace.release(data_info_id)
+        {
+            self.release_list(now, data_info_id, waiters);
+        }
+    }
+
+    /// After a power loss, gives every list a new version, in batches. The journal counts as
+    /// complete once that is done and no list is withheld.
+    ///
+    /// This waits until the journal is ready. Otherwise another restart would go back behind the
+    /// versions that were pushed.
+    pub(in crate::data) fn renew_uncertain(&mut self, now: Now) {
+        if !self.writer.state.journal.is_ready() {
+            return;
+        }
+        for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
+            let state = &mut *self.writer.state;
+            let Some(cursor) = state.retention.renew_cursor else {
+                return;
+            };
+            if let Some((index, data_info_id, datum)) = state.datums.next_from(cursor) {
+                state.retention.renew_cursor = Some(index + 1);
+                // An unknown service may have been lost entirely. It is renewed on its release.
+                if !datum.was_never_published() {
+                    let data_info_id = data_info_id.clone();
+                    self.renew_if_uncertain(now, &data_info_id);
+                }
+            } else if state.retention.withholds_any() {
+                return;
+            } else {
+                state.retention.renew_cursor = None;
+                state.journal.mark_complete();
+            }
+        }
+    }
+
+    /// Renews a list if its version may have been pushed with other content before a power loss.
+    pub(in crate::data) fn renew_if_uncertain(&mut self, now: Now, data_info_id: &DataInfoId) {
+        let state = &*self.writer.state;
+        let datum = state.datums.get(data_info_id);
+        if datum.is_some_and(|datum| datum.version() <= state.retention.uncertain_through) {
+            self.writer.renew(now, data_info_id);
+        }
+    }
+
+    /// Releases the withheld lists and then ends the grace period, when due and in batches.
+    pub(in crate::data) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+        for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
+            let retention = &mut self.writer.state.retention;
+            let Some(grace) = &mut retention.restart_grace else {
+                return;
+            };
+            if let Some((data_info_id, waiters)) = grace.release_next(now.monotonic) {
+                self.release_list(now, &data_info_id, waiters);
+                continue;
+            }
+            if retention.is_paused {
+                return;
+            }
+            let (missing, awaited) = (retention.awaited_count, grace.replayed());
+            match grace.poll_end(now.monotonic, missing) {
+                None => return,
+                Some(GraceStep::Extended) => {
+                    out.push(Effect::Report(DataReport::RestartGraceExtended {
+                        missing,
+                        awaited,
+                    }));
+                }
+                Some(GraceStep::Expired(data_info_id)) => self.expire(now, &data_info_id),
+                Some(GraceStep::Finished) => {
+                    retention.restart_grace = None;
+                    let removed = retention.expired_count;
+                    out.push(Effect::Report(DataReport::RestartGraceEnded {
+                        removed,
+                        awaited,
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Removes the publishers of a service that have not come back. They share one notice.
+    fn expire(&mut self, now: Now, data_info_id: &DataInfoId) {
+        let state = &mut *self.writer.state;
+        let Some(datum) = state.datums.get(data_info_id) else {
+            return;
+        };
+        let missing: Vec<_> = datum.awaited().map(|it| it.register_id.clone()).collect();
+        state.retention.expired_count += missing.len();
+        self.remove_all(now, data_info_id, missing);
+    }
+
+    /// Removes the publishers that await one of `clients`, at an operator's request.
+    pub(in crate::data) fn expel(&mut self, now: Now, clients: &ClientSelector) {
+        let awaited = find_awaited(self.writer.state, self.writer.topology, clients);
+        for (data_info_id, register_ids) in awaited {
+            self.remove_all(now, &data_info_id, register_ids);
+        }
+    }
+
+    /// Removes awaited publishers, without leaving tombstones.
+    pub(super) fn remove_all(
+        &mut self,
+        now: Now,
+        data_info_id: &DataInfoId,
+        register_ids: Vec<RegisterId>,
+    ) {
+        for register_id in register_ids {
+            if let Some(datum) = self.writer.state.datums.get_mut(data_info_id) {
+                let change = datum.remove_listed(&register_id);
+                self.writer.commit(now, data_info_id, change);
+            }
+        }
+    }
+
+    /// Queues the responses to the sessions that requested a withheld list.
+    fn release_list(&mut self, now: Now, data_info_id: &DataInfoId, waiters: ListWaiters) {
+        self.renew_if_uncertain(now, data_info_id);
+        let interests = waiters.into_iter().map(|(session, have)| PendingInterest {
+            session,
+            data_info_id: data_info_id.clone(),
+            have,
+        });
+        self.writer.state.outbox.interests.extend(interests);
+    }
+}

@@ -1,0 +1,192 @@
+//! Messages between the session cores of one node.
+//!
+//! The socket's core sends requests to the home core, which returns responses and push bodies.
+//! These messages never leave the process, and arrive in order for each pair of cores.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::model::clients::ClientSelector;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::publisher::{Precedence, Publisher};
+use crate::model::version::DatumVersion;
+
+use super::refusal::RefusalReason;
+use super::response::ReplyTo;
+
+pub use crate::query::topic::Projection;
+
+/// A message between two cores.
+#[derive(Debug)]
+pub enum CoreMessage {
+    /// From the socket's core to the home core of a service.
+    ToHome(ToHome),
+    /// From a home core to the socket's core.
+    ToSocket(ToSocket),
+    /// To every core: an operator drops the registrations of the clients with these addresses.
+    DropClients(Arc<[SocketAddr]>),
+}
+
+/// Identifies the request that a response belongs to.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestOrigin {
+    /// The connection.
+    pub connect_id: ConnectId,
+    /// The framing and id of the request.
+    pub reply_to: ReplyTo,
+    /// The credit that the request holds at another core until it is answered: one, or more for a
+    /// large request.
+    pub credit: u16,
+}
+
+/// Why a connection was closed. This decides what happens to its publishers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClosedBy {
+    /// The client closed it. Its publishers are removed at once.
+    Client,
+    /// The client was idle for too long. Its publishers are removed at once.
+    IdleTimeout,
+    /// The server closed it (drain, limit, slow reader, bad input). Its publishers stay for a grace
+    /// period.
+    Server,
+}
+
+/// A message to the home core. A request holds credit of this pair of cores until it is answered.
+#[derive(Debug)]
+pub enum ToHome {
+    /// A client publishes.
+    Register {
+        /// The request to answer.
+        origin: RequestOrigin,
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The publisher record.
+        publisher: Arc<Publisher>,
+    },
+    /// A client unregisters a publisher, whichever connection holds it.
+    Unregister {
+        /// The request to answer.
+        origin: RequestOrigin,
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The registration id of the publisher.
+        register_id: RegisterId,
+        /// The precedence of the request, which must not be below that of the registration.
+        precedence: Precedence,
+    },
+    /// A connection withdraws its own claim on a registration id.
+    Withdraw {
+        /// The request to answer.
+        origin: RequestOrigin,
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The registration id of the publisher.
+        register_id: RegisterId,
+    },
+    /// The sender has subscribers of a topic, and wants its body at once and after every change.
+    Watch {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The projection.
+        projection: Projection,
+    },
+    /// The sender's last subscriber of a topic left.
+    Unwatch {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The projection.
+        projection: Projection,
+    },
+    /// A blocked client was sent an empty list.
+    EmptyListPushed {
+        /// The version of that list.
+        version: DatumVersion,
+    },
+    /// An unblocked client subscribes. The version of the service must exceed that of every empty
+    /// list.
+    ClientUnblocked {
+        /// The service.
+        data_info_id: DataInfoId,
+    },
+    /// The sender needs the latest body again. It dropped the body when all subscribers had
+    /// received it.
+    RequestBody {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The projection.
+        projection: Projection,
+    },
+    /// An operator drops the publishers that a connection holds for some clients.
+    DropPublishers {
+        /// The connection, which stays open.
+        connect_id: ConnectId,
+        /// The affected clients.
+        clients: Arc<ClientSelector>,
+    },
+    /// A connection was closed. This follows all of its requests.
+    Closed {
+        /// The connection.
+        connect_id: ConnectId,
+        /// The cause, which decides whether its publishers are removed at once or after a grace
+        /// period.
+        closed_by: ClosedBy,
+    },
+}
+
+/// How a request changed the number of publishers of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CountChange {
+    /// One more.
+    Added,
+    /// No change.
+    Unchanged,
+    /// One fewer.
+    Removed,
+}
+
+/// A refusal, with the service that it concerns.
+#[derive(Debug)]
+pub struct ServiceRefusal {
+    /// The service.
+    pub data_info_id: DataInfoId,
+    /// The reason.
+    pub refusal: RefusalReason,
+}
+
+/// A message to the socket's core.
+#[derive(Debug)]
+pub enum ToSocket {
+    /// The result of a registration or removal. Returns the request's credit.
+    Registered {
+        /// The request.
+        origin: RequestOrigin,
+        /// Echoed from the request.
+        register_id: RegisterId,
+        /// Echoed from the request. A client retries forever if this differs from what it sent.
+        version: i64,
+        /// The effect on the publisher count, or the refusal.
+        outcome: Result<CountChange, Box<ServiceRefusal>>,
+    },
+    /// The latest body of a topic that the receiver watches.
+    Body {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The projection.
+        projection: Projection,
+        /// The version of the body.
+        version: DatumVersion,
+        /// The encoded list, shared by all pushes.
+        body: Bytes,
+    },
+    /// Publishers of a connection were dropped at an operator's request.
+    PublishersDropped {
+        /// The connection.
+        connect_id: ConnectId,
+        /// The number of dropped publishers.
+        publishers: usize,
+    },
+    /// Returns the credit of this many watch requests.
+    Credit(u32),
+}

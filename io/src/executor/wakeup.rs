@@ -1,0 +1,153 @@
+//! How a core sleeps and is woken: one eventfd that its io_uring, other cores and signal handlers
+//! write to.
+//!
+//! No wake-up is lost if both sides keep this order. A producer publishes its work, then checks for
+//! a sleeper. The core marks itself asleep, then checks for work.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::sync::atomic::{Ordering, fence};
+use std::time::Duration;
+
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+
+use super::rt;
+use super::short_sleep::ShortSleep;
+use crate::runtime::{Readable, RuntimeBackend};
+use crate::sys::TimerFd;
+use crate::wake_handle::WakeHandle;
+
+/// A busy core lets its runtime poll the kernel at least this often.
+const RUNTIME_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The interval of the periodic wake-up on a busy core. It bounds the delay of a lost wake-up.
+const WAKE_INTERVAL_BUSY: Duration = Duration::from_millis(100);
+/// The same for an idle core, where each wake-up costs about 0.1 ms of CPU.
+const WAKE_INTERVAL_IDLE: Duration = Duration::from_secs(1);
+const _: () = assert!(2 * WAKE_INTERVAL_IDLE.as_millis() <= limits::STALL_THRESHOLD.as_millis());
+
+/// The sleeping end of a wake-up. It belongs to the task that runs the executor's event loop.
+pub struct Wakeup {
+    wake_handle: WakeHandle,
+    /// The eventfd, registered with the runtime.
+    eventfd: Readable,
+    /// `None` on epoll, where readiness alarms need the reactor to run, and sleeping in the reactor
+    /// is cheap.
+    short_sleep: Option<ShortSleep>,
+    turns: Rc<Cell<u64>>,
+    /// The time of the first turn since the runtime last polled the kernel.
+    working_since: Option<Instant>,
+    shares_cpu: bool,
+}
+
+impl Wakeup {
+    /// Creates the sleeping end on the current executor.
+    pub fn new(wake_handle: &WakeHandle) -> io::Result<Self> {
+        let (timer, turns) = (TimerFd::new()?, Rc::default());
+        let fired = Readable::new(timer.file().try_clone()?)?;
+        rt::spawn_untracked(wake_periodically(
+            timer,
+            fired,
+            Rc::clone(&turns),
+            wake_handle.clone(),
+        ));
+        Ok(Self {
+            wake_handle: wake_handle.clone(),
+            eventfd: Readable::new(wake_handle.descriptor().try_clone_to_owned()?.into())?,
+            short_sleep: match RuntimeBackend::current() {
+                RuntimeBackend::IoUring(_) => Some(ShortSleep::new(wake_handle)?),
+                RuntimeBackend::Epoll => None,
+            },
+            turns,
+            working_since: None,
+            shares_cpu: false,
+        })
+    }
+
+    /// Whether another core of this node uses the same CPU, and so runs when this one yields or
+    /// sleeps.
+    pub fn shares_cpu(&self) -> bool {
+        self.shares_cpu
+    }
+
+    /// Makes the core yield its CPU after each turn if the CPU is shared. Otherwise it would handle
+    /// input in tiny batches while its messages to the other cores wait for them to run.
+    pub(super) fn with_shared_cpu(self, shares_cpu: bool) -> Self {
+        Self { shares_cpu, ..self }
+    }
+
+    /// Ends a busy turn: yields to the executor's other tasks, and periodically lets the runtime
+    /// poll the kernel. `now` may come from any clock, but always the same one.
+    pub async fn yield_turn(&mut self, now: Instant) {
+        self.turns.update(|turns| turns + 1);
+        if let Some(short_sleep) = &mut self.short_sleep {
+            short_sleep.on_work(now);
+        }
+        if self.shares_cpu {
+            std::thread::yield_now();
+        }
+        let since = *self.working_since.get_or_insert(now);
+        if now.since(since) >= RUNTIME_POLL_INTERVAL {
+            self.wake_handle.wake();
+            self.sleep_in_runtime().await;
+        } else {
+            rt::yield_now().await;
+        }
+    }
+
+    /// Sleeps until woken, unless `is_quiet` reports work. `is_quiet` is called after the core is
+    /// marked asleep, so later work wakes it.
+    ///
+    /// May return spuriously.
+    pub async fn wait(&mut self, is_quiet: impl FnOnce() -> bool) {
+        self.turns.update(|turns| turns + 1);
+        self.wake_handle.set_asleep(true);
+        fence(Ordering::SeqCst);
+        if !is_quiet() {
+            rt::yield_now().await;
+        } else if !self.sleep_briefly().await {
+            self.sleep_in_runtime().await;
+        }
+        self.wake_handle.set_asleep(false);
+    }
+
+    /// Sleeps briefly without the runtime, if possible. Returns whether the core was woken.
+    async fn sleep_briefly(&mut self) -> bool {
+        match &mut self.short_sleep {
+            Some(short_sleep) => short_sleep.wait().await,
+            None => false,
+        }
+    }
+
+    /// Leaves the thread to the runtime until the core is woken.
+    async fn sleep_in_runtime(&mut self) {
+        self.eventfd.next().await;
+        self.working_since = None;
+    }
+}
+
+/// Wakes the core periodically, more often while it is busy.
+async fn wake_periodically(
+    timer: TimerFd,
+    fired: Readable,
+    turns: Rc<Cell<u64>>,
+    wake_handle: WakeHandle,
+) {
+    let mut interval = Duration::ZERO;
+    loop {
+        // The turn that a pulse causes does not count as work.
+        let worked = turns.take() > 1;
+        let next = if worked {
+            WAKE_INTERVAL_BUSY
+        } else {
+            WAKE_INTERVAL_IDLE
+        };
+        if std::mem::replace(&mut interval, next) != next {
+            let set = timer.set(next, next);
+            set.expect("a valid time for our own timer");
+        }
+        fired.next().await;
+        wake_handle.wake();
+    }
+}

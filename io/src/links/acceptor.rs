@@ -1,0 +1,280 @@
+//! The peer listener and the link handshake. An accepted link is authenticated, then handed to the
+//! executor for its purpose.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_core::cluster::link::{
+    DialTarget, Handshake, HandshakeError, LinkPurpose, LinkRefusal, LinkRefusalReason, Peer,
+    TlsMismatch,
+};
+use rollcall_core::limits;
+
+use super::inbox::AcceptedLink;
+use super::local::LinkEndpoint;
+use super::pending::{PendingHandshake, PendingHandshakes};
+use super::relay;
+use crate::clock::Clock;
+use crate::executor::rt;
+use crate::peer_socket::PeerSocket;
+use crate::runtime;
+use crate::stream::canonical;
+
+/// The listening side of a node. It stays open until the process ends.
+#[derive(Debug)]
+pub struct PeerListener(());
+
+/// Why a handshake failed.
+pub(super) enum HandshakeFailure {
+    Failed(HandshakeError),
+    /// The peer disconnected, or the connection failed.
+    Disconnected,
+    /// The handshake timed out.
+    TimedOut,
+}
+
+impl PeerListener {
+    /// Starts accepting on this executor.
+    pub fn open(local: &Arc<LinkEndpoint>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
+        let pending = Rc::new(RefCell::default());
+        for listener in listeners {
+            let listener = runtime::TcpListener::from_std(listener)?;
+            let accepting = accept_all(Arc::clone(local), listener, Rc::clone(&pending));
+            rt::spawn(accepting);
+        }
+        Ok(Self(()))
+    }
+}
+
+async fn accept_all(
+    local: Arc<LinkEndpoint>,
+    listener: runtime::TcpListener,
+    pending: Rc<RefCell<PendingHandshakes>>,
+) {
+    loop {
+        let stream = match listener.accept().await {
+            Ok(stream) => stream,
+            Err(error) => {
+                // The usual cause is a lack of descriptors. Others may close meanwhile.
+                tracing::warn!(target: "rollcall_io::links::door", %error, "cannot accept peer connections");
+                rt::sleep(limits::ACCEPT_RETRY).await;
+                continue;
+            }
+        };
+        // This fails only if the peer has already disconnected.
+        let Ok(from) = stream.peer_addr().map(canonical) else {
+            continue;
+        };
+        let socket = Rc::new(PeerSocket::new(stream));
+        let (number, evicted) = pending.borrow_mut().insert(PendingHandshake {
+            from,
+            socket: Rc::clone(&socket),
+        });
+        if let Some(other) = evicted {
+            let why = "too many handshakes are in progress";
+            local.report_refusal(other.from, LinkRefusalReason::Full, why);
+            other.socket.end();
+        }
+        let (local, pending) = (Arc::clone(&local), Rc::clone(&pending));
+        rt::spawn(async move {
+            let outcome = accept_handshake(&local, &socket, from).await;
+            let was_pending = pending.borrow_mut().remove(number);
+            match outcome {
+                Ok((peer, unread)) if peer.hello.purpose == LinkPurpose::RELAY => {
+                    relay::serve(&local, socket, peer, unread, from).await;
+                }
+                Ok((peer, unread)) => admit(&local, &socket, peer, unread, from),
+                Err(why) if was_pending => reject(&local, &socket, from, &why),
+                Err(_) => {}
+            }
+        });
+    }
+}
+
+/// Performs the accepting side's handshake with a timeout. Also returns the bytes received after
+/// it.
+async fn accept_handshake(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    from: SocketAddr,
+) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
+    socket.tune();
+    let outcome = async {
+        let mut unread = Vec::new();
+        negotiate_tls(local, socket, &mut unread).await?;
+        let peer = drive_handshake(socket, local.answer(), Vec::new(), &mut unread).await?;
+        Ok((peer, unread))
+    };
+    let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
+    let (peer, unread) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
+    local.on_handshake(&peer, from);
+    Ok((peer, unread))
+}
+
+/// Detects TLS from the dialer's first bytes, and performs or refuses the TLS handshake.
+async fn negotiate_tls(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    unread: &mut Vec<u8>,
+) -> Result<(), HandshakeFailure> {
+    let is_tls = loop {
+        if let Some(is_tls) = PeerSocket::is_tls_handshake(unread) {
+            break is_tls;
+        }
+        if socket
+            .read(unread)
+            .await
+            .map_err(HandshakeFailure::from_io)?
+            == 0
+        {
+            return Err(HandshakeFailure::Disconnected);
+        }
+    };
+    match (is_tls, local.tls()) {
+        (true, Some(tls)) => tls_handshake(socket, tls.accept(), unread).await,
+        (true, None) => Err(HandshakeFailure::tls(TlsMismatch::LocalHasNone)),
+        (false, Some(tls)) if tls.is_required => {
+            socket.refuse(LinkRefusalReason::Tls);
+            Err(HandshakeFailure::tls(TlsMismatch::PeerHasNone))
+        }
+        (false, _) => Ok(()),
+    }
+}
+
+async fn tls_handshake(
+    socket: &PeerSocket,
+    tls: Result<rustls::Connection, rustls::Error>,
+    unread: &mut Vec<u8>,
+) -> Result<(), HandshakeFailure> {
+    let failure = |why: String| HandshakeFailure::tls(TlsMismatch::Handshake(why.into()));
+    let tls = tls.map_err(|error| failure(error.to_string()))?;
+    let outcome = socket.start_tls(tls, unread).await;
+    outcome.map_err(|error| match error.get_ref() {
+        Some(why) => failure(why.to_string()),
+        None => {
+            failure("the peer closed the connection; it probably has no certificate".to_owned())
+        }
+    })
+}
+
+fn reject(local: &LinkEndpoint, socket: &PeerSocket, from: SocketAddr, failure: &HandshakeFailure) {
+    match failure {
+        HandshakeFailure::Failed(failed) => local.report_failed_handshake(from, failed),
+        HandshakeFailure::Disconnected => {
+            let why = "the peer closed the connection before the handshake";
+            local.report_refusal(from, LinkRefusalReason::Timeout, why);
+        }
+        HandshakeFailure::TimedOut => {
+            let timeout_s = limits::LINK_HANDSHAKE_TIMEOUT.as_secs();
+            let why = format!("the handshake timed out after {timeout_s} s");
+            local.report_refusal(from, LinkRefusalReason::Timeout, &why);
+        }
+    }
+    socket.end();
+}
+
+/// Hands the connection to the executor for its purpose.
+fn admit(local: &LinkEndpoint, socket: &PeerSocket, peer: Peer, unread: Vec<u8>, from: SocketAddr) {
+    let Ok(socket) = socket.detach() else {
+        return socket.end();
+    };
+    let accepted = AcceptedLink {
+        socket,
+        peer,
+        unread,
+        from,
+    };
+    if let Err(back) = local.hand_over(accepted) {
+        let (accepted, reason) = *back;
+        let why = format!("link purpose {}: {reason}", accepted.peer.hello.purpose);
+        local.report_refusal(from, reason, &why);
+        accepted.socket.refuse(reason);
+    }
+}
+
+/// Performs the dialing side's handshake. It uses TLS if this node has it, unless the caller asks
+/// for plaintext.
+pub(super) async fn dial_handshake(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    target: DialTarget,
+    purpose: LinkPurpose,
+    is_plaintext: bool,
+) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
+    let mut unread = Vec::new();
+    if let Some(tls) = local.tls().filter(|_| !is_plaintext) {
+        tls_handshake(socket, tls.dial(), &mut unread).await?;
+    }
+    let mut first = Vec::new();
+    let handshake = local.dial(target, purpose, &mut first);
+    let peer = drive_handshake(socket, handshake, first, &mut unread).await?;
+    Ok((peer, unread))
+}
+
+/// Drives a handshake to completion, and checks that the peer's certificate matches its identity.
+/// `unread` holds the bytes received so far, and afterwards those that follow the handshake.
+async fn drive_handshake(
+    socket: &PeerSocket,
+    mut handshake: Handshake,
+    first: Vec<u8>,
+    unread: &mut Vec<u8>,
+) -> Result<Peer, HandshakeFailure> {
+    let mut out = first;
+    loop {
+        let received = handshake.receive(Clock::now().wall_ms, unread, &mut out);
+        let sent = send(socket, &mut out).await;
+        // Report a refusal before a send error, because a refused peer may have disconnected.
+        let progress = received.map_err(HandshakeFailure::Failed)?;
+        sent?;
+        unread.drain(..progress.used);
+        if let Some(peer) = progress.peer {
+            return match socket.certificate_mismatch(&peer.hello.identity) {
+                Some(mismatch) => {
+                    socket.refuse(LinkRefusalReason::Tls);
+                    Err(HandshakeFailure::tls(mismatch))
+                }
+                None => Ok(peer),
+            };
+        }
+        if socket
+            .read(unread)
+            .await
+            .map_err(HandshakeFailure::from_io)?
+            == 0
+        {
+            return Err(HandshakeFailure::Disconnected);
+        }
+    }
+}
+
+async fn send(socket: &PeerSocket, out: &mut Vec<u8>) -> Result<(), HandshakeFailure> {
+    let mut sent = 0;
+    while sent < out.len() {
+        sent += socket
+            .write(&out[sent..])
+            .await
+            .map_err(HandshakeFailure::from_io)?;
+    }
+    out.clear();
+    Ok(())
+}
+
+impl HandshakeFailure {
+    fn tls(fault: TlsMismatch) -> Self {
+        Self::Failed(LinkRefusal::Tls(fault).into())
+    }
+
+    /// Classifies an I/O error. A peer that distrusts our certificate sends a TLS alert in place of
+    /// data.
+    fn from_io(error: io::Error) -> Self {
+        match error.get_ref() {
+            Some(cause) if cause.is::<rustls::Error>() => {
+                Self::tls(TlsMismatch::Handshake(cause.to_string().into()))
+            }
+            _ => Self::Disconnected,
+        }
+    }
+}

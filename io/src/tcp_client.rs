@@ -1,0 +1,95 @@
+//! Outbound TCP: name resolution, health probes and client connections.
+
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use rollcall_core::protocol::http::{STATUS_PREFIX_BYTES, parse_status};
+
+use crate::executor::rt;
+use crate::peer_socket::PeerSocket;
+use crate::runtime::TcpStream;
+use crate::tls::TlsClientFiles;
+
+/// Whether `address` accepts a connection before the timeout. The connection is closed at once.
+pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> bool {
+    TcpStream::connect_timeout(address, timeout).await.is_ok()
+}
+
+/// Whether a GET of `path` returns status 200 before the timeout.
+pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> bool {
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    let exchange = async {
+        let connection = OutboundConnection::connect(&address.to_string(), timeout).await?;
+        connection.write_all(request.as_bytes()).await?;
+        let mut response = Vec::new();
+        while response.len() < STATUS_PREFIX_BYTES && connection.read(&mut response).await? > 0 {}
+        io::Result::Ok(response)
+    };
+    let response = rt::timeout(timeout, exchange).await;
+    response.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
+}
+
+/// Resolves `host:port`, without caching. A lookup can be slow, so it runs on its own thread.
+pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = address.parse() {
+        return Ok(vec![address]);
+    }
+    let name = address.to_owned();
+    let resolved = rt::on_thread(move || name.to_socket_addrs().map(Vec::from_iter)).await;
+    let not_done = || io::Error::other("the host name lookup failed");
+    resolved.unwrap_or_else(|| Err(not_done()))
+}
+
+/// An outbound connection, closed on drop. One task may read while another writes.
+#[derive(Debug)]
+pub struct OutboundConnection(PeerSocket);
+
+impl OutboundConnection {
+    /// Connects to the first address of `host:port` that accepts. The timeout applies to each
+    /// address.
+    pub async fn connect(address: &str, timeout: Duration) -> io::Result<Self> {
+        let mut last = io::Error::new(ErrorKind::NotFound, "the host name has no address");
+        for address in resolve(address).await? {
+            match TcpStream::connect_timeout(address, timeout).await {
+                Ok(stream) => {
+                    // Otherwise small messages would wait for the acknowledgement of earlier ones.
+                    stream.set_nodelay(true)?;
+                    return Ok(Self(PeerSocket::new(stream)));
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Upgrades the connection to TLS. Fails unless the server's certificate is valid for `host`.
+    pub async fn start_tls(&self, trust: &TlsClientFiles, host: &str) -> io::Result<()> {
+        let (trust, host) = (trust.clone(), host.to_owned());
+        // This reads files, so it must not run on the executor.
+        let tls = rt::on_thread(move || trust.connection(&host)).await;
+        let tls =
+            tls.unwrap_or_else(|| Err(io::Error::other("the TLS files could not be read")))?;
+        self.0.start_tls(tls.into(), &mut Vec::new()).await
+    }
+
+    /// Appends the next received bytes. Returns 0 at the end of the stream.
+    pub async fn read(&self, into: &mut Vec<u8>) -> io::Result<usize> {
+        self.0.read(into).await
+    }
+
+    /// Writes all of `bytes`.
+    pub async fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
+        let mut written = 0;
+        while written < bytes.len() {
+            written += self.0.write(&bytes[written..]).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for OutboundConnection {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}

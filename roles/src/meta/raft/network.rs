@@ -1,0 +1,326 @@
+//! The messages between meta nodes, and openraft's network layer on top of any byte transport.
+
+use std::future::{Future, poll_fn};
+use std::iter;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use openraft::error::{
+    Fatal, NetworkError, RPCError, RaftError, RemoteError, ReplicationClosed, StreamingError,
+    Unreachable as Away,
+};
+use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{AsyncRuntime, BasicNode};
+use rollcall_core::limits;
+use rollcall_core::meta::bootstrap::BootstrapStatus;
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::model::names::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::types::{LogId, RaftSnapshotMeta, Runtime, Snapshot, TypeConfig, Vote};
+use super::validation::{decode_reply, variant_of};
+use crate::meta::database::encode;
+
+/// The pause after a node was unreachable. openraft's default of 500 ms is longer than an election.
+const BACK_OFF: Duration = Duration::from_millis(50);
+/// How often a snapshot transfer starts over before the error goes to openraft.
+const SNAPSHOT_TRIES: usize = 3;
+
+/// Carries requests to other meta nodes: over peer links, or over a simulated network in tests.
+pub trait RaftPeers: 'static {
+    /// Sends a request and returns the response. The caller applies the timeout.
+    fn call(
+        &self,
+        to: NodeId,
+        request: Vec<u8>,
+    ) -> impl Future<Output = Result<Vec<u8>, Unreachable>>;
+
+    /// The node at a configured address, if it is reachable. It may be this node.
+    fn node_at(&self, address: &str) -> Option<NodeId>;
+
+    /// The name of a node for log messages, if it is known. It may be this node.
+    fn name_of(&self, _node: NodeId) -> Option<String> {
+        None
+    }
+}
+
+/// There is no connection to the node, or it was lost before the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("peer unreachable")]
+pub struct Unreachable;
+
+/// The bytes are not a valid Raft message, or not the response to the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid Raft message")]
+pub struct InvalidRaftMessage;
+
+/// A request from one meta node to another.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum RaftRequest {
+    /// Asks for the node's id and configuration.
+    Introduce,
+    Append(AppendEntriesRequest<TypeConfig>),
+    Vote(VoteRequest<u64>),
+    /// A pre-vote with the sender's last log id. It changes neither term nor vote.
+    PreVote(Option<LogId>),
+    SnapshotChunk(RaftSnapshotChunk),
+    /// Asks the leader to commit a command.
+    Propose(ClusterCommand),
+    /// The leader steps down and asks the recipient to campaign.
+    TakeOver,
+    /// Asks the leader to add the sender as a member.
+    Join(u64, BasicNode),
+    /// Asks the leader to remove a voter.
+    RemoveVoter(u64),
+}
+
+/// The response to the request of the same name.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum RaftResponse {
+    Introduce(BootstrapStatus),
+    Append(Result<AppendEntriesResponse<u64>, RaftError<u64>>),
+    Vote(Result<VoteResponse<u64>, RaftError<u64>>),
+    PreVote(bool),
+    SnapshotChunk(ChunkResponse),
+    Propose(Result<(u64, CommandResult), Declined>),
+    TakeOver,
+    Join(Result<(), Declined>),
+    RemoveVoter(Result<(), Declined>),
+}
+
+/// A chunk of a snapshot.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RaftSnapshotChunk {
+    pub(crate) vote: Vote,
+    pub(crate) meta: RaftSnapshotMeta,
+    /// The length of the whole snapshot.
+    pub(crate) total: u64,
+    /// The offset of this chunk.
+    pub(crate) offset: u64,
+    #[serde(with = "serde_bytes")]
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// The response to a snapshot chunk.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ChunkResponse {
+    /// Send the next chunk.
+    Next,
+    /// An earlier chunk is missing: start over.
+    Restart,
+    /// The snapshot is complete, or was rejected.
+    Done(Box<Result<SnapshotResponse<u64>, Fatal<u64>>>),
+}
+
+/// Why a node declines a request that only the leader can serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum Declined {
+    /// The node is not the leader. Holds the leader's id, if it is known.
+    #[error("no Raft leader")]
+    NotLeader(Option<u64>),
+    /// Another membership change is in progress.
+    #[error("another Raft membership change is in progress; retry shortly")]
+    Busy,
+    /// The request may still take effect.
+    #[error("no response from a majority of the meta nodes; the change may still take effect")]
+    Unknown,
+    /// No voter would remain.
+    #[error("cannot remove the last meta node")]
+    LastVoter,
+}
+
+/// Sends a request and waits for the response until the timeout.
+pub(crate) async fn send_request<P: RaftPeers>(
+    peers: &P,
+    to: u64,
+    request: &RaftRequest,
+    timeout: Duration,
+) -> Result<RaftResponse, Unreachable> {
+    let encoded = encode(request);
+    let variant = variant_of(&encoded);
+    let answer = peers.call(NodeId(to), encoded);
+    let answer = Runtime::timeout(timeout, answer).await;
+    let bytes = answer.map_err(|_| Unreachable)??;
+    // An invalid response counts as no response.
+    decode_reply(request, variant, &bytes).ok_or(Unreachable)
+}
+
+/// Sends a request to several nodes concurrently and returns the responses that arrive in time.
+pub(crate) async fn send_to_all<P: RaftPeers>(
+    peers: &Rc<P>,
+    nodes: impl Iterator<Item = u64>,
+    request: RaftRequest,
+    timeout: Duration,
+) -> Vec<(u64, RaftResponse)> {
+    let pending: Vec<_> = nodes
+        .map(|id| {
+            let (peers, request) = (Rc::clone(peers), request.clone());
+            let task = async move { (id, send_request(&*peers, id, &request, timeout).await) };
+            Runtime::spawn(task)
+        })
+        .collect();
+    let mut replies = Vec::new();
+    for task in pending {
+        if let Ok((id, Ok(reply))) = task.await {
+            replies.push((id, reply));
+        }
+    }
+    replies
+}
+
+/// Creates the client for each other meta node.
+pub(crate) struct RaftClientFactory<P>(pub(crate) Rc<P>);
+
+impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for RaftClientFactory<P> {
+    type Network = RaftClient<P>;
+
+    async fn new_client(&mut self, target: u64, _: &BasicNode) -> RaftClient<P> {
+        RaftClient {
+            peers: Rc::clone(&self.0),
+            to: target,
+            matched: None,
+        }
+    }
+}
+
+/// The client for one other meta node.
+pub(crate) struct RaftClient<P> {
+    peers: Rc<P>,
+    to: u64,
+    /// The last entry that the node acknowledged to this client.
+    matched: Option<LogId>,
+}
+
+type RpcFailure<E> = RPCError<u64, BasicNode, E>;
+
+impl<P: RaftPeers> RaftClient<P> {
+    async fn request<E: std::error::Error>(
+        &self,
+        request: &RaftRequest,
+        option: &RPCOption,
+    ) -> Result<RaftResponse, RpcFailure<E>> {
+        let answer = send_request(&*self.peers, self.to, request, option.hard_ttl()).await;
+        answer.map_err(|error| RPCError::Unreachable(Away::new(&error)))
+    }
+
+    fn remote<E: std::error::Error>(&self, error: E) -> RpcFailure<E> {
+        RPCError::RemoteError(RemoteError::new(self.to, error))
+    }
+
+    /// Sends all chunks of a snapshot, and starts over if the recipient asks for that.
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: &Snapshot,
+        option: &RPCOption,
+    ) -> Result<SnapshotResponse<u64>, RpcFailure<Fatal<u64>>> {
+        for _ in 0..SNAPSHOT_TRIES {
+            if let Some(response) = self.send_chunks(vote, snapshot, option).await? {
+                return Ok(response);
+            }
+        }
+        Err(RPCError::Network(NetworkError::new(&Unreachable)))
+    }
+
+    async fn send_chunks(
+        &self,
+        vote: Vote,
+        snapshot: &Snapshot,
+        option: &RPCOption,
+    ) -> Result<Option<SnapshotResponse<u64>>, RpcFailure<Fatal<u64>>> {
+        let (data, mut offset) = (&*snapshot.snapshot, 0);
+        loop {
+            let end = data.len().min(offset + limits::RAFT_SNAPSHOT_CHUNK_BYTES);
+            let chunk = RaftSnapshotChunk {
+                vote,
+                meta: snapshot.meta.clone(),
+                total: data.len() as u64,
+                offset: offset as u64,
+                bytes: data[offset..end].to_vec(),
+            };
+            match self
+                .request(&RaftRequest::SnapshotChunk(chunk), option)
+                .await?
+            {
+                RaftResponse::SnapshotChunk(ChunkResponse::Next) if end < data.len() => {
+                    offset = end
+                }
+                RaftResponse::SnapshotChunk(ChunkResponse::Done(done)) => {
+                    return done.map(Some).map_err(|error| self.remote(error));
+                }
+                _ => return Ok(None),
+            }
+        }
+    }
+}
+
+impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<u64>, RpcFailure<RaftError<u64>>> {
+        let previous = request.prev_log_id;
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(previous);
+        match self.request(&RaftRequest::Append(request), &option).await? {
+            RaftResponse::Append(Ok(AppendEntriesResponse::Success)) => {
+                self.matched = self.matched.max(last);
+                Ok(AppendEntriesResponse::Success)
+            }
+            // The node has lost entries that it acknowledged. openraft asserts that this never happens.
+            RaftResponse::Append(Ok(AppendEntriesResponse::Conflict))
+                if previous <= self.matched =>
+            {
+                Err(RPCError::Unreachable(Away::new(&InvalidRaftMessage)))
+            }
+            RaftResponse::Append(answer) => answer.map_err(|error| self.remote(error)),
+            _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<u64>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<u64>, RpcFailure<RaftError<u64>>> {
+        match self.request(&RaftRequest::Vote(request), &option).await? {
+            RaftResponse::Vote(answer) => answer.map_err(|error| self.remote(error)),
+            _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+        let mut cancel = pin!(cancel);
+        let mut sent = pin!(self.send_snapshot(vote, &snapshot, &option));
+        let sent = poll_fn(|cx| match cancel.as_mut().poll(cx) {
+            Poll::Ready(closed) => Poll::Ready(Err(closed)),
+            Poll::Pending => sent.as_mut().poll(cx).map(Ok),
+        });
+        sent.await?.map_err(|failure| match failure {
+            RPCError::Timeout(error) => error.into(),
+            RPCError::Unreachable(error) => error.into(),
+            RPCError::Network(error) => error.into(),
+            RPCError::RemoteError(error) => error.into(),
+            RPCError::PayloadTooLarge(error) => NetworkError::new(&error).into(),
+        })
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(iter::repeat(BACK_OFF))
+    }
+}

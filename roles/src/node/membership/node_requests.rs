@@ -1,0 +1,173 @@
+//! Requests from one node to another, mostly for the admin API.
+//!
+//! Nodes without the meta role link only to meta nodes, so a third node relays the request if there
+//! is no direct link.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use rollcall_core::limits;
+use rollcall_core::meta::consensus::NotCommitted;
+use rollcall_core::model::names::NodeId;
+use rollcall_core::query::CoreCounts;
+use rollcall_io::executor::rt;
+use serde::{Deserialize, Serialize};
+
+use super::member::ClusterMember;
+use super::messages::NODE_REQUEST;
+use crate::admin::AdminPeerQuery;
+use crate::admin::Pending;
+use crate::admin::api::peer_queries;
+use crate::meta::database::{decode, encode};
+use crate::runtime::messages::ForwardedRequest;
+
+/// How long a node may take to count. It may be busy taking over slots, and `rollcall status` waits
+/// slightly longer.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a change of the meta nodes may take.
+const META_CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// A request and the node that it is for.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct NodeRequest {
+    #[serde(rename = "of")]
+    target: NodeId,
+    #[serde(rename = "what")]
+    kind: NodeRequestKind,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum NodeRequestKind {
+    /// The response is [`Counts`].
+    Counts,
+    /// An admin query. The response is JSON.
+    #[serde(rename = "Digest")]
+    AdminQuery(AdminPeerQuery),
+    /// To the leader. The response is the client count of each node.
+    Clients,
+    /// Start or stop the meta role. The response is success or a reason.
+    RunMeta(bool),
+    /// To a meta node: remove this dead node from the voters. The response is success or a reason.
+    #[serde(rename = "Dismiss")]
+    RemoveVoter(NodeId),
+    /// A Nacos request for an instance whose heartbeats the recipient tracks. The response is JSON.
+    #[serde(rename = "Visit")]
+    Forwarded(ForwardedRequest),
+}
+
+impl NodeRequestKind {
+    fn timeout(&self) -> Duration {
+        match self {
+            Self::Counts | Self::Clients => COUNT_TIMEOUT,
+            Self::AdminQuery(_) => peer_queries::TIMEOUT,
+            Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
+            Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
+        }
+    }
+}
+
+impl ClusterMember {
+    /// The counts of a node; `None` if it does not respond. The request is sent before the future
+    /// is polled.
+    pub(crate) fn counts_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<CoreCounts>> {
+        let response = self.request(node, NodeRequestKind::Counts);
+        Box::pin(async move { decode(&response.await?) })
+    }
+
+    /// Runs an admin query on a node; `None` on a timeout. The request is sent before the future is
+    /// polled.
+    pub(crate) fn query_node(
+        self: &Rc<Self>,
+        node: NodeId,
+        digest: AdminPeerQuery,
+    ) -> Pending<Option<Vec<u8>>> {
+        self.request(node, NodeRequestKind::AdminQuery(digest))
+    }
+
+    /// Forwards a Nacos request to another node; `None` on a timeout.
+    pub(crate) fn forward_request(
+        self: &Rc<Self>,
+        home: NodeId,
+        forwarded: ForwardedRequest,
+    ) -> Pending<Option<Vec<u8>>> {
+        self.request(home, NodeRequestKind::Forwarded(forwarded))
+    }
+
+    /// Fetches the client count of each node from the leader.
+    pub(super) async fn fetch_client_counts(
+        self: &Rc<Self>,
+        leader: NodeId,
+    ) -> Option<BTreeMap<NodeId, u64>> {
+        decode(&self.request(leader, NodeRequestKind::Clients).await?)
+    }
+
+    /// Starts or stops the meta role on a node. If a node that is to stop does not respond, the
+    /// leader removes it from the voters.
+    pub(crate) async fn change_meta(
+        self: Rc<Self>,
+        node: NodeId,
+        runs: bool,
+    ) -> Result<(), String> {
+        let mut answer = self.request(node, NodeRequestKind::RunMeta(runs)).await;
+        if answer.is_none() && !runs {
+            let leads = self.wait_until(|| self.leader().is_some());
+            let _ = rt::timeout(META_CHANGE_TIMEOUT / 3, leads).await;
+            let leader = self.leader();
+            let leader = leader.ok_or_else(|| NotCommitted::NoLeader.to_string())?;
+            answer = self
+                .request(leader, NodeRequestKind::RemoveVoter(node))
+                .await;
+        }
+        let silent = || Err("the node did not respond".to_owned());
+        let answer = answer.and_then(|answer| decode(&answer));
+        answer.unwrap_or_else(silent)
+    }
+
+    /// Serves a request for this node, or relays it to its target.
+    pub(super) async fn on_node_request(self: Rc<Self>, request: NodeRequest) -> Option<Vec<u8>> {
+        if request.target != self.me().id {
+            return self.send_request(request.target, &request).await;
+        }
+        let node = self.node.admin.upgrade()?;
+        match request.kind {
+            NodeRequestKind::Counts => Some(encode(&crate::admin::counts(&*node).await.ok()?)),
+            NodeRequestKind::AdminQuery(digest) => peer_queries::answer(node, digest).await,
+            NodeRequestKind::Clients => Some(encode(&self.clients.by_node())),
+            NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
+            NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
+            NodeRequestKind::Forwarded(forwarded) => self.node.execute_forwarded(forwarded).await,
+        }
+    }
+
+    fn request(self: &Rc<Self>, target: NodeId, kind: NodeRequestKind) -> Pending<Option<Vec<u8>>> {
+        let (responder, response) = oneshot::channel();
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            let request = NodeRequest { target, kind };
+            let answer = if target == member.me().id || member.links.is_up(target) {
+                member.on_node_request(request).await
+            } else {
+                member.send_via_relay(&request).await
+            };
+            // The requester may have been cancelled.
+            let _ = responder.send(answer);
+        });
+        Box::pin(async move { response.await.ok()? })
+    }
+
+    async fn send_via_relay(&self, request: &NodeRequest) -> Option<Vec<u8>> {
+        let connected = self.links.nodes();
+        let leader = self.leader().filter(|leader| connected.contains(leader));
+        self.send_request(leader.or(connected.first().copied())?, request)
+            .await
+    }
+
+    async fn send_request(&self, node: NodeId, request: &NodeRequest) -> Option<Vec<u8>> {
+        let (body, timeout) = (encode(request), request.kind.timeout());
+        let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
+        answer.ok()
+    }
+}
