@@ -2,6 +2,11 @@
 //!
 //! Each rule reads the files of the repository as text and lists every place that breaks it.
 
+#[path = "tidy/layers.rs"]
+mod layers;
+#[path = "tidy/log_targets.rs"]
+mod log_targets;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
