@@ -102,10 +102,16 @@ impl Source {
         {
             return "";
         }
-        self.text
-            .split("#[cfg(test)]\nmod ")
-            .next()
-            .unwrap_or_default()
+        // `mod tests;` may stand at the top of a file, so only a module with a body ends it.
+        let mut modules = self.text.match_indices("#[cfg(test)]\nmod ");
+        let has_body = |at: usize| {
+            self.text[at..]
+                .lines()
+                .nth(1)
+                .is_some_and(|it| it.ends_with('{'))
+        };
+        let tests = modules.find(|(at, _)| has_body(*at));
+        &self.text[..tests.map_or(self.text.len(), |(at, _)| at)]
     }
 
     fn is_in(&self, folders: &[&str]) -> bool {

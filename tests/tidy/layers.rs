@@ -149,7 +149,7 @@ fn imports(sources: &[Source]) -> Vec<Import> {
             continue;
         };
         let module: Vec<&str> = module.split('/').collect();
-        for path in paths(&program(&source.text)) {
+        for path in paths(&code(source)) {
             let target = resolve(&module, &path);
             let shared = module.iter().zip(&target).take_while(|(a, b)| a == b);
             let shared = shared.count();
@@ -174,10 +174,9 @@ fn is_test(path: &str) -> bool {
     path.ends_with("/tests.rs") || path.contains("/tests/")
 }
 
-/// The code of a file without comments and without its test module.
-fn program(text: &str) -> String {
-    let code = text.split("#[cfg(test)]\nmod tests {").next();
-    let lines = code.unwrap_or_default().lines();
+/// The program text of a file on one line, without comments.
+fn code(source: &Source) -> String {
+    let lines = source.program().lines();
     let lines = lines.filter(|line| !line.trim_start().starts_with("//"));
     lines.collect::<Vec<_>>().join(" ")
 }

@@ -99,7 +99,7 @@ pub enum CloseReason {
     /// This host lacks memory for it.
     LocalError,
     /// The client's permission was revoked.
-    PermissionRevoked,
+    NoRight,
 }
 
 impl SocketEndedBy {
@@ -115,7 +115,7 @@ impl SocketEndedBy {
                     CloseReason::BadFrame
                         | CloseReason::Limit
                         | CloseReason::Drain
-                        | CloseReason::PermissionRevoked
+                        | CloseReason::NoRight
                 )
         )
     }

@@ -134,7 +134,7 @@ impl FrameService<Bolt> for ClientHandler {
             SocketEndedBy::Peer => session::ClosedBy::Client,
             SocketEndedBy::Silent => session::ClosedBy::IdleTimeout,
             // The client may not publish again, so its publishers get no grace period.
-            SocketEndedBy::Us(CloseReason::PermissionRevoked) => session::ClosedBy::Client,
+            SocketEndedBy::Us(CloseReason::NoRight) => session::ClosedBy::Client,
             // An operator closes a connection to make the client reconnect, so its publishers get a
             // grace period. So do those of a client that left during a stall of this core, which
             // may have been the cause.
@@ -304,7 +304,7 @@ impl ClientHandler {
         *match ended_by {
             SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall => &mut self.stats.closed_by_peer,
             SocketEndedBy::Silent => &mut self.stats.closed_idle,
-            SocketEndedBy::Operator | SocketEndedBy::Us(CloseReason::PermissionRevoked) => {
+            SocketEndedBy::Operator | SocketEndedBy::Us(CloseReason::NoRight) => {
                 &mut self.stats.closed_operator
             }
             SocketEndedBy::Us(CloseReason::SlowReader | CloseReason::Stalled) => {

@@ -105,7 +105,7 @@ impl Worker {
                 PermissionLoss::Nothing => {}
                 PermissionLoss::Partial => self.close(id, SocketEndedBy::Operator),
                 PermissionLoss::Publishing => {
-                    self.close(id, SocketEndedBy::Us(CloseReason::PermissionRevoked))
+                    self.close(id, SocketEndedBy::Us(CloseReason::NoRight))
                 }
             }
         }
