@@ -111,7 +111,9 @@ impl AccessKey {
 
     /// Returns the key as a stored JSON value.
     pub fn value(&self) -> Arc<str> {
-        serde_json::to_string(self).expect("texts").into()
+        serde_json::to_string(self)
+            .expect("strings always serialize to JSON")
+            .into()
     }
 
     /// Returns the key with this name.
@@ -335,7 +337,7 @@ impl AccessKeys {
 
 fn keyed_mac(secret: &str) -> Hmac<Sha256> {
     <Hmac<Sha256> as KeyInit>::new_from_slice(secret.as_bytes())
-        .expect("a key of any length will do")
+        .expect("HMAC accepts keys of any length")
 }
 
 impl fmt::Debug for AccessKeys {

@@ -514,7 +514,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let state = &mut *self.state;
         state.stats.datum_versions += 1;
         let found = state.datums.get_indexed_mut(data_info_id);
-        let (index, datum) = found.expect("the caller has just changed it");
+        let (index, datum) = found.expect("the caller has just changed this datum");
         let recent_changes = &mut state.recent_changes;
         recent_changes.record(now.monotonic, index, data_info_id);
         if datum.advance(version) {

@@ -28,7 +28,10 @@ pub use session::*;
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
     assert!(GRPC_MESSAGE_BYTES_MAX < GRPC_PARTIAL_BYTES_MAX);
-    assert!(HTTP_HEAD_BYTES_MAX >= 8 << 10, "hyper's least buffer");
+    assert!(
+        HTTP_HEAD_BYTES_MAX >= 8 << 10,
+        "hyper needs a buffer of at least 8 KiB"
+    );
     assert!(HTTP_BODY_BYTES_MAX < PROVIDED_BYTES_MAX);
     assert!(2 * PROVIDED_BYTES_MAX < RAFT_SNAPSHOT_BYTES_MAX);
     assert!(PROPOSALS_IN_FLIGHT_MAX < CONSENSUS_EVENTS_MAX);

@@ -103,7 +103,9 @@ async fn control(mut wakeup: Wakeup, mut mesh: Mesh<StopMessage>, mut signals: S
     }
     for core in 0..mesh.cores() {
         mesh.send(
-            MeshAddress::Core(CoreId(u16::try_from(core).expect("few cores"))),
+            MeshAddress::Core(CoreId(
+                u16::try_from(core).expect("core numbers fit in u16"),
+            )),
             StopMessage::Stop,
         );
     }
@@ -146,7 +148,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map(|assignment| assignment.wake_handle.clone())
         .collect();
     let mut meshes = mesh::connect(&wake_handles, &control_wake_handle);
-    let control_mesh = meshes.pop().expect("the control executor has the last one");
+    let control_mesh = meshes
+        .pop()
+        .expect("the last mesh is the control executor's");
 
     let mut running = Vec::new();
     for ((assignment, mesh), listener) in
@@ -167,7 +171,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             );
             drive(
                 wakeup,
-                net.expect("a transport that the probe has seen work"),
+                net.expect("the probe verified this transport"),
                 mesh,
             )
             .await;

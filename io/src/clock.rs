@@ -54,7 +54,7 @@ impl Clock {
         let next = |last: u64| Some(floor.max(last + 1));
         let last = LAST_STAMP
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
-            .expect("`next` always answers");
+            .expect("the closure always returns Some");
         floor.max(last + 1)
     }
 

@@ -172,7 +172,7 @@ impl AsyncDirectory {
         let is_idle = matches!(*self.blocking[queue as usize].borrow(), BlockingState::Idle);
         assert!(
             is_idle && (queue != DiskQueue::Foreground || self.stepped.is_none()),
-            "{queue:?} has an operation under way"
+            "{queue:?} already has an operation in flight"
         );
         let started_at = Clock::monotonic();
         match (queue, operation) {
@@ -214,8 +214,8 @@ impl AsyncDirectory {
         let open = self.open.get(&current.file);
         match (&current.action, open) {
             (_, None) => {
-                let name =
-                    CString::new(current.file.to_string()).expect("no name of ours has a zero");
+                let name = CString::new(current.file.to_string())
+                    .expect("journal file names contain no NUL");
                 self.steps.open(&self.handle, name);
             }
             (StepAction::Write { at, .. }, Some(open))
@@ -238,7 +238,10 @@ impl AsyncDirectory {
 
     fn poll_steps(&mut self) -> Option<DiskCompletion> {
         let ended = self.steps.poll()?;
-        let mut current = self.stepped.take().expect("a step belongs to an operation");
+        let mut current = self
+            .stepped
+            .take()
+            .expect("a completed step has a current operation");
         match self.on_step_result(&mut current, ended) {
             Ok(false) => {
                 self.step(current);
@@ -273,7 +276,7 @@ impl AsyncDirectory {
             StepResult::Written(result, bytes) => {
                 current.bytes = bytes;
                 let StepAction::Write { written, .. } = &mut current.action else {
-                    unreachable!("only a write is written");
+                    unreachable!("only a write operation has a write step");
                 };
                 match result {
                     Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(false),

@@ -249,7 +249,7 @@ impl Links {
     async fn run_link(&self, link: Rc<NodeLink>) -> LinkEnd {
         let node = link.peer().hello.identity.node;
         self.0.insert_link(node, &link);
-        let facts = link.info().expect("it is listed until it has run");
+        let facts = link.info().expect("a link has its info until it ends");
         self.0.observers.iter().for_each(|each| each.on_up(&facts));
         // A node that reaches us is probably reachable, so redial at once.
         if !link.is_dialled() {

@@ -99,7 +99,7 @@ fn address_at(index: usize, cores: usize) -> MeshAddress {
         return MeshAddress::Control;
     }
     MeshAddress::Core(CoreId(
-        u16::try_from(index).expect("cores are numbered in 16 bits"),
+        u16::try_from(index).expect("core numbers fit in u16"),
     ))
 }
 
@@ -192,7 +192,7 @@ impl<M: Send> Mesh<M> {
             MeshAddress::Core(core) => {
                 assert!(
                     core.index() < self.cores,
-                    "core {} of {}",
+                    "core {} is out of range for {} cores",
                     core.0,
                     self.cores
                 );
@@ -221,7 +221,10 @@ impl<M> OutChannel<M> {
         let next = self.empty.pop().unwrap_or_default();
         let batch = std::mem::replace(&mut self.outbox, next);
         let pushed = self.full.push(batch);
-        assert!(pushed.is_ok(), "a lane has one writer, and it saw room");
+        assert!(
+            pushed.is_ok(),
+            "the queue's only producer checked for space"
+        );
         self.reader.wake_if_asleep();
         true
     }

@@ -33,7 +33,7 @@ impl Signals {
     /// Installs handlers for SIGTERM, SIGINT and SIGHUP. Each signal wakes the given executor.
     #[expect(
         unsafe_code,
-        reason = "what a signal handler may do is ours to promise"
+        reason = "the caller must guarantee that a signal handler is async-signal-safe"
     )]
     pub fn catch(wake_handle: &WakeHandle) -> io::Result<Self> {
         let received = Arc::new(AtomicU32::new(0));

@@ -43,7 +43,7 @@ pub(crate) fn random_bytes<const BYTES: usize>() -> [u8; BYTES] {
     const {
         assert!(
             BYTES <= 256,
-            "so many come in one call, which no signal interrupts"
+            "getrandom is uninterruptible only up to 256 bytes"
         )
     };
     let mut bytes = [0; BYTES];
@@ -52,7 +52,7 @@ pub(crate) fn random_bytes<const BYTES: usize>() -> [u8; BYTES] {
     assert_eq!(
         usize::try_from(written),
         Ok(BYTES),
-        "Linux 3.17 and later have this call"
+        "getrandom is available since Linux 3.17"
     );
     bytes
 }
@@ -77,9 +77,9 @@ fn clock(which: libc::clockid_t) -> Duration {
     let mut time = timespec(Duration::ZERO);
     // SAFETY: `time` lives across the call.
     let read = unsafe { libc::clock_gettime(which, &raw mut time) };
-    assert_eq!(read, 0, "Linux 2.6.39 and later have these clocks");
-    let seconds = u64::try_from(time.tv_sec).expect("both began with zero");
-    let nanos = u32::try_from(time.tv_nsec).expect("less than a second");
+    assert_eq!(read, 0, "these clocks are available since Linux 2.6.39");
+    let seconds = u64::try_from(time.tv_sec).expect("neither clock is negative");
+    let nanos = u32::try_from(time.tv_nsec).expect("the nanoseconds are below one second");
     Duration::new(seconds, nanos)
 }
 
@@ -191,7 +191,7 @@ impl Epoll {
         // SAFETY: the kernel writes at most `room` entries into `ready`.
         let count =
             check(unsafe { libc::epoll_wait(self.0.as_raw_fd(), ready.as_mut_ptr(), room, 0) })?;
-        Ok(usize::try_from(count).expect("checked to be positive"))
+        Ok(usize::try_from(count).expect("the count was checked to be non-negative"))
     }
 }
 
@@ -289,7 +289,7 @@ impl MappedPages {
         if start == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        let start = NonNull::new(start.cast()).expect("the kernel maps nothing at zero");
+        let start = NonNull::new(start.cast()).expect("mmap never returns a null address");
         Ok(Self {
             start,
             bytes,
@@ -356,7 +356,8 @@ pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
     let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel fills at most the given size of `set`.
     check(unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &mut set) })?;
-    let most = usize::try_from(libc::CPU_SETSIZE).expect("a small positive constant");
+    let most =
+        usize::try_from(libc::CPU_SETSIZE).expect("CPU_SETSIZE is a small positive constant");
     // SAFETY: `cpu` is below the size of the set.
     Ok((0..most)
         .filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) })

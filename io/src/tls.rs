@@ -157,7 +157,7 @@ impl LoadedTls {
         let peer = peer.transpose()?;
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
-            .expect("the provider knows both versions");
+            .expect("the crypto provider supports TLS 1.2 and 1.3");
         let config = builder.with_client_cert_verifier(verifier);
         let mut config = config
             .with_single_cert(chain, key)

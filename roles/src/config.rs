@@ -339,7 +339,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self::read(RawSettings::default()).expect("the defaults are within their own ranges")
+        Self::read(RawSettings::default()).expect("the default settings are valid")
     }
 }
 

@@ -119,7 +119,9 @@ pub fn run(config: Config) -> Result<(), StartError> {
         .map(|assignment| assignment.wake_handle.clone())
         .collect();
     let mut meshes = mesh::connect(&wake_handles, &control);
-    let control_mesh = meshes.pop().expect("the control executor has the last");
+    let control_mesh = meshes
+        .pop()
+        .expect("the last mesh is the control executor's");
     let persisted = PersistedState {
         journals: find_journals(&config, &directory, assignments.len())?,
         admin_state: Arc::clone(&admin_state),
@@ -231,7 +233,7 @@ fn find_journals(
         JournalMode::Always => Durability::Always,
         JournalMode::Off => Durability::Off,
     };
-    let cores = u16::try_from(cores).expect("seats are numbered in 16 bits");
+    let cores = u16::try_from(cores).expect("the core count fits in u16");
     let journals = Journals::find(directory.path(), cores, durability);
     let journals = journals.map_err(StartError::unavailable)?;
     journals
@@ -293,7 +295,7 @@ impl CorePlan {
         ports: &BoundPorts,
         persisted: PersistedState,
     ) -> Self {
-        let cores = u16::try_from(ports.clients.len()).expect("seats are numbered in 16 bits");
+        let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
         let node = NodeId(1);
         let session = &config.session;
         let visibility = Visibility {

@@ -543,7 +543,8 @@ impl Datum {
         Self {
             version,
             notified: version,
-            awaited_count: u32::try_from(publishers.len()).expect("memory ends before this many"),
+            awaited_count: u32::try_from(publishers.len())
+                .expect("the publisher count fits in u32"),
             publishers: publishers.into_iter().collect(),
             ..Self::default()
         }

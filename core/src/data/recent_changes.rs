@@ -39,7 +39,7 @@ pub(super) struct BusyDatum<'a> {
 impl RecentChanges {
     /// Records a change of the datum at this index.
     pub(super) fn record(&mut self, at: Instant, index: usize, id: &DataInfoId) {
-        let index = u32::try_from(index).expect("limits.rs bounds the services of a core");
+        let index = u32::try_from(index).expect("a core's service limit fits in u32");
         let fingerprint = fingerprint_of(id);
         let change = ChangeSample {
             at,

@@ -190,7 +190,10 @@ impl<'a> Replicator<'a> {
                 self.takeover().on_lists(now, node, slot, lists, out)
             }
             PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
-                debug_assert!(false, "{slot:?}: sessions hear what is said to them");
+                debug_assert!(
+                    false,
+                    "{slot:?}: a message for a session reached the data role"
+                );
             }
         }
     }
@@ -222,7 +225,8 @@ impl<'a> Replicator<'a> {
         let received = replica.receive(message);
         let progress = replica.progress();
         let ack = || {
-            let (attempt, position) = progress.expect("what was taken in is there up to somewhere");
+            let (attempt, position) =
+                progress.expect("a replica that accepted a message has a position");
             PeerPayload::ReplicaAck { attempt, position }
         };
         let response = match received {

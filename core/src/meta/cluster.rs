@@ -339,7 +339,7 @@ pub fn next_generation(number: u64) -> u64 {
 fn table_version(number: u64) -> TableVersion {
     let generation = u32::try_from(number >> u32::BITS);
     TableVersion {
-        generation: generation.expect("half of 64 bits"),
+        generation: generation.expect("half of a u64 fits in u32"),
         number: number & u64::from(u32::MAX),
     }
 }

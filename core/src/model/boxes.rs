@@ -99,7 +99,10 @@ impl Boxes {
 
     /// Creates boxes from bytes that passed [`Self::is_valid_encoding`].
     pub(crate) fn from_encoded(count: u32, bytes: &[u8]) -> Self {
-        debug_assert!(Self::is_valid_encoding(count, bytes), "{count} boxes");
+        debug_assert!(
+            Self::is_valid_encoding(count, bytes),
+            "invalid encoding of {count} boxes"
+        );
         Self::new(count, bytes)
     }
 

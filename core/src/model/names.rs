@@ -90,7 +90,7 @@ impl DataInfoId {
     pub fn new(data_id: &str, instance_id: &str, group: &str) -> Self {
         let instance_id = or_default(instance_id, DEFAULT_INSTANCE_ID);
         let group = or_default(group, DEFAULT_GROUP);
-        let len = |part: &str| u32::try_from(part.len()).expect("no name has 4 GiB");
+        let len = |part: &str| u32::try_from(part.len()).expect("a name is shorter than 4 GiB");
         let own_instance_id = omit_default(instance_id, DEFAULT_INSTANCE_ID);
         let own_group = omit_default(group, DEFAULT_GROUP);
         Self(Arc::new(DataInfoIdParts {
@@ -127,7 +127,7 @@ impl DataInfoId {
     /// Returns the total length of the three parts in bytes.
     #[expect(
         clippy::len_without_is_empty,
-        reason = "no id is empty: it has a group"
+        reason = "an id is never empty: it has a group"
     )]
     pub fn len(&self) -> usize {
         let (written, own_instance_id) = (self.0.text.len(), self.0.instance_id_len as usize);

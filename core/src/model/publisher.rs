@@ -330,7 +330,7 @@ impl Publishers {
     pub fn put(&mut self, publisher: Arc<Publisher>) -> Option<Arc<Publisher>> {
         match self.put_unless(publisher, |_| false) {
             Ok(replaced) => replaced,
-            Err(NotReplaced) => unreachable!("nothing is kept"),
+            Err(NotReplaced) => unreachable!("the predicate never keeps the old publisher"),
         }
     }
 

@@ -69,13 +69,15 @@ pub fn encode<'a>(
         version: version.number().to_string(),
         providers: providers.collect(),
     };
-    serde_json::to_vec(&list).expect("texts")
+    serde_json::to_vec(&list).expect("strings always serialize to JSON")
 }
 
 /// The registration id for a provider name. Every node derives the same one.
 pub fn register_id(provider: &str) -> RegisterId {
     let digest: [u8; 32] = Sha256::digest(provider).into();
-    let (first, _) = digest.split_first_chunk().expect("it is longer");
+    let (first, _) = digest
+        .split_first_chunk()
+        .expect("the digest is longer than its prefix");
     RegisterId::Uuid(Uuid::from_bytes(*first))
 }
 

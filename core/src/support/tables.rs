@@ -7,7 +7,7 @@
 use ahash::RandomState;
 
 /// A hash map with an explicit seed.
-#[expect(clippy::disallowed_types, reason = "this is where the seed is given")]
+#[expect(clippy::disallowed_types, reason = "this module supplies the seed")]
 pub type SeededMap<K, V> = std::collections::HashMap<K, V, RandomState>;
 
 /// The seed of a core's hash maps. It is random in production, so that clients cannot force

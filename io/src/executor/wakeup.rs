@@ -145,7 +145,7 @@ async fn wake_periodically(
         };
         if std::mem::replace(&mut interval, next) != next {
             let set = timer.set(next, next);
-            set.expect("a valid time for our own timer");
+            set.expect("the timer and the duration are valid");
         }
         fired.next().await;
         wake_handle.wake();

@@ -54,13 +54,16 @@ impl FileRing {
         })
     }
 
-    #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
+    #[expect(unsafe_code, reason = "the kernel dereferences the entry's pointers")]
     fn start(&mut self, entry: squeue::Entry, in_flight: InFlightStep) {
-        assert!(self.in_flight.is_none(), "one operation at a time");
+        assert!(
+            self.in_flight.is_none(),
+            "only one operation may be in flight"
+        );
         // SAFETY: the entry points to heap memory owned by `in_flight`, which is kept until the
         // completion arrives, or else leaked.
         let pushed = unsafe { self.ring.submission().push(&entry) };
-        pushed.expect("room for one entry, as there is never a second");
+        pushed.expect("the queue has room for the only operation in flight");
         self.in_flight = Some(in_flight);
         self.enter();
     }

@@ -48,7 +48,7 @@ impl FileThread {
 
     fn start(&self, job: impl FnOnce() -> StepResult + Send + 'static) {
         let sent = self.jobs.try_send(Box::new(job));
-        sent.expect("one step at a time, on a thread that lives as long as its sender");
+        sent.expect("the thread is alive and has no other step queued");
     }
 }
 

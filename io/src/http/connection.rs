@@ -118,7 +118,8 @@ async fn serve_stream<S: HttpService>(
         }
         ConnectionOutcome::Handoff(handoff, unread) => {
             drop(permit);
-            let stream = Rc::into_inner(transport.stream).expect("hyper has let go of it");
+            let stream = Rc::into_inner(transport.stream)
+                .expect("hyper has dropped its reference to the stream");
             if let Err(reason) = handoff.send(stream.into_inner(), unread, origin) {
                 tracing::debug!(target: "rollcall_io::http::connection", %peer, %reason, "closing HTTP connection");
             }

@@ -57,7 +57,7 @@ fn serialize_head(mut response: HttpResponse) -> (Bytes, HttpBody) {
     let mut head = format!("HTTP/1.1 {}\r\n", response.status());
     for (name, value) in response.headers() {
         let value = value.to_str().unwrap_or_default();
-        write!(head, "{name}: {value}\r\n").expect("a text has room");
+        write!(head, "{name}: {value}\r\n").expect("writing to memory cannot fail");
     }
     head.push_str("\r\n");
     (head.into(), response.into_body())

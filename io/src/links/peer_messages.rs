@@ -92,7 +92,7 @@ impl PeerMessenger {
         let (service, listener) = (Rc::clone(&queues), Box::new(Rc::clone(&queues)));
         let links = Links::start(local, LinkPurpose::data(core), service, vec![listener])?;
         for other in (core.index()..limits::CORES_MAX).step_by(usize::from(cores)) {
-            let other = u16::try_from(other).expect("cores are numbered in 16 bits");
+            let other = u16::try_from(other).expect("core numbers fit in u16");
             links.accept_also(LinkPurpose::data(CoreId(other)));
         }
         Ok(Self {

@@ -187,7 +187,7 @@ fn count(counts: &[AtomicU64; LinkRefusalReason::ALL.len()], reason: LinkRefusal
     let index = LinkRefusalReason::ALL
         .iter()
         .position(|candidate| *candidate == reason);
-    let index = index.expect("all reasons are among all");
+    let index = index.expect("the list contains every reason");
     counts[index].fetch_add(1, Ordering::Relaxed);
 }
 

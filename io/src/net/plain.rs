@@ -130,7 +130,8 @@ impl PlainSockets {
             if data == TIMER {
                 self.on_timer();
             } else if data & LISTENER != 0 {
-                let index = usize::try_from(data & !LISTENER).expect("an index of ours");
+                let index = usize::try_from(data & !LISTENER)
+                    .expect("the event data is an index that fits in usize");
                 self.accepting = Some((index, ACCEPTS_PER_TURN_MAX));
                 if let Some(event) = self.accept_one() {
                     return Some(event);
@@ -263,7 +264,10 @@ impl PlainSockets {
             socket.waits_for_room = true;
             return self.watch(key);
         }
-        let in_flight = socket.in_flight.take().expect("just borrowed");
+        let in_flight = socket
+            .in_flight
+            .take()
+            .expect("the send was in flight just above");
         // Bounded by the sockets: each has one send in flight.
         self.events.push_back(Event::Sent(key, in_flight, result));
     }
@@ -276,7 +280,7 @@ impl PlainSockets {
         self.fires_at = Some(deadline);
         self.timer
             .set(deadline.since(now), Duration::ZERO)
-            .expect("a valid time for our own timer");
+            .expect("the timer and the duration are valid");
     }
 }
 
@@ -391,10 +395,10 @@ impl SocketTransport for PlainSockets {
     }
 
     fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
-        let socket = self.socket(key).expect("only open connections send");
+        let socket = self.socket(key).expect("only an open connection sends");
         assert!(
             socket.in_flight.is_none(),
-            "one send per connection at a time"
+            "a connection may have only one send in flight"
         );
         socket.in_flight = Some(in_flight);
         self.to_send.push(key);

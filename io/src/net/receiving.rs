@@ -334,7 +334,7 @@ fn offer<F: Framing, S: FrameService<F>>(
         };
         assert!(
             0 < len && len <= left.len(),
-            "a complete frame of {len} bytes in {}",
+            "invalid frame length {len} with {} bytes buffered",
             left.len()
         );
         if out.backlog_bytes() >= out.unsent_bytes_max {

@@ -40,7 +40,7 @@ pub(crate) struct NetRing {
     released: VecDeque<SocketKey>,
     #[expect(
         clippy::vec_box,
-        reason = "the kernel knows the address of a sending, so it must not move"
+        reason = "the kernel holds the address of an in-flight send, so it must not move"
     )]
     idle_messages: Vec<Box<SendMessage>>,
     timer: RingTimer,
@@ -145,7 +145,7 @@ impl NetRing {
 
     fn listener_key(&self, index: usize) -> SocketKey {
         SocketKey {
-            slot: u32::try_from(index).expect("a handful of listeners"),
+            slot: u32::try_from(index).expect("listener indices fit in u32"),
             generation: self.listeners[index].times_lost,
         }
     }
@@ -213,7 +213,8 @@ impl NetRing {
         let wants_bytes = socket.wants_bytes && !socket.is_releasing;
         let event = match (completion.result, buffer) {
             (1.., Some(buffer)) => {
-                let len = usize::try_from(completion.result).expect("matched as positive");
+                let len =
+                    usize::try_from(completion.result).expect("the result is positive in this arm");
                 Some(Event::Received(key, Chunk { buffer, len }))
             }
             (result, buffer) => {
@@ -316,7 +317,7 @@ fn fd_of(socket: &RingSocket) -> RawFd {
     socket
         .fd
         .as_ref()
-        .expect("a found socket is open")
+        .expect("a socket in the table is open")
         .as_raw_fd()
 }
 
@@ -422,10 +423,10 @@ impl SocketTransport for NetRing {
 
     fn send(&mut self, key: SocketKey, in_flight: Box<InFlightSend>) {
         let mut sending = self.idle_messages.pop().unwrap_or_else(SendMessage::empty);
-        let socket = self.socket(key).expect("only open connections send");
+        let socket = self.socket(key).expect("only an open connection sends");
         assert!(
             socket.sending.is_none(),
-            "one send per connection at a time"
+            "a connection may have only one send in flight"
         );
         let entry = sending.load(in_flight, types::Fd(fd_of(socket)));
         socket.sending = Some(sending);

@@ -69,14 +69,13 @@ impl ConnectionSlots {
     pub(crate) fn insert(&mut self, connection: NetConnection) -> SocketKey {
         assert!(
             !self.is_full(),
-            "{} connections, limit is {}",
+            "{} connections reach the limit of {}",
             self.live,
             self.capacity
         );
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(ConnectionSlot::default());
-            u32::try_from(self.slots.len() - 1)
-                .expect("retired slots are few, live ones bounded far below")
+            u32::try_from(self.slots.len() - 1).expect("the slot count fits in u32")
         });
         let entry = &mut self.slots[slot as usize];
         entry.connection = Some(Box::new(connection));
@@ -124,7 +123,7 @@ impl ConnectionSlots {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SocketKey, &NetConnection)> {
         self.slots.iter().enumerate().filter_map(|(slot, entry)| {
             let connection = entry.connection.as_deref()?;
-            let slot = u32::try_from(slot).expect("slots are counted in 32 bits");
+            let slot = u32::try_from(slot).expect("slot numbers fit in u32");
             Some((
                 SocketKey {
                     slot,

@@ -98,7 +98,7 @@ impl ReadinessAlarm {
 
 #[expect(
     unsafe_code,
-    reason = "the entry names a descriptor that must stay open"
+    reason = "the entry refers to a descriptor that must stay open"
 )]
 fn poll_in_ring(ring: &mut IoUring, epoll: &OwnedFd) -> bool {
     let entry = opcode::PollAdd::new(types::Fd(epoll.as_raw_fd()), libc::EPOLLIN as u32).build();

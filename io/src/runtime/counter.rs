@@ -20,7 +20,7 @@ pub(crate) enum Readable {
 
 impl Readable {
     /// Takes over a counter. No other executor may read it.
-    #[expect(unsafe_code, reason = "glommio takes descriptors as numbers only")]
+    #[expect(unsafe_code, reason = "glommio accepts only raw descriptors")]
     pub(crate) fn new(counter: File) -> io::Result<Self> {
         match RuntimeBackend::current() {
             RuntimeBackend::IoUring(_) => {

@@ -2,7 +2,10 @@
 //!
 //! Sockets are bound with std or socket2 and handed over, because glommio's own `bind` panics on errors. Bolt and gRPC clients do not come
 //! through here; see [`crate::net`].
-#![expect(unsafe_code, reason = "glommio takes sockets as raw descriptors only")]
+#![expect(
+    unsafe_code,
+    reason = "glommio accepts sockets only as raw descriptors"
+)]
 
 use std::io::{self, ErrorKind};
 use std::net::{self, SocketAddr};

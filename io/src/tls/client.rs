@@ -44,7 +44,7 @@ impl TlsClientFiles {
         }
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .expect("the provider knows them")
+            .expect("the crypto provider supports the default TLS versions")
             .with_root_certificates(roots);
         let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());

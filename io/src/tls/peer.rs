@@ -33,7 +33,8 @@ pub struct LinkTls {
 impl LinkTls {
     /// Creates the session for an outbound link.
     pub(crate) fn dial(&self) -> Result<Connection, rustls::Error> {
-        let name = ServerName::try_from(PLACEHOLDER_NAME).expect("a name");
+        let name =
+            ServerName::try_from(PLACEHOLDER_NAME).expect("the constant is a valid DNS name");
         ClientConnection::new(self.configs()?.client, name).map(Connection::from)
     }
 
@@ -72,7 +73,7 @@ impl PeerTlsConfigs {
             .map_err(|error| file_error(authority, error))?;
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
-            .expect("the provider knows it")
+            .expect("the crypto provider supports TLS 1.3")
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed)))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())
@@ -82,7 +83,7 @@ impl PeerTlsConfigs {
         client.resumption = Resumption::disabled();
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
-            .expect("the provider knows it")
+            .expect("the crypto provider supports TLS 1.3")
             .with_client_cert_verifier(verifier(authority, false, &provider)?)
             .with_single_cert(chain.to_vec(), key.clone_key());
         let mut server = server.map_err(|error| file_error(authority, error))?;

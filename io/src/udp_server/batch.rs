@@ -1,8 +1,5 @@
 //! Receives and sends batches of datagrams with `recvmmsg` and `sendmmsg`.
-#![expect(
-    unsafe_code,
-    reason = "std takes and sends datagrams one by one, which costs a call each"
-)]
+#![expect(unsafe_code, reason = "std handles one datagram per system call")]
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};

@@ -103,7 +103,7 @@ async fn serve_connection(
         let Some(mut response) = handler.answer(peer, &request).await else {
             return Ok(());
         };
-        let length = u16::try_from(response.len()).expect("no answer is longer");
+        let length = u16::try_from(response.len()).expect("a DNS response's length fits in u16");
         response.splice(..0, length.to_be_bytes());
         let sent = rt::timeout(limits::DNS_STREAM_IDLE, send(&stream, &response)).await;
         sent.unwrap_or(Err(io::ErrorKind::TimedOut.into()))?;

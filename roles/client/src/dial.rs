@@ -114,7 +114,7 @@ fn fetch_servers(settings: &Settings, node: &str) -> io::Result<String> {
 
 #[cfg_attr(
     not(feature = "tls"),
-    expect(unused_variables, reason = "who is asked matters to TLS")
+    expect(unused_variables, reason = "only TLS uses the server's name")
 )]
 fn exchange(
     settings: &Settings,
@@ -156,7 +156,7 @@ fn connect(address: &str) -> io::Result<TcpStream> {
 
 #[cfg_attr(
     not(feature = "tls"),
-    expect(unused_variables, reason = "who is spoken to matters to TLS")
+    expect(unused_variables, reason = "only TLS uses the server's name")
 )]
 fn new_tls_mode(settings: &Settings, server: &str) -> io::Result<ClientTlsMode> {
     #[cfg(feature = "tls")]

@@ -138,7 +138,7 @@ impl RegistrationHandle {
     fn with_state<T>(&self, access: impl FnOnce(&mut TrackedRegistration) -> T) -> T {
         let mut state = self.shared.registry.state();
         let topic = state.topics.get_mut(&self.registration);
-        access(topic.expect("it is there while somebody has it in hand"))
+        access(topic.expect("a registration exists as long as its handle"))
     }
 }
 

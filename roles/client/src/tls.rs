@@ -56,7 +56,7 @@ impl Tls {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("the provider knows them")
+            .expect("the crypto provider supports the default TLS versions")
             .with_root_certificates(roots);
         let Some((certificate, key)) = &self.shown else {
             return Ok(builder.with_no_client_auth());

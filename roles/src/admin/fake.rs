@@ -121,12 +121,12 @@ pub(super) fn empty() -> FakeNode {
 
 pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
     let facts = NodeFacts {
-        cores: u16::try_from(cores.len()).expect("a few"),
+        cores: u16::try_from(cores.len()).expect("the core count fits in u16"),
         phase: NodePhase::Serving,
         roles: Roles::ALL,
         data_center: "DefaultDataCenter".into(),
         zone: "DEFAULT_ZONE".into(),
-        bolt: "0.0.0.0:9600".parse().expect("an address"),
+        bolt: "0.0.0.0:9600".parse().expect("a valid address"),
         advertise: None,
         started_ms: 1_795_364_900_000,
         degraded_reasons: Vec::new(),
@@ -229,7 +229,7 @@ pub(super) fn connection(text: &str) -> ConnectionRow {
 }
 
 fn address(text: &str) -> SocketAddr {
-    text.parse().expect("an address")
+    text.parse().expect("a valid address")
 }
 
 impl FakeNode {
@@ -309,7 +309,7 @@ impl FakeNode {
     ) -> ResultPage<T> {
         let start = match after {
             PageCursor::Position { position, .. } => {
-                usize::try_from(position).expect("a small place")
+                usize::try_from(position).expect("the position fits in usize")
             }
             _ => 0,
         };
@@ -330,7 +330,7 @@ impl FakeNode {
     }
 
     pub(super) fn is_off(&self, ip: &str, app: &str) -> bool {
-        let ip: IpAddr = ip.parse().expect("an address");
+        let ip: IpAddr = ip.parse().expect("a valid address");
         let side = rollcall_core::meta::RegistrationSide::Publisher;
         self.meta.borrow().is_client_off(side, ip, app)
     }
@@ -404,7 +404,7 @@ fn held(row: &PublisherRow) -> SharedPublisher {
         registered_ms: registration
             .registered_ms
             .try_into()
-            .expect("a time of our age"),
+            .expect("the timestamp is in range"),
         boxes: row.boxes.iter().map(String::as_str).collect::<Boxes>(),
     };
     SharedPublisher {
@@ -499,15 +499,15 @@ impl AdminNode for Rc<FakeNode> {
     }
 
     fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), ProposalError>> {
-        unreachable!("it is in no cluster")
+        unreachable!("the fake node is not in a cluster")
     }
 
     fn change_meta(&self, _: NodeId, _: bool) -> Pending<Result<(), String>> {
-        unreachable!("it is in no cluster")
+        unreachable!("the fake node is not in a cluster")
     }
 
     fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
-        unreachable!("it is in no cluster")
+        unreachable!("the fake node is not in a cluster")
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {

@@ -216,7 +216,7 @@ impl Exposition {
     }
 
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{line}").expect("a string takes all text");
+        writeln!(self.0, "{line}").expect("writing to a String cannot fail");
     }
 }
 

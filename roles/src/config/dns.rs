@@ -98,6 +98,8 @@ impl DnsConfig {
 
 impl Default for Domain {
     fn default() -> Self {
-        "rollcall".parse().expect("a name")
+        "rollcall"
+            .parse()
+            .expect("the constant is a valid DNS name")
     }
 }

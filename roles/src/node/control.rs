@@ -85,7 +85,7 @@ impl Control {
     /// Switches to cluster mode.
     pub(crate) fn set_member(&self, member: Rc<ClusterMember>) {
         let first = self.member.set(member);
-        assert!(first.is_ok(), "a node is in one cluster");
+        assert!(first.is_ok(), "the cluster member is set only once");
     }
 
     /// Runs until a signal stops the node, then stops the cores.

@@ -109,7 +109,7 @@ impl CoreClient {
         let mut mesh = self.mesh.borrow_mut();
         mesh.receive(|from, message| match message {
             MeshMessage::ToControl(message) => on_message(message),
-            other => unreachable!("{from:?} never says {other:?} to the control executor"),
+            other => unreachable!("unexpected {other:?} from {from:?} to the control executor"),
         });
     }
 

@@ -119,7 +119,8 @@ pub(crate) fn select_runtime(
 /// for clients and the journal.
 pub(crate) fn http_connections() -> usize {
     let descriptors = getrlimit(Resource::Nofile).current;
-    usize::try_from(http_connections_of(descriptors.unwrap_or(u64::MAX))).expect("few")
+    usize::try_from(http_connections_of(descriptors.unwrap_or(u64::MAX)))
+        .expect("the connection limit fits in usize")
 }
 
 fn http_connections_of(descriptors: u64) -> u64 {

@@ -42,14 +42,16 @@ pub fn start(config: &LogConfig, source: LogConfigSource) -> io::Result<()> {
         .name("log".to_owned())
         .spawn(move || write_lines(&lines, io::stderr()))?;
     change_trace::set_sample_rate(config.follow_one_in);
-    QUEUE.set(queue.clone()).expect("logging is started once");
+    QUEUE
+        .set(queue.clone())
+        .expect("logging is initialized only once");
     let (filter, handle) = reload::Layer::new(config.filter.to_env_filter());
     FILTER
         .set((handle, source))
         .ok()
-        .expect("logging is started once");
+        .expect("logging is initialized only once");
     let subscriber = Registry::default().with(layer(config, filter, LogQueueWriter(queue)));
-    tracing::subscriber::set_global_default(subscriber).expect("logging is started once");
+    tracing::subscriber::set_global_default(subscriber).expect("logging is initialized only once");
     Ok(())
 }
 

@@ -204,7 +204,7 @@ impl Dns {
             return self.write(&answer, &question, size_limit, 0, out);
         }
         let name = names.find(&question.name);
-        let name = name.expect("it is followed from here on at the latest");
+        let name = name.expect("the name is being watched by this point");
         name.on_query(now);
         let zone = self.options.zones.zone_of(request.from);
         if let Some((answer, rotation)) = name.answer(question.kind, zone, &self.options) {
@@ -280,7 +280,10 @@ impl Dns {
         let watcher = match &mut *watcher {
             Some(watcher) => watcher,
             none => {
-                let sink = self.this.upgrade().expect("whoever serves holds it");
+                let sink = self
+                    .this
+                    .upgrade()
+                    .expect("the server is alive while it handles a request");
                 none.insert(ListWatcher::new(&self.gateway, self.address, sink)?)
             }
         };

@@ -129,7 +129,7 @@ impl Gateway {
     ) -> Rc<GatewayConnection> {
         let mut connections = self.connections.borrow_mut();
         let entry = connections.vacant_entry();
-        let slot = u32::try_from(entry.key()).expect("fewer than descriptors");
+        let slot = u32::try_from(entry.key()).expect("the connection count fits in u32");
         let generation = self.next_generation.get();
         self.next_generation.set(generation.wrapping_add(1));
         let id = ConnectId {

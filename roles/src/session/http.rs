@@ -195,7 +195,7 @@ impl RequestSubscription {
             let head = format!("event: {event}\nid: {}\ndata: ", list.version.number());
             Some([head.as_bytes(), data, b"\n\n"].concat().into())
         });
-        event.expect("it was made")
+        event.expect("the event was built above")
     }
 }
 
@@ -407,7 +407,7 @@ impl HttpApi {
 
 fn with_etag(mut response: HttpResponse, list: &ListUpdate) -> HttpResponse {
     let tag = format!("\"{}\"", list.version.number());
-    let tag = HeaderValue::try_from(tag).expect("digits");
+    let tag = HeaderValue::try_from(tag).expect("a quoted number is a valid header value");
     response.headers_mut().insert(ETAG, tag);
     response
 }

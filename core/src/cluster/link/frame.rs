@@ -159,7 +159,7 @@ impl LinkFrame<'_> {
     pub fn seal(&self, bytes: &mut [u8]) {
         let (header, body) = bytes
             .split_first_chunk_mut::<HEADER_BYTES>()
-            .expect("whoever wrote the body left room for the head");
+            .expect("the caller reserved space for the header");
         let length = u32::try_from(body.len()).expect("a frame is shorter than 4 GiB");
         header[..4].copy_from_slice(&length.to_le_bytes());
         header[8] = self.version;

@@ -301,7 +301,7 @@ impl Handshake {
         let mine = &self.hello.identity;
         let other = &theirs.identity;
         let protocol = mine.protocols.negotiate(other.protocols);
-        let protocol = protocol.expect("checked when it said hello");
+        let protocol = protocol.expect("the protocol range was checked with the hello");
         if other.node == mine.node {
             let is_me = other.incarnation == mine.incarnation;
             return Err(if is_me {
@@ -366,7 +366,7 @@ fn frame(kind: LinkFrameKind, body: &[u8]) -> LinkFrame<'_> {
 
 /// Prefixes a proof with its length.
 fn proof_field(proof: &[u8]) -> Vec<u8> {
-    let length = u8::try_from(proof.len()).expect("a proof is short");
+    let length = u8::try_from(proof.len()).expect("a proof is shorter than 256 bytes");
     [&[length], proof].concat()
 }
 

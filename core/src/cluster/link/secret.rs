@@ -43,7 +43,7 @@ impl Secret {
         let salt = Sha256::digest(salt);
         let mut hardened = Zeroizing::new([0; PROOF_BYTES]);
         let done = Argon2::default().hash_password_into(&self.0, &salt, &mut *hardened);
-        done.expect("lengths that are fixed");
+        done.expect("the salt and output lengths are valid constants");
         Self(Zeroizing::new(hardened.to_vec()))
     }
 
@@ -66,7 +66,7 @@ impl Secret {
     /// same input.
     fn mac(&self, purpose: &str, parts: &[Vec<u8>]) -> Hmac<Sha256> {
         let mut mac = <Hmac<Sha256> as KeyInit>::new_from_slice(&self.0)
-            .expect("a key of any length will do");
+            .expect("HMAC accepts keys of any length");
         for part in [purpose.as_bytes()]
             .into_iter()
             .chain(parts.iter().map(Vec::as_slice))

@@ -70,7 +70,7 @@ impl PeerEncoder {
 
 fn write(it: &impl Serialize, out: &mut Vec<u8>) {
     let written = options().serialize_into(out, it);
-    written.expect("memory takes every byte");
+    written.expect("writing to a Vec cannot fail");
 }
 
 impl PeerDecoder {

@@ -53,7 +53,10 @@ pub fn assign_initial(
     replicas: usize,
 ) -> Vec<TargetAssignment> {
     let candidates = candidates(nodes);
-    assert!(!candidates.is_empty(), "slots need a node that keeps data");
+    assert!(
+        !candidates.is_empty(),
+        "slot assignment needs at least one data node"
+    );
     let unassigned = vec![CurrentAssignment::default(); usize::from(count.get())];
     compute_targets(&candidates, &unassigned, replicas)
 }

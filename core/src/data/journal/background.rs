@@ -97,7 +97,7 @@ impl Journal {
     /// The task in flight has succeeded or failed.
     pub(super) fn on_task_ended(&mut self, now: Instant, result: Result<(), DiskFailure>) {
         let task = self.task.take();
-        let task = task.expect("the background lane ends only what it began");
+        let task = task.expect("a background completion has a task in flight");
         match (result, task) {
             (Ok(()), task) => self.on_task_succeeded(now, task),
             (Err(_), JournalTask::GapMarker { .. }) => self.gap_marker.on_failed(now),

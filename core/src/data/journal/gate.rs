@@ -77,7 +77,7 @@ impl PushGate {
     /// Takes the write in flight, which has succeeded or failed.
     pub(super) fn end(&mut self) -> InFlightWrite {
         let write = self.in_flight.take();
-        write.expect("the lane of turns ends only what it began")
+        write.expect("a foreground completion has a write in flight")
     }
 
     /// A write has succeeded.

@@ -37,7 +37,7 @@ pub(super) const FRAGMENT_HEAD_BYTES: usize = 7;
 /// The bytes before the records of a single-fragment batch: the fragment head and the record count.
 const BATCH_HEAD_BYTES: usize = FRAGMENT_HEAD_BYTES + 1;
 
-const _: () = assert!(BLOCK_BYTES <= 1 << 16, "a fragment's length has 2 bytes");
+const _: () = assert!(BLOCK_BYTES <= 1 << 16, "a fragment length must fit in u16");
 
 /// Which part of a batch a fragment is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

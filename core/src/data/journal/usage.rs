@@ -94,7 +94,11 @@ impl JournalUsage {
 
     /// Asserts that the totals match a recount. Does nothing in release builds.
     pub(super) fn check(self, datums: &DatumStore) {
-        debug_assert_eq!(self, self.recounted(datums), "accounts and a recount");
+        debug_assert_eq!(
+            self,
+            self.recounted(datums),
+            "the tracked usage differs from a recount"
+        );
     }
 
     /// The totals from a recount of all publishers, with the same record count.

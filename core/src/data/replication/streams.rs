@@ -213,7 +213,7 @@ impl<'a> StreamSender<'a> {
                 let bytes: usize = claims.map(|it| it.publisher.pushed_bytes()).sum();
                 part_bytes += bytes;
                 total_bytes += bytes + limits::SLOT_SNAPSHOT_ENTRY_BYTES;
-                let part = parts.last_mut().expect("there is one from the beginning");
+                let part = parts.last_mut().expect("the list starts with one part");
                 part.push(step);
                 if part.len() >= limits::SLOT_SNAPSHOT_PART_ENTRIES
                     || part_bytes >= limits::SLOT_SNAPSHOT_PART_BYTES

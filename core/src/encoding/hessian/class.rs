@@ -30,7 +30,7 @@ impl Definition {
     ) -> Self {
         assert!(
             bytes.len() == definition_len(name, fields),
-            "the definition of another class"
+            "the definition's length does not match the class"
         );
         Self {
             bytes,
@@ -130,7 +130,10 @@ const fn int_len(value: usize) -> usize {
 }
 
 const fn put_int<const N: usize>(out: &mut [u8; N], at: usize, value: usize) -> usize {
-    assert!(value < 2048, "names of our classes are short");
+    assert!(
+        value < 2048,
+        "class and field names must be shorter than 2048 bytes"
+    );
     if value < 48 {
         out[at] = 0x90 + value as u8;
         return at + 1;

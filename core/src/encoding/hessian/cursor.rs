@@ -107,7 +107,7 @@ impl<'a> HessianCursor<'a> {
 
     #[expect(
         clippy::cast_lossless,
-        reason = "the signs of the high bits are the point of these forms"
+        reason = "these encodings rely on sign extension"
     )]
     pub(super) fn int_after(&mut self, tag: u8) -> Result<i32> {
         match tag {
@@ -125,7 +125,7 @@ impl<'a> HessianCursor<'a> {
 
     #[expect(
         clippy::cast_lossless,
-        reason = "the signs of the high bits are the point of these forms"
+        reason = "these encodings rely on sign extension"
     )]
     pub(super) fn scalar_after(&mut self, tag: u8) -> Result<Option<Scalar>> {
         let scalar = match tag {

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(
     missing_docs,
-    reason = "`at` is the same everywhere: the offset in the body"
+    reason = "`at` is the offset in the body in every variant"
 )]
 pub enum HessianError {
     /// The body ends in the middle of a value.

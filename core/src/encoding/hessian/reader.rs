@@ -77,7 +77,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an integer, or `None` for null. Accepts what Java accepts for a `long` field.
-    #[expect(clippy::cast_possible_truncation, reason = "Java truncates, too")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "Java truncates the same way"
+    )]
     pub fn long(&mut self) -> Result<Option<i64>> {
         let tag = self.tag()?;
         match self.cursor.scalar_after(tag)? {

@@ -315,7 +315,7 @@ fn opt_record(code_high: u8) -> [u8; 11] {
 fn encode_name(name: &Name) -> Vec<u8> {
     let mut bytes = Vec::new();
     let written = name.emit(&mut BinEncoder::new(&mut bytes));
-    written.expect("a name that was read can be written");
+    written.expect("a decoded name can be encoded");
     bytes
 }
 

@@ -65,7 +65,7 @@ impl GrpcMessage {
     }
 
     /// The total length of both parts.
-    #[expect(clippy::len_without_is_empty, reason = "each message has a type")]
+    #[expect(clippy::len_without_is_empty, reason = "every message has a type")]
     pub fn len(&self) -> usize {
         self.own.len() + self.shared.len()
     }

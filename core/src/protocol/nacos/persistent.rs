@@ -69,7 +69,9 @@ impl PersistentInstance {
             service: self.service.name.clone(),
             instance: self.instance.to_string(),
         };
-        serde_json::to_string(&stored).expect("texts").into()
+        serde_json::to_string(&stored)
+            .expect("strings always serialize to JSON")
+            .into()
     }
 
     /// Decodes a stored value. Returns `None` if it is not a persistent instance.

@@ -137,7 +137,8 @@ impl NacosResponse {
             Self::Refused { code, message } => response.fail(*code, message),
             _ => {}
         }
-        let text = serde_json::to_vec(&response).expect("texts and numbers");
+        let text =
+            serde_json::to_vec(&response).expect("strings and numbers always serialize to JSON");
         match self {
             Self::ServerCheck(_) => unshared("ServerCheckResponse", &text),
             Self::HealthCheck => unshared("HealthCheckResponse", &text),
@@ -215,7 +216,7 @@ fn encode_request<const N: usize>(
         module,
         more: more.into(),
     };
-    serde_json::to_vec(&body).expect("texts")
+    serde_json::to_vec(&body).expect("strings always serialize to JSON")
 }
 
 fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {

@@ -150,7 +150,7 @@ pub(crate) fn encode<'a>(
         valid: true,
         hosts: instances.iter().map(|it| host(it, &grouped)).collect(),
     };
-    let mut json = serde_json::to_vec(&info).expect("texts and numbers");
+    let mut json = serde_json::to_vec(&info).expect("strings and numbers always serialize to JSON");
     json.push(b'}');
     json
 }

@@ -59,7 +59,7 @@ impl ServiceSettings {
     /// The value to store.
     pub fn value(&self) -> Arc<str> {
         serde_json::to_string(self)
-            .expect("texts and numbers")
+            .expect("strings and numbers always serialize to JSON")
             .into()
     }
 }

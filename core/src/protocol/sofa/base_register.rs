@@ -236,6 +236,9 @@ pub(super) const fn with_base<'f, const N: usize>(
         fields[at] = tail[next];
         (at, next) = (at + 1, next + 1);
     }
-    assert!(at + 1 == N, "all fields and the attributes");
+    assert!(
+        at + 1 == N,
+        "the array must hold all fields and the attributes"
+    );
     fields
 }

@@ -143,7 +143,7 @@ impl BoxCollector<'_> {
 
     fn finish(mut self) -> Boxes {
         let count =
-            u32::try_from(self.count).expect("bounded by the number of boxes per publisher");
+            u32::try_from(self.count).expect("the limit on boxes per publisher fits in u32");
         if self.bytes.is_empty() {
             return Boxes::new(count, &self.body[self.run]);
         }

@@ -74,7 +74,11 @@ impl<'a> Credentials<'a> {
     /// Appends the credentials to an encoded registration, by filling its last field, an empty map.
     pub fn append_to(&self, out: &mut Vec<u8>) {
         let end = out.pop();
-        debug_assert_eq!(end, Some(b'z'), "the end of the attributes");
+        debug_assert_eq!(
+            end,
+            Some(b'z'),
+            "the attributes must end with a map terminator"
+        );
         let mut writer = Writer::new(out);
         for (name, value) in [
             ("!AccessKey", &*self.access_key),

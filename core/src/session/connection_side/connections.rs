@@ -114,7 +114,7 @@ impl CoreSet {
     }
 
     fn iter(self) -> impl Iterator<Item = CoreId> {
-        let cores = 0..u16::try_from(limits::CORES_MAX).expect("a core number fits its type");
+        let cores = 0..u16::try_from(limits::CORES_MAX).expect("the core limit fits in u16");
         cores
             .map(CoreId)
             .filter(move |core| self.0[core.index() / 64] >> (core.index() % 64) & 1 == 1)

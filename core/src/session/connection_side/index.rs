@@ -20,7 +20,7 @@ macro_rules! index {
         impl $name {
             pub(in crate::session) fn of(position: usize) -> Self {
                 let number = u32::try_from(position + 1).ok().and_then(NonZeroU32::new);
-                Self(number.expect("memory ends before this many entries"))
+                Self(number.expect("the entry count fits in u32"))
             }
 
         }

@@ -154,7 +154,10 @@ impl SessionClusterHandler<'_> {
             FenceVerdict::Accepted => match message.content {
                 PeerPayload::ToSession(message) => return Some(message),
                 PeerPayload::ResyncRequest => self.resync([message.slot]),
-                _ => debug_assert!(false, "{node:?}: owners hear what is said to them"),
+                _ => debug_assert!(
+                    false,
+                    "{node:?}: a message for an owner reached the session role"
+                ),
             },
             // Meta sends every table to every node, so the side that is behind catches up by itself.
             FenceVerdict::Dropped | FenceVerdict::Refused => {}

@@ -35,7 +35,7 @@ impl SharedBuffers {
     ) -> io::Result<Self> {
         assert!(
             count.is_power_of_two(),
-            "{count} buffers, must be a power of two"
+            "the buffer count {count} is not a power of two"
         );
         let entries = MappedPages::new(usize::from(count) * size_of::<BufRingEntry>())?;
         let memory = MappedPages::new(usize::from(count) * buffer_bytes as usize)?;
@@ -77,7 +77,11 @@ impl SharedBuffers {
 
     /// Gives a buffer (back) to the kernel.
     pub(super) fn provide(&mut self, buffer: u16) {
-        assert!(buffer < self.count, "buffer {buffer} of {}", self.count);
+        assert!(
+            buffer < self.count,
+            "buffer {buffer} is out of range for {} buffers",
+            self.count
+        );
         let index = usize::from(self.tail & (self.count - 1));
         let address = self.memory.start() as u64 + u64::from(buffer) * u64::from(self.buffer_bytes);
         let first = self.entries.start().cast::<BufRingEntry>();

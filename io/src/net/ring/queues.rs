@@ -69,7 +69,7 @@ impl RingQueues {
         }
     }
 
-    #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
+    #[expect(unsafe_code, reason = "the kernel dereferences the entry's pointers")]
     fn try_push(&mut self, entry: &squeue::Entry) -> bool {
         // SAFETY: the entries point only to boxed send messages and the boxed timer, which live
         // until the completion. Descriptors are closed only after it.

@@ -71,6 +71,6 @@ impl SendMessage {
     pub(super) fn unload(&mut self) -> Box<InFlightSend> {
         self.in_flight
             .take()
-            .expect("a sending under way holds a flight")
+            .expect("a submitted send holds its buffers")
     }
 }

@@ -171,7 +171,7 @@ pub(in crate::admin) async fn by_connection(
         let mut before = "{";
         while !rest.is_empty() {
             let (written, left) = write_first(out, rest, &mut before).await?;
-            debug_assert!(written > 0, "each walk gets further");
+            debug_assert!(written > 0, "each pass must write at least one connection");
             rest = left;
         }
         out.raw(if before == "{" { "{}" } else { "}" }).await;

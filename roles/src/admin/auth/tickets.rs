@@ -45,7 +45,7 @@ impl Tickets {
     pub(in crate::admin) fn new(access: &AccessPolicy) -> Self {
         let random_secret = || {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
-            Secret::new(text.concat().as_bytes()).expect("as long as secrets may be")
+            Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
         };
         Self {
             root: access.root_secret.clone().unwrap_or_else(random_secret),
@@ -73,7 +73,9 @@ impl Tickets {
             }
             _ => return None,
         };
-        let expires_ms = now_ms + u64::try_from(LIFETIME.as_millis()).expect("half a day");
+        let expires_ms = now_ms
+            + u64::try_from(LIFETIME.as_millis())
+                .expect("the ticket lifetime in milliseconds fits in u64");
         let proof = self.proof(credential, expires_ms);
         let key_name = utf8_percent_encode(key_name, NON_ALPHANUMERIC);
         let secure = if is_tls { "; Secure" } else { "" };

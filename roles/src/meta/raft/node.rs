@@ -89,7 +89,9 @@ pub struct RaftNode<P> {
 }
 
 fn config() -> Config {
-    let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("small");
+    let milliseconds = |time: Duration| {
+        u64::try_from(time.as_millis()).expect("the duration in milliseconds fits in u64")
+    };
     Config {
         cluster_name: "rollcall".to_owned(),
         heartbeat_interval: milliseconds(HEARTBEAT),

@@ -49,8 +49,7 @@ impl Worker {
         let Some(links) = &mut self.transport.links else {
             return;
         };
-        let cores =
-            u16::try_from(self.transport.mesh.cores()).expect("cores are numbered in 16 bits");
+        let cores = u16::try_from(self.transport.mesh.cores()).expect("core numbers fit in u16");
         if links.channels.is_none() {
             match PeerMessenger::start(&links.local, self.core, cores, links.wake_handle.clone()) {
                 Ok(channels) => links.channels = Some(channels),
@@ -135,8 +134,7 @@ impl Worker {
     }
 
     fn core_of(&self, slot: Slot) -> CoreId {
-        let cores =
-            u16::try_from(self.transport.mesh.cores()).expect("cores are numbered in 16 bits");
+        let cores = u16::try_from(self.transport.mesh.cores()).expect("core numbers fit in u16");
         slot.core(cores)
     }
 }

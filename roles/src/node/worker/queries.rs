@@ -47,7 +47,7 @@ impl Worker {
             })
         };
         let answer = handler.engine.session().query(query, facts);
-        match answer.expect("a question is for the data role or for the session role") {
+        match answer.expect("either the data role or the session role answers every query") {
             QueryResult::Counts(mut counts) => {
                 handler.engine.data().count(&mut counts);
                 QueryResult::Counts(counts)

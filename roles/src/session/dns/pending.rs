@@ -64,7 +64,11 @@ impl Dns {
                 bytes: &pending.bytes,
                 size_limit: pending.size_limit,
             };
-            let again = || reply_to.take().expect("it is kept once");
+            let again = || {
+                reply_to
+                    .take()
+                    .expect("the reply address is taken only once")
+            };
             self.answer(now, &request, again, &mut out);
             if let Some(reply_to) = reply_to.filter(|_| !out.is_empty()) {
                 self.send(reply_to, out);

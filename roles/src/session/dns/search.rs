@@ -19,7 +19,10 @@ impl Dns {
         if self.is_searching.replace(true) {
             return;
         }
-        let dns = self.this.upgrade().expect("whoever serves holds it");
+        let dns = self
+            .this
+            .upgrade()
+            .expect("the server is alive while it handles a request");
         rt::spawn(async move {
             while dns.search_batch().await {}
             dns.is_searching.set(false);

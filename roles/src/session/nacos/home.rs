@@ -94,7 +94,8 @@ impl Nacos {
             let reply = nacos
                 .write_instance(&request, Endpoints::both(request.peer))
                 .await;
-            let reply = serde_json::to_vec(&reply).expect("texts and numbers");
+            let reply =
+                serde_json::to_vec(&reply).expect("strings and numbers always serialize to JSON");
             nacos
                 .gateway
                 .control

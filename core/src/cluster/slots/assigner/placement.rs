@@ -37,7 +37,7 @@ enum BalanceScope {
 
 impl AssignedLoad {
     fn core(&self, slot: Slot) -> usize {
-        let cores = u16::try_from(self.per_core.len()).expect("a node's weight is its cores");
+        let cores = u16::try_from(self.per_core.len()).expect("a node's core count fits in u16");
         slot.core(cores).index()
     }
 
@@ -133,7 +133,8 @@ impl<'a> SlotPlacement<'a> {
         while self.assigned[slot.index()].len() > per_slot {
             let assigned = &self.assigned[slot.index()];
             let last = (0..assigned.len()).max_by_key(|&index| self.surplus(assigned[index]));
-            let removed = self.assigned[slot.index()].remove(last.expect("more than none"));
+            let removed =
+                self.assigned[slot.index()].remove(last.expect("the slot has at least one node"));
             self.loads[removed].remove(slot);
         }
     }
@@ -149,7 +150,7 @@ impl<'a> SlotPlacement<'a> {
             .or_else(|| around().find(is_best))
             .or_else(|| around().find(has_room))
             .or_else(|| around().find(is_eligible))
-            .expect("there are more nodes than seats of a slot")
+            .expect("there are enough nodes for a slot's replicas")
     }
 
     /// Fills a node up to its quota with the nearest slots of nodes that are over quota.
@@ -206,7 +207,7 @@ impl<'a> SlotPlacement<'a> {
 }
 
 fn slot_at(index: usize) -> Slot {
-    Slot(u16::try_from(index).expect("slots are numbered in 16 bits"))
+    Slot(u16::try_from(index).expect("slot numbers fit in u16"))
 }
 
 fn slots(assigned: &[Vec<usize>]) -> impl Iterator<Item = (Slot, &Vec<usize>)> {

@@ -24,7 +24,9 @@ pub(super) fn quotas(
         .position(|&node| capacity[node] * weight <= left * usize::from(nodes[node].weight))
     {
         let node = sharing.swap_remove(full);
-        left = left.checked_sub(capacity[node]).expect("enough may be had");
+        left = left
+            .checked_sub(capacity[node])
+            .expect("a full node's capacity does not exceed the remainder");
         weight -= usize::from(nodes[node].weight);
     }
     let whole = |node: usize| left * usize::from(nodes[node].weight) / weight;

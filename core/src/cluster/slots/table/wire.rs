@@ -63,8 +63,8 @@ impl From<SlotTable> for WireTable {
         let index = |node: NodeId| {
             let index = node_ids
                 .binary_search(&node)
-                .expect("every node of a row is named");
-            u16::try_from(index).expect("few nodes")
+                .expect("every node of a row is in the node list");
+            u16::try_from(index).expect("node indices fit in u16")
         };
         let rows = rows().map(|row| WireRow {
             owner: index(row.owner),

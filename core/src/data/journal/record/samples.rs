@@ -17,7 +17,8 @@ impl Random {
 
     /// A number below `limit`, or 0 if `limit` is 0.
     pub(crate) fn below(&mut self, limit: usize) -> usize {
-        usize::try_from(self.next() % limit.max(1) as u64).expect("below a usize")
+        usize::try_from(self.next() % limit.max(1) as u64)
+            .expect("the value is below a usize limit")
     }
 }
 

@@ -127,7 +127,7 @@ impl Scanner {
         for block in bytes.chunks(BLOCK_BYTES) {
             assert!(
                 self.offset.is_multiple_of(BLOCK_BYTES as u64),
-                "a piece that ended at {}, within a block",
+                "a chunk ended at {}, inside a block",
                 self.offset
             );
             self.scan_block(block, &mut on_item)?;

@@ -56,7 +56,7 @@ impl SegmentWriter {
     /// The length of the segment in bytes, which is also the offset of the next byte.
     #[expect(
         clippy::len_without_is_empty,
-        reason = "a segment has at least its header"
+        reason = "a segment is never empty: it has a header"
     )]
     pub fn len(&self) -> u64 {
         self.len
@@ -95,7 +95,8 @@ impl SegmentWriter {
             self.len -= bytes as u64;
             return;
         }
-        out[start + FRAGMENT_HEAD_BYTES] = u8::try_from(records).expect("few enough");
+        out[start + FRAGMENT_HEAD_BYTES] =
+            u8::try_from(records).expect("a fragment's record count fits in u8");
         self.finish_fragment(FragmentKind::Full, &mut out[start..]);
     }
 
@@ -139,7 +140,8 @@ impl SegmentWriter {
 
     /// The bytes available for one fragment. Starts a new block if the current one has too few.
     fn available_bytes(&mut self, out: &mut Vec<u8>) -> usize {
-        let used = usize::try_from(self.len % BLOCK_BYTES as u64).expect("less than a block");
+        let used = usize::try_from(self.len % BLOCK_BYTES as u64)
+            .expect("an offset within a block fits in usize");
         let room = (BLOCK_BYTES - used) % BLOCK_BYTES;
         if room > FRAGMENT_HEAD_BYTES {
             return room;

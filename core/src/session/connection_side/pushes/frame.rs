@@ -112,7 +112,8 @@ impl PushScheduler {
             // Bolt clients cannot subscribe to these projections.
             Projection::Instances(_) | Projection::Json => return Ok(None),
         };
-        let timeout_ms = i32::try_from(limits::PUSH_TIMEOUT.as_millis()).expect("a few seconds");
+        let timeout_ms = i32::try_from(limits::PUSH_TIMEOUT.as_millis())
+            .expect("the push timeout in milliseconds fits in 32 bits");
         let partial = Head::request(protocol, request_id, timeout_ms, class).begin(out);
         match topic.key.projection {
             Projection::Config => {

@@ -68,7 +68,7 @@ impl GroupHeads {
         match (entry, first) {
             (Ok(mut entry), Some(first)) => entry.get_mut().1 = first,
             (Ok(entry), None) => drop(entry.remove()),
-            (Err(_), _) => unreachable!("{previous:?} was first"),
+            (Err(_), _) => unreachable!("{previous:?} must be the head of its list"),
         }
     }
 }

@@ -337,5 +337,5 @@ impl PushScheduler {
 }
 
 fn narrow(position: usize) -> u32 {
-    u32::try_from(position).expect("memory ends before this many entries")
+    u32::try_from(position).expect("the entry count fits in u32")
 }

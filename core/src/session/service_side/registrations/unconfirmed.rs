@@ -80,7 +80,7 @@ impl UnconfirmedChanges {
         change: ChangeKind,
         pending: Option<PendingResponse>,
     ) {
-        debug_assert_eq!(token, self.next_token(), "one change per token");
+        debug_assert_eq!(token, self.next_token(), "tokens must be consecutive");
         self.generation = self.generation.wrapping_add(1);
         self.slots.insert(UnconfirmedChange {
             generation: self.generation,

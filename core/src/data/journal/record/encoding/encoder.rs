@@ -165,7 +165,7 @@ impl BatchEncoder {
             write_bytes(zone.as_bytes(), out);
             write_bytes(app.as_bytes(), out);
             let written = options().serialize_into(out, address);
-            written.expect("a vector takes all bytes");
+            written.expect("writing to a Vec cannot fail");
         }
     }
 
