@@ -152,23 +152,28 @@ impl ClusterWorld {
             protected: BTreeMap::new(),
             violation: None,
         };
-        world.skews_ms = (0..nodes).map(|_| world.random.below(120_000)).collect();
+        world.populate(nodes);
+        world
+    }
+
+    /// Starts the nodes, their subscribers, the clients and, for some seeds, a remote center.
+    fn populate(&mut self, nodes: usize) {
+        self.skews_ms = (0..nodes).map(|_| self.random.below(120_000)).collect();
         for node in 0..nodes {
-            world.start(node);
-            world.subscribers.push(ClusterSubscriber {
+            self.start(node);
+            self.subscribers.push(ClusterSubscriber {
                 connection: None,
-                reconnects_at: now.monotonic,
+                reconnects_at: self.now.monotonic,
                 seen: BTreeMap::new(),
                 pushed: BTreeMap::new(),
             });
         }
         for number in 0..CLIENTS {
-            world.add_client(number);
+            self.add_client(number);
         }
-        if seed % 16 == 11 {
-            world.start_remote_center();
+        if self.seed % 16 == 11 {
+            self.start_remote_center();
         }
-        world
     }
 
     fn add_client(&mut self, number: usize) {
