@@ -272,7 +272,7 @@ pub enum QueryResult {
     Stats(Box<Stats>),
     /// For [`Query::Busiest`]: at most `limits::BUSIEST_MAX` rows, highest change rate first.
     Busiest(Vec<BusyRow>),
-    /// For [`Query::Topics`]: at most `limits::QUERY_LOOKS_MAX` topics.
+    /// For [`Query::Topics`]: at most `limits::QUERY_SCAN_ENTRIES_MAX` topics.
     #[serde(rename = "Parts")]
     Topics(Vec<TopicKey>),
 }

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
 
-    fn ringer() -> WakeHandle {
+    fn new_wake_handle() -> WakeHandle {
         WakeHandle::new().expect("a descriptor")
     }
 
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn an_auxiliary_executor_has_its_own_thread() {
-        let (wake_handle, here) = (ringer(), thread::current().id());
+        let (wake_handle, here) = (new_wake_handle(), thread::current().id());
         let (sender, name) = std::sync::mpsc::channel();
 
         let beside = start_auxiliary("raft", None, &wake_handle, move |_| async move {
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_core_that_always_has_work_lets_other_tasks_run() {
-        let ticks = run_control(&ringer(), |mut wakeup| async move {
+        let ticks = run_control(&new_wake_handle(), |mut wakeup| async move {
             let ticks = Rc::new(Cell::new(0));
             let counted = Rc::clone(&ticks);
             rt::spawn(async move {
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_core_whose_work_comes_before_it_falls_asleep_lets_timers_of_other_tasks_fire() {
-        let wake_handle = ringer();
+        let wake_handle = new_wake_handle();
         let waker = wake_handle.clone();
 
         let fired = run_control(&wake_handle, |mut wakeup| async move {
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_panic_of_blocking_work_is_its_result_and_the_next_work_runs() {
-        let results = run_control(&ringer(), |_| async {
+        let results = run_control(&new_wake_handle(), |_| async {
             let first = rt::spawn_blocking(|| panic!("planted")).await.map(|()| 0);
             let second = rt::spawn_blocking(|| 7).await;
             (first.is_err(), second.ok())
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_wake_up_before_the_sleep_ends_it_at_once() {
-        let wake_handle = ringer();
+        let wake_handle = new_wake_handle();
         let waker = wake_handle.clone();
 
         let order = run_control(&wake_handle, |mut wakeup| async move {

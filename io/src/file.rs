@@ -1,11 +1,11 @@
 //! Non-blocking file I/O for a core.
 //!
 //! A core starts an operation and collects its result in a later turn. Each disk queue has one
-//! operation at a time. Writes and syncs of [`Lane::Turn`], which pushes wait for, use their own
+//! operation at a time. Writes and syncs of [`DiskQueue::Foreground`], which pushes wait for, use their own
 //! ring or thread. Everything else runs on the executor's blocking thread, where a sync may take
 //! seconds without delaying clients.
 //!
-//! Before a core serves, [`Folder`] reads the existing files. [`DataDirectory`] locks other
+//! Before a core serves, [`JournalFolder`] reads the existing files. [`DataDirectory`] locks other
 //! processes out.
 
 mod blocking;
@@ -140,7 +140,7 @@ impl SteppedOperation {
 
 impl AsyncDirectory {
     /// Opens the directory, creating it if needed. Completions wake the core. Files over 1 MiB are
-    /// preallocated `ahead` bytes beyond a write. Blocks, so call it on the core's thread before
+    /// preallocated `preallocate_bytes` beyond a write. Blocks, so call it on the core's thread before
     /// the core serves.
     pub fn open(
         path: &Path,

@@ -2,7 +2,7 @@
 //! the core that accepted it, sends once per turn, and holds no buffer while idle.
 //!
 //! Requests run as tasks. Their responses, and the messages that the service pushes, wait in the
-//! connection's [`Line`] until the core flushes.
+//! connection's [`GrpcSendQueue`] until the core flushes.
 
 mod send_queue;
 
@@ -180,7 +180,7 @@ impl<S: GrpcService> GrpcServer<S> {
         self.net.on_stall(now);
     }
 
-    /// See [`Net::tell_traffic`].
+    /// See [`Net::report_traffic`].
     pub fn report_traffic(&self, stats: &mut Stats) {
         self.net.report_traffic(stats);
     }

@@ -45,7 +45,7 @@ pub type HttpResponse = hyper::Response<HttpBody>;
 #[derive(Debug)]
 pub struct HttpRequest {
     /// The method, URI and headers. If the client presented a certificate, the extensions hold an
-    /// `Arc` of [`crate::tls::Shown`].
+    /// `Arc` of [`crate::tls::PeerCertificate`].
     pub head: RequestHead,
     /// The body, at most `HttpLimits::body_bytes`.
     pub body: Bytes,

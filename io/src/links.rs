@@ -1,6 +1,6 @@
 //! Links between nodes: listening, dialing, and requests that get a reply or fail promptly.
 //!
-//! A node has one [`Local`], with its identity and the list of all its links, and one [`Door`],
+//! A node has one [`LinkEndpoint`], with its identity and the list of all its links, and one [`PeerListener`],
 //! which accepts links on one executor. Each executor that talks to other nodes has its own
 //! [`Links`] for one purpose. It dials, and receives the sockets that the listener accepted for
 //! that purpose, so its traffic needs no other executor. The dialing side sends requests. The other
@@ -59,7 +59,7 @@ pub trait LinkService: 'static {
     fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>);
 
     /// Appends the next part of this link's stream, using the link's encoder state. If it appends
-    /// nothing, it is called again after [`Links::speak`].
+    /// nothing, it is called again after [`Links::wake_writer`].
     fn write_stream(&self, _to: &Peer, _link: u64, _encoder: &mut PeerEncoder, _out: &mut Vec<u8>) {
     }
 
@@ -75,7 +75,7 @@ pub trait LinkService: 'static {
         Err(MalformedPeerFrame)
     }
 
-    /// Whether more input is accepted. If not, reading pauses until [`Links::listen`], and the data
+    /// Whether more input is accepted. If not, reading pauses until [`Links::resume_reading`], and the data
     /// waits at the sender.
     fn has_room(&self) -> bool {
         true

@@ -60,8 +60,8 @@ impl LogLimiter {
     }
 }
 
-/// Allows one log line per key and [`limits::COMPLAINTS_TOLD_APART`], for at most
-/// [`limits::COMPLAINTS_MAX`] keys at a time.
+/// Allows one log line per key and [`limits::REFUSAL_LOG_INTERVAL`], for at most
+/// [`limits::REFUSAL_LOG_KEYS_MAX`] keys at a time.
 #[derive(Debug)]
 pub struct KeyedLogLimiter<K>(BTreeMap<K, LogLimiter>);
 

@@ -260,7 +260,7 @@ mod tests {
 
     const MESSAGES: u64 = 200_000;
 
-    fn ringer() -> WakeHandle {
+    fn new_wake_handle() -> WakeHandle {
         WakeHandle::new().expect("a descriptor")
     }
 
@@ -276,7 +276,8 @@ mod tests {
 
     #[test]
     fn every_participant_reaches_all_including_itself() {
-        let mut meshes = connect::<u32>(&[ringer(), ringer()], &ringer());
+        let mut meshes =
+            connect::<u32>(&[new_wake_handle(), new_wake_handle()], &new_wake_handle());
         let participants = [core(0), core(1), MeshAddress::Control];
 
         for (number, mesh) in meshes.iter_mut().enumerate() {
@@ -298,7 +299,11 @@ mod tests {
 
     #[test]
     fn what_finds_no_slot_waits_and_keeps_its_order() {
-        let mut meshes = connect_with::<u32>(&[ringer(), ringer()], &ringer(), 1);
+        let mut meshes = connect_with::<u32>(
+            &[new_wake_handle(), new_wake_handle()],
+            &new_wake_handle(),
+            1,
+        );
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
 
@@ -320,7 +325,8 @@ mod tests {
 
     #[test]
     fn a_full_outbox_gives_the_message_back() {
-        let mut meshes = connect::<u32>(&[ringer(), ringer()], &ringer());
+        let mut meshes =
+            connect::<u32>(&[new_wake_handle(), new_wake_handle()], &new_wake_handle());
         let writer = &mut meshes[0];
 
         for message in 0..limits::OUTBOX_MESSAGES_MAX as u32 {
@@ -333,7 +339,11 @@ mod tests {
 
     #[test]
     fn a_core_that_takes_nothing_leaves_no_room_until_it_does() {
-        let mut meshes = connect_with::<u32>(&[ringer(), ringer()], &ringer(), 1);
+        let mut meshes = connect_with::<u32>(
+            &[new_wake_handle(), new_wake_handle()],
+            &new_wake_handle(),
+            1,
+        );
         let mut writer = meshes.remove(0);
         let mut reader = meshes.remove(0);
         let most = limits::OUTBOX_MESSAGES_MAX as u32;
@@ -361,7 +371,7 @@ mod tests {
             .iter()
             .map(|assignment| assignment.wake_handle.clone())
             .collect();
-        let mut meshes = connect_with::<u64>(&wake_handles, &ringer(), 1);
+        let mut meshes = connect_with::<u64>(&wake_handles, &new_wake_handle(), 1);
         meshes.pop();
         let (done, ends) = mpsc::channel();
 
@@ -413,7 +423,7 @@ mod tests {
             .iter()
             .map(|assignment| assignment.wake_handle.clone())
             .collect();
-        let mut meshes = connect_with::<u32>(&wake_handles, &ringer(), 1);
+        let mut meshes = connect_with::<u32>(&wake_handles, &new_wake_handle(), 1);
         meshes.pop();
         let started = std::time::Instant::now();
 

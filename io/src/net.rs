@@ -51,7 +51,7 @@ use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
 use stall::DeferredCloses;
 use tls_mode::CoreTlsState;
-use transport::{Event, SocketKey, SocketTransport};
+use transport::{SocketEvent, SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.
 const CONNECTION_BYTES: usize = size_of::<NetConnection>() + 64;
@@ -208,19 +208,19 @@ impl<F: Framing> Net<F> {
         worked | self.report_closes(service)
     }
 
-    fn on_event<S: FrameService<F>>(&mut self, event: Event, service: &mut S) {
+    fn on_event<S: FrameService<F>>(&mut self, event: SocketEvent, service: &mut S) {
         match event {
-            Event::Accepted(socket) => {
+            SocketEvent::Accepted(socket) => {
                 // The new connection may reuse the slot of one whose close is not reported yet.
                 self.report_closes(service);
                 let _ = self.on_accepted(socket, service);
             }
-            Event::AcceptStopped(error) => self.on_accept_stopped(&error),
-            Event::Received(key, chunk) => self.on_received(key, chunk, service),
-            Event::ReceiveEnded(key, error) => self.on_receive_ended(key, error),
-            Event::Sent(key, flight, result) => self.on_sent(key, flight, result, service),
-            Event::Released(key) => self.on_released(key),
-            Event::Lost => self.on_lost(),
+            SocketEvent::AcceptStopped(error) => self.on_accept_stopped(&error),
+            SocketEvent::Received(key, chunk) => self.on_received(key, chunk, service),
+            SocketEvent::ReceiveEnded(key, error) => self.on_receive_ended(key, error),
+            SocketEvent::Sent(key, flight, result) => self.on_sent(key, flight, result, service),
+            SocketEvent::Released(key) => self.on_released(key),
+            SocketEvent::Lost => self.on_lost(),
         }
     }
 

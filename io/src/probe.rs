@@ -38,7 +38,7 @@ pub struct HostCapabilities {
 pub struct RuntimeSelection {
     /// The transport.
     pub host: HostCapabilities,
-    /// Why [`Preference::Auto`] fell back to epoll.
+    /// Why [`RuntimePreference::Auto`] fell back to epoll.
     pub fallback_reason: Option<IoUringError>,
     fit: Option<Fit>,
 }

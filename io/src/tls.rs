@@ -72,7 +72,7 @@ pub struct TlsCredentials {
 
 #[derive(Clone, Debug)]
 struct LoadedTls {
-    /// One for each [`Protocol`].
+    /// One for each [`AlpnProtocol`].
     configs: [Arc<ServerConfig>; 3],
     /// The configuration for peer links, if there is an authority for nodes.
     peer: Option<PeerTlsConfigs>,

@@ -365,8 +365,8 @@ impl CorePlan {
             node: self.node,
             core: assignment.core,
         };
-        let place = SessionIdentity::new(me, self.incarnation, self.cores);
-        self.setup.recover(place, self.seed)
+        let identity = SessionIdentity::new(me, self.incarnation, self.cores);
+        self.setup.recover(identity, self.seed)
     }
 }
 

@@ -68,16 +68,16 @@ fn every_invalid_file_is_refused_with_the_lines_it_expects() {
             .filter_map(|line| line.strip_prefix("# expect: "))
             .collect();
 
-        let told = parse(&name, &text).expect_err(&name);
+        let reported = parse(&name, &text).expect_err(&name);
 
-        assert_eq!(told.len(), expected.len(), "{name}: {told:#?}");
-        for (told, expected) in told.iter().zip(expected) {
+        assert_eq!(reported.len(), expected.len(), "{name}: {reported:#?}");
+        for (reported, expected) in reported.iter().zip(expected) {
             // For TOML syntax errors, check only the location. The wording belongs to the parser.
             let as_expected =
-                told == expected || expected.ends_with(": ") && told.starts_with(expected);
+                reported == expected || expected.ends_with(": ") && reported.starts_with(expected);
             assert!(
                 as_expected,
-                "{name}\n  says     {told}\n  expected {expected}"
+                "{name}\n  says     {reported}\n  expected {expected}"
             );
         }
     }
@@ -178,7 +178,7 @@ fn an_error_names_the_variable_or_flag_it_comes_from() {
         value,
     }]);
 
-    let told = Config::read(settings)
+    let reported = Config::read(settings)
         .expect_err("nothing of it is valid")
         .to_string();
 
@@ -188,7 +188,7 @@ fn an_error_names_the_variable_or_flag_it_comes_from() {
         "config environment: ROLLCALL__CORES: unknown key; did you mean ROLLCALL__NODE__CORES?",
         "config environment: ROLLCALL__SESSION__IDEL_CLOSE_MS: unknown key; did you mean ROLLCALL__SESSION__IDLE_CLOSE_MS?",
     ];
-    assert_eq!(told.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(reported.lines().collect::<Vec<_>>(), expected);
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn a_secret_that_others_can_read_or_that_is_guessed_is_refused_and_a_good_one_is
         parse("file", &text)
     };
 
-    for (secret, mode, told) in [
+    for (secret, mode, reported) in [
         (
             "correct-horse-battery",
             0o644,
@@ -271,15 +271,15 @@ fn a_secret_that_others_can_read_or_that_is_guessed_is_refused_and_a_good_one_is
         ),
         ("short\n", 0o600, "has 5 bytes: must have 16 to 4096"),
     ] {
-        let refused = write(secret, mode).expect_err(told);
-        assert!(refused[0].ends_with(told), "{refused:?}");
+        let refused = write(secret, mode).expect_err(reported);
+        assert!(refused[0].ends_with(reported), "{refused:?}");
     }
     let config = write("correct-horse-battery\n", 0o640).expect("valid");
 
-    let shown = format!("{config}{config:?}");
+    let printed = format!("{config}{config:?}");
     assert!(
-        config.cluster.secret.is_some() && !shown.contains("horse"),
-        "{shown}"
+        config.cluster.secret.is_some() && !printed.contains("horse"),
+        "{printed}"
     );
 }
 

@@ -37,12 +37,12 @@ fn bad_usage_ends_with_64_and_one_line() {
         &["--cores", "0"],
         &["completions"],
     ] {
-        let (code, printed, told) = output(&mut rollcall(arguments));
+        let (code, printed, stderr) = output(&mut rollcall(arguments));
 
         assert_eq!(code, Some(64), "{arguments:?}");
         assert_eq!(printed, "");
-        assert_eq!(told.lines().count(), 1, "{arguments:?}: {told}");
-        assert!(told.starts_with("rollcall: "), "{told}");
+        assert_eq!(stderr.lines().count(), 1, "{arguments:?}: {stderr}");
+        assert!(stderr.starts_with("rollcall: "), "{stderr}");
     }
 }
 
@@ -54,11 +54,11 @@ fn a_bad_configuration_ends_with_64_and_a_line_per_fault() {
     );
 
     for command in ["serve", "check-config"] {
-        let (code, printed, told) = output(&mut rollcall(&[command, "--config", file]));
+        let (code, printed, stderr) = output(&mut rollcall(&[command, "--config", file]));
 
         assert_eq!(code, Some(64));
         assert_eq!(printed, "");
-        assert_eq!(told.lines().count(), 3, "{told}");
+        assert_eq!(stderr.lines().count(), 3, "{stderr}");
     }
 }
 
@@ -69,9 +69,9 @@ fn check_config_prints_what_is_in_effect_and_hides_the_token() {
         .env("ROLLCALL__ADMIN__TOKEN", "a-token-nobody-guesses")
         .env("ROLLCALL__SESSION__GRACE_MS", "7");
 
-    let (code, printed, told) = output(&mut command);
+    let (code, printed, stderr) = output(&mut command);
 
-    assert_eq!((code, told.as_str()), (Some(0), ""));
+    assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert!(
         printed.contains("cores = 3\n") && printed.contains("grace_ms = 7\n"),
         "{printed}"
@@ -97,7 +97,7 @@ fn the_file_can_be_named_by_the_environment() {
 
 #[test]
 fn help_version_manual_and_completions_go_to_standard_output() {
-    let asked = [
+    let cases = [
         (&["--help"][..], "check-config"),
         (&["--version"], env!("CARGO_PKG_VERSION")),
         (&["man"], ".TH rollcall 1"),
@@ -105,10 +105,10 @@ fn help_version_manual_and_completions_go_to_standard_output() {
         (&["completions", "zsh"], "#compdef rollcall"),
     ];
 
-    for (arguments, part) in asked {
-        let (code, printed, told) = output(&mut rollcall(arguments));
+    for (arguments, part) in cases {
+        let (code, printed, stderr) = output(&mut rollcall(arguments));
 
-        assert_eq!((code, told.as_str()), (Some(0), ""), "{arguments:?}");
+        assert_eq!((code, stderr.as_str()), (Some(0), ""), "{arguments:?}");
         assert!(printed.contains(part), "{arguments:?}: {printed}");
     }
 }
@@ -136,11 +136,11 @@ fn too_few_descriptors_end_with_69_and_what_to_do() {
         env!("CARGO_BIN_EXE_rollcall"),
     ]);
 
-    let (code, _, told) = output(&mut command);
+    let (code, _, stderr) = output(&mut command);
 
     assert_eq!(code, Some(69));
     assert_eq!(
-        told,
+        stderr,
         "rollcall: limit of 100 open files is too low: 1024 or more are needed (ulimit -Hn, LimitNOFILE= of the unit)\n"
     );
 }
@@ -149,9 +149,9 @@ fn too_few_descriptors_end_with_69_and_what_to_do() {
 fn a_journal_is_verified_and_damage_ends_with_1() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let directory = data.path().to_str().expect("plain letters");
-    let (code, printed, told) = output(&mut rollcall(&["journal", directory]));
+    let (code, printed, stderr) = output(&mut rollcall(&["journal", directory]));
     assert_eq!((code, printed.as_str()), (Some(64), ""));
-    assert!(told.contains("no journal found"), "{told}");
+    assert!(stderr.contains("no journal found"), "{stderr}");
 
     let journal = data.path().join("journal");
     std::fs::create_dir_all(journal.join("0/0")).expect("a directory");
@@ -161,26 +161,26 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
     }
     .encode();
     std::fs::write(journal.join("current"), &current).expect("written");
-    let (code, printed, told) = output(&mut rollcall(&["journal", directory, "--verify"]));
-    assert_eq!((code, told.as_str()), (Some(0), ""));
+    let (code, printed, stderr) = output(&mut rollcall(&["journal", directory, "--verify"]));
+    assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert!(printed.ends_with("No damage.\n"), "{printed}");
 
     std::fs::write(journal.join("current"), &current[1..]).expect("written");
-    let (code, printed, told) = output(&mut rollcall(&["journal", directory, "--verify"]));
+    let (code, printed, stderr) = output(&mut rollcall(&["journal", directory, "--verify"]));
     assert_eq!(code, Some(1));
     assert!(printed.contains("Damage in 1 region:"), "{printed}");
-    assert_eq!(told.lines().count(), 1, "{told}");
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
     let (code, ..) = output(&mut rollcall(&["journal", directory]));
     assert_eq!(code, Some(0));
 }
 
 #[test]
 fn check_config_prints_warnings_to_standard_error_and_succeeds() {
-    let (code, printed, told) =
+    let (code, printed, stderr) =
         output(&mut rollcall(&["check-config", "--listen", "0.0.0.0:9600"]));
 
-    assert_eq!(code, Some(0), "{told}");
-    assert!(told.starts_with("rollcall: warning: "), "{told}");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stderr.starts_with("rollcall: warning: "), "{stderr}");
     assert!(printed.parse::<toml::Table>().is_ok(), "{printed}");
 }
 
@@ -190,18 +190,18 @@ fn a_directory_with_a_huge_number_is_not_read_as_a_shard() {
     let shard = data.path().join(format!("journal/0/{}", u64::MAX));
     std::fs::create_dir_all(shard).expect("a directory");
 
-    let (code, printed, told) = output(rollcall(&["journal", "--verify"]).arg(data.path()));
+    let (code, printed, stderr) = output(rollcall(&["journal", "--verify"]).arg(data.path()));
 
-    assert_eq!(code, Some(1), "{told}");
+    assert_eq!(code, Some(1), "{stderr}");
     assert!(printed.contains("generation 0, 0 cores"), "{printed}");
 }
 
 #[test]
 fn a_completion_request_without_words_is_no_internal_error() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let (_, _, told) = output(rollcall(&["--"]).env("ROLLCALL_COMPLETE", shell));
+        let (_, _, stderr) = output(rollcall(&["--"]).env("ROLLCALL_COMPLETE", shell));
 
-        assert!(!told.contains("internal error"), "{shell}: {told}");
+        assert!(!stderr.contains("internal error"), "{shell}: {stderr}");
     }
 }
 

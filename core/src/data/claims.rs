@@ -104,20 +104,20 @@ impl Claims {
         publisher: Arc<Publisher>,
         tombstone: Option<Precedence>,
     ) -> Option<Precedence> {
-        let order = publisher.precedence;
+        let precedence = publisher.precedence;
         let own = self.take(publisher.holder);
         let is_forbidden = match &own {
             Some(own)
                 if own.publisher.holder == publisher.holder
-                    && own.publisher.precedence == order =>
+                    && own.publisher.precedence == precedence =>
             {
                 own.is_forbidden
             }
             // A claim that replaces an active claim of the same session is not a delayed message.
             Some(own) if own.is_active() => {
-                tombstone.is_some_and(|tombstone| tombstone.supersedes_version_of(order))
+                tombstone.is_some_and(|tombstone| tombstone.supersedes_version_of(precedence))
             }
-            _ => tombstone.is_some_and(|tombstone| tombstone.supersedes_late(order)),
+            _ => tombstone.is_some_and(|tombstone| tombstone.supersedes_late(precedence)),
         };
         // A returning client supersedes an awaited publisher, even if its version restarted at one.
         // It also supersedes the claims of earlier incarnations of its node.

@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(of(&tombstones, "a"), ["1", "2", "1"]);
         let all: Vec<_> = tombstones
             .all()
-            .map(|(_, id, order)| (id.to_string(), order.version))
+            .map(|(_, id, precedence)| (id.to_string(), precedence.version))
             .collect();
         assert_eq!(
             all,

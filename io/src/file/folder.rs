@@ -9,7 +9,7 @@ use rollcall_core::data::journal::JournalFile;
 
 use super::error::DiskError;
 
-/// The chunk size of [`Folder::read`]. A multiple of the journal's block size (32 KiB).
+/// The chunk size of [`JournalFolder::read`]. A multiple of the journal's block size (32 KiB).
 const CHUNK_BYTES: usize = 256 << 10;
 /// Only this user may read what clients publish and operators set.
 pub(super) const FILE_MODE: u32 = 0o600;

@@ -42,7 +42,7 @@ pub(super) struct FileRing {
 }
 
 impl FileRing {
-    /// Creates a ring that signals the given eventfd after [`Steps::prepare_sleep`].
+    /// Creates a ring that signals the given eventfd after [`FileSteps::prepare_sleep`].
     pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
         // Kernels before 6.1 lack the network ring's flags, but any ring works here.
         let mut ring = build_ring(ENTRIES, 2 * ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;

@@ -21,7 +21,7 @@ type Job = Box<dyn FnOnce() -> StepResult + Send>;
 pub(super) struct FileThread {
     jobs: SyncSender<Job>,
     results: Receiver<StepResult>,
-    /// A result that [`Steps::prepare_sleep`] has seen.
+    /// A result that [`FileSteps::prepare_sleep`] has seen.
     ended: Option<StepResult>,
 }
 

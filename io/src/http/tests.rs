@@ -421,7 +421,7 @@ fn a_slow_client_is_cut_in_every_phase() {
         b"GET /a HTTP/1.1\r\nhost: x\r\n\r\n",
     ];
 
-    let answers = phases.map(|begun| server.exchange(begun));
+    let answers = phases.map(|started| server.exchange(started));
 
     assert!(answers[..3].iter().all(String::is_empty), "{answers:?}");
     assert!(answers[3].ends_with("GET /a 0 true"), "{answers:?}");
@@ -476,18 +476,18 @@ fn a_new_connection_evicts_the_longest_waiting() {
     });
     let mut mute = server.connect_from([127, 0, 1, 1]);
     let mut idle = idle_from(&server, [127, 0, 1, 2]);
-    let mut begun = server.connect_from([127, 0, 1, 3]);
-    begun.write_all(b"GET /a HT").expect("room");
+    let mut started = server.connect_from([127, 0, 1, 3]);
+    started.write_all(b"GET /a HT").expect("room");
 
     let _third = idle_from(&server, [127, 0, 1, 4]);
     assert!(is_closed(&mut mute) && !is_closed(&mut idle));
     let _fourth = idle_from(&server, [127, 0, 1, 5]);
     assert!(is_closed(&mut idle));
 
-    begun
+    started
         .write_all(b"TP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
         .expect("room");
-    assert!(read_all(&mut begun).ends_with("GET /a 0 true"));
+    assert!(read_all(&mut started).ends_with("GET /a 0 true"));
 }
 
 #[test]
@@ -606,15 +606,15 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
     send_get(&mut slow, "/huge");
 
     // Each read makes some progress, but far less than the required minimum.
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut read = 0;
     let ended = loop {
         let mut bytes = [0; 2 << 10];
         match slow.read(&mut bytes) {
-            Ok(0) | Err(_) => break begun.elapsed(),
+            Ok(0) | Err(_) => break started.elapsed(),
             Ok(some) => read += some,
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "still served");
+        assert!(started.elapsed() < Duration::from_secs(60), "still served");
         std::thread::sleep(Duration::from_millis(20));
     };
 
@@ -629,8 +629,8 @@ fn a_stop_closes_idle_and_silent_connections_and_the_port() {
     let mut idle = server.connect();
     idle.write_all(b"GET /a HTTP/1.1\r\nhost: x\r\n\r\n")
         .expect("room");
-    let mut begun = [0; 8];
-    idle.read_exact(&mut begun).expect("an answer");
+    let mut started = [0; 8];
+    idle.read_exact(&mut started).expect("an answer");
 
     let cut = server.stop();
 

@@ -48,14 +48,14 @@ impl LinkService for Echo {
 }
 
 pub(super) fn identity(node: u64, address: SocketAddr) -> NodeIdentity {
-    static LIVES: AtomicU64 = AtomicU64::new(1);
+    static NEXT_INCARNATION: AtomicU64 = AtomicU64::new(1);
     NodeIdentity {
         cluster: "prod".into(),
         cluster_id: None,
         generation: 0,
         node: NodeId(node),
         name: format!("n{node}").into(),
-        incarnation: LIVES.fetch_add(1, Ordering::Relaxed),
+        incarnation: NEXT_INCARNATION.fetch_add(1, Ordering::Relaxed),
         roles: Roles::ALL,
         protocols: ProtocolRange::SUPPORTED,
         advertised: Advertised {
@@ -319,8 +319,9 @@ fn a_link_lands_on_the_executor_of_its_purpose() {
         let local = LinkEndpoint::new(identity(2, bound.address), secret(SECRET), None);
         let (ready, is_ready) = mpsc::sync_channel(1);
         let on_core = Arc::clone(&local);
-        let seats = executor::plan_cores(Some(1), &executor::available_cpus()).expect("a CPU");
-        let core = executor::start_core(&seats[0], move |mut wakeup| async move {
+        let assignments =
+            executor::plan_cores(Some(1), &executor::available_cpus()).expect("a CPU");
+        let core = executor::start_core(&assignments[0], move |mut wakeup| async move {
             let service = Rc::new(Echo::default());
             let started = Links::start(
                 &on_core,

@@ -14,7 +14,9 @@ use socket2::Socket as RawSocket;
 
 use super::outgoing::InFlightSend;
 use super::settings::NetOptions;
-use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors, lacks_resource};
+use super::transport::{
+    Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors, lacks_resource,
+};
 use crate::runtime::ReadinessAlarm;
 use crate::sys::{Epoll, TimerFd};
 use crate::wake_handle::WakeHandle;
@@ -49,7 +51,7 @@ pub(crate) struct PlainSockets {
     /// The index of the ready listener, and how many more connections it may deliver in this turn.
     accepting: Option<(usize, usize)>,
     to_send: Vec<SocketKey>,
-    events: VecDeque<Event>,
+    events: VecDeque<SocketEvent>,
     scratch: Vec<u8>,
     errors: TransportErrors,
 }
@@ -122,7 +124,7 @@ impl PlainSockets {
         let _ = epoll.modify(socket.socket.as_fd(), interest, token_of(key));
     }
 
-    fn take_ready(&mut self) -> Option<Event> {
+    fn take_ready(&mut self) -> Option<SocketEvent> {
         while self.ready_next < self.ready_count {
             let ready = self.ready[self.ready_next];
             self.ready_next += 1;
@@ -154,7 +156,7 @@ impl PlainSockets {
     }
 
     /// Accepts one connection at a time, so that each is admitted or refused before the next takes a descriptor.
-    fn accept_one(&mut self) -> Option<Event> {
+    fn accept_one(&mut self) -> Option<SocketEvent> {
         loop {
             let (index, left) = self.accepting.take().filter(|_| self.accepts)?;
             let accepted = self.listeners.get(index)?.accept();
@@ -166,10 +168,10 @@ impl PlainSockets {
             }
             self.accepting = (left > 1).then(|| (index, left - 1));
             match accepted {
-                Ok((stream, _)) => return Some(Event::Accepted(OwnedFd::from(stream))),
+                Ok((stream, _)) => return Some(SocketEvent::Accepted(OwnedFd::from(stream))),
                 Err(error) if lacks_resource(&error) => {
                     self.accept(false);
-                    return Some(Event::AcceptStopped(error));
+                    return Some(SocketEvent::AcceptStopped(error));
                 }
                 // That connection was already gone.
                 Err(_) => {}
@@ -177,7 +179,7 @@ impl PlainSockets {
         }
     }
 
-    fn on_ready(&mut self, key: SocketKey, events: u32) -> Option<Event> {
+    fn on_ready(&mut self, key: SocketKey, events: u32) -> Option<SocketEvent> {
         let socket = self.socket(key)?;
         if socket.waits_for_room && events & (WRITABLE | BROKEN) != 0 {
             socket.waits_for_room = false;
@@ -193,7 +195,7 @@ impl PlainSockets {
             socket.is_read_closed = true;
             let error = socket.socket.take_error().ok().flatten();
             self.stop_watching(key);
-            return Some(Event::ReceiveEnded(
+            return Some(SocketEvent::ReceiveEnded(
                 key,
                 Some(error.unwrap_or(ErrorKind::ConnectionReset.into())),
             ));
@@ -215,7 +217,7 @@ impl PlainSockets {
     }
 
     /// Reads the next chunk of the current socket.
-    fn read_some(&mut self) -> Option<Event> {
+    fn read_some(&mut self) -> Option<SocketEvent> {
         let key = self.reading?;
         let Self {
             sockets, scratch, ..
@@ -233,7 +235,7 @@ impl PlainSockets {
                 if len < scratch.len() {
                     self.reading = None;
                 }
-                return Some(Event::Received(key, Chunk { buffer: 0, len }));
+                return Some(SocketEvent::Received(key, Chunk { buffer: 0, len }));
             }
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
@@ -246,7 +248,7 @@ impl PlainSockets {
         socket.is_read_closed = true;
         self.reading = None;
         self.watch(key);
-        Some(Event::ReceiveEnded(key, end))
+        Some(SocketEvent::ReceiveEnded(key, end))
     }
 
     fn send_some(&mut self, key: SocketKey) {
@@ -269,7 +271,8 @@ impl PlainSockets {
             .take()
             .expect("the send was in flight just above");
         // Bounded by the sockets: each has one send in flight.
-        self.events.push_back(Event::Sent(key, in_flight, result));
+        self.events
+            .push_back(SocketEvent::Sent(key, in_flight, result));
     }
 
     fn set_timer(&mut self, now: Instant, deadline: Option<Instant>) {
@@ -313,7 +316,7 @@ impl SocketTransport for PlainSockets {
         self.ready_count = self.epoll.take_ready(&mut self.ready).unwrap_or(0);
     }
 
-    fn next_event(&mut self) -> Option<Event> {
+    fn next_event(&mut self) -> Option<SocketEvent> {
         if let Some(event) = self.events.pop_front() {
             return Some(event);
         }
@@ -351,7 +354,7 @@ impl SocketTransport for PlainSockets {
         if let Err(error) = added {
             self.accept(false);
             // Bounded by the retries: the next one comes after this event.
-            self.events.push_back(Event::AcceptStopped(error));
+            self.events.push_back(SocketEvent::AcceptStopped(error));
         }
     }
 
@@ -429,9 +432,9 @@ impl SocketTransport for PlainSockets {
         if let Some(in_flight) = socket.and_then(|socket| socket.in_flight) {
             let ended = io::Error::from(ErrorKind::ConnectionAborted);
             self.events
-                .push_back(Event::Sent(key, in_flight, Err(ended)));
+                .push_back(SocketEvent::Sent(key, in_flight, Err(ended)));
         }
-        self.events.push_back(Event::Released(key));
+        self.events.push_back(SocketEvent::Released(key));
     }
 
     fn abandon(&mut self, key: SocketKey) {

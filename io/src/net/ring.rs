@@ -22,7 +22,9 @@ use socket2::SockRef;
 
 use super::outgoing::InFlightSend;
 use super::settings::NetOptions;
-use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors, lacks_resource};
+use super::transport::{
+    Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors, lacks_resource,
+};
 use buffers::SharedBuffers;
 use operation::{Completion, RingOperation, key_of, user_data};
 use queues::RingQueues;
@@ -181,23 +183,23 @@ impl NetRing {
         self.timer.fires_at = None;
     }
 
-    fn on_accept(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
+    fn on_accept(&mut self, key: SocketKey, completion: &Completion) -> Option<SocketEvent> {
         let index = key.slot as usize;
         if !cqueue::more(completion.flags) && key == self.listener_key(index) {
             self.listeners[index].is_armed = false;
         }
         if completion.result >= 0 {
-            return Some(Event::Accepted(crate::sys::own_completed(
+            return Some(SocketEvent::Accepted(crate::sys::own_completed(
                 completion.result,
             )));
         }
         let error = io::Error::from_raw_os_error(-completion.result);
         let is_local_error = lacks_resource(&error);
         self.accepts &= !is_local_error;
-        is_local_error.then_some(Event::AcceptStopped(error))
+        is_local_error.then_some(SocketEvent::AcceptStopped(error))
     }
 
-    fn on_receive(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
+    fn on_receive(&mut self, key: SocketKey, completion: &Completion) -> Option<SocketEvent> {
         let buffer = cqueue::buffer_select(completion.flags);
         let ended = !cqueue::more(completion.flags);
         let Some(socket) = self.socket(key) else {
@@ -215,7 +217,7 @@ impl NetRing {
             (1.., Some(buffer)) => {
                 let len =
                     usize::try_from(completion.result).expect("the result is positive in this arm");
-                Some(Event::Received(key, Chunk { buffer, len }))
+                Some(SocketEvent::Received(key, Chunk { buffer, len }))
             }
             (result, buffer) => {
                 buffer
@@ -224,7 +226,7 @@ impl NetRing {
                 self.receive_end(key, -result)
             }
         };
-        let is_over = matches!(event, Some(Event::ReceiveEnded(..)));
+        let is_over = matches!(event, Some(SocketEvent::ReceiveEnded(..)));
         if ended && wants_bytes && !is_over {
             self.want_armed(key);
         }
@@ -232,22 +234,22 @@ impl NetRing {
         event
     }
 
-    fn receive_end(&mut self, key: SocketKey, error: i32) -> Option<Event> {
+    fn receive_end(&mut self, key: SocketKey, error: i32) -> Option<SocketEvent> {
         match error {
-            0 => Some(Event::ReceiveEnded(key, None)),
+            0 => Some(SocketEvent::ReceiveEnded(key, None)),
             libc::ENOBUFS => {
                 self.queues.errors.no_buffers += 1;
                 None
             }
             libc::ECANCELED | libc::EINTR | libc::EAGAIN => None,
-            error => Some(Event::ReceiveEnded(
+            error => Some(SocketEvent::ReceiveEnded(
                 key,
                 Some(io::Error::from_raw_os_error(error)),
             )),
         }
     }
 
-    fn on_send(&mut self, key: SocketKey, completion: &Completion) -> Option<Event> {
+    fn on_send(&mut self, key: SocketKey, completion: &Completion) -> Option<SocketEvent> {
         let Some(mut sending) = self.socket(key).and_then(|socket| socket.sending.take()) else {
             self.queues.errors.stale_completions += 1;
             return None;
@@ -259,7 +261,7 @@ impl NetRing {
         self.settle(key);
         let result = usize::try_from(completion.result)
             .map_err(|_| io::Error::from_raw_os_error(-completion.result));
-        Some(Event::Sent(key, in_flight, result))
+        Some(SocketEvent::Sent(key, in_flight, result))
     }
 
     /// Closes a socket that is being released, once it has no operation in flight.
@@ -326,14 +328,14 @@ impl SocketTransport for NetRing {
         self.queues.poll();
     }
 
-    fn next_event(&mut self) -> Option<Event> {
+    fn next_event(&mut self) -> Option<SocketEvent> {
         loop {
             if let Some(key) = self.released.pop_front() {
-                return Some(Event::Released(key));
+                return Some(SocketEvent::Released(key));
             }
             if self.queues.take_lost() {
                 self.rearm_after_loss();
-                return Some(Event::Lost);
+                return Some(SocketEvent::Lost);
             }
             let completion = self.queues.next()?;
             let key = key_of(completion.user_data);

@@ -80,6 +80,8 @@ pub enum SocketEndedBy {
 }
 
 /// Why this node closed a connection.
+///
+/// The variant names appear in logs through `Debug`, so they must not be renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CloseReason {
     /// Its unsent output exceeded a limit.

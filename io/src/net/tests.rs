@@ -15,7 +15,7 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 
 use super::outgoing::InFlightSend;
-use super::transport::{Chunk, Event, SocketKey, SocketTransport, TransportErrors};
+use super::transport::{Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors};
 use super::{
     Admission, AdmissionError, CloseReason, ConnectionLimits, Flow, FrameLen, FrameService,
     Framing, LimitKey, Net, NetOptions, Outgoing, SocketEndedBy,
@@ -24,7 +24,7 @@ use super::{
 /// The state of the scripted kernel.
 #[derive(Default)]
 struct Kernel {
-    events: VecDeque<Event>,
+    events: VecDeque<SocketEvent>,
     /// How many of the next sockets it refuses to register.
     unwatched: usize,
     /// Whether it completes releases.
@@ -37,7 +37,7 @@ struct Scripted(Rc<RefCell<Kernel>>);
 
 impl SocketTransport for Scripted {
     fn poll(&mut self) {}
-    fn next_event(&mut self) -> Option<Event> {
+    fn next_event(&mut self) -> Option<SocketEvent> {
         self.0.borrow_mut().events.pop_front()
     }
     fn bytes(&self, _: &Chunk) -> &[u8] {
@@ -63,11 +63,14 @@ impl SocketTransport for Scripted {
     fn release(&mut self, key: SocketKey) {
         let mut kernel = self.0.borrow_mut();
         if kernel.releases {
-            kernel.events.push_back(Event::Released(key));
+            kernel.events.push_back(SocketEvent::Released(key));
         }
     }
     fn abandon(&mut self, key: SocketKey) {
-        self.0.borrow_mut().events.push_back(Event::Released(key));
+        self.0
+            .borrow_mut()
+            .events
+            .push_back(SocketEvent::Released(key));
     }
     fn submit(&mut self) {}
     fn prepare_sleep(&mut self, _: Instant, _: Option<Instant>) -> bool {
@@ -148,7 +151,7 @@ impl TestTable {
         }
     }
 
-    fn happens(&mut self, event: Event) {
+    fn happens(&mut self, event: SocketEvent) {
         self.kernel.borrow_mut().events.push_back(event);
         self.turn(Duration::ZERO);
     }
@@ -158,7 +161,7 @@ impl TestTable {
         let client = TcpStream::connect(address).expect("a listener");
         let (accepted, _) = self.listener.accept().expect("a client");
         self.clients.push(client);
-        self.happens(Event::Accepted(accepted.into()));
+        self.happens(SocketEvent::Accepted(accepted.into()));
     }
 
     /// Advances the time and runs a turn, plus one more for the work that the first deferred.
@@ -187,7 +190,7 @@ impl TestTable {
             let ids = &self.service.opened;
             let number = ids.iter().position(|&id| self.net.key(id) == Some(key));
             taken[number.expect("an open connection")] += bytes;
-            let sent = Event::Sent(key, in_flight, Ok(bytes));
+            let sent = SocketEvent::Sent(key, in_flight, Ok(bytes));
             self.kernel.borrow_mut().events.push_back(sent);
         }
         taken
@@ -198,7 +201,7 @@ impl TestTable {
         let id = *self.service.opened.last().expect("a connection");
         let key = self.net.key(id).expect("one of this core");
         let error = io::Error::from_raw_os_error(error);
-        self.happens(Event::ReceiveEnded(key, Some(error)));
+        self.happens(SocketEvent::ReceiveEnded(key, Some(error)));
         let (closed, ended_by) = *self.service.closed.last().expect("an end");
         assert_eq!(closed, id);
         ended_by
@@ -290,7 +293,7 @@ fn lost_completions_abort_all_connections() {
     table.connects();
     table.connects();
 
-    table.happens(Event::Lost);
+    table.happens(SocketEvent::Lost);
 
     let by: Vec<_> = table.service.closed.iter().map(|(_, by)| *by).collect();
     assert_eq!(by, [SocketEndedBy::Us(CloseReason::LocalError); 2]);
@@ -305,7 +308,7 @@ fn a_close_reported_in_the_stalled_turn_is_deferred_too() {
         .net
         .key(table.service.opened[0])
         .expect("one of this core");
-    let end = Event::ReceiveEnded(key, None);
+    let end = SocketEvent::ReceiveEnded(key, None);
     table.kernel.borrow_mut().events.push_back(end);
     table.net.poll(table.now, &mut table.service);
 

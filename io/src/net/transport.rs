@@ -23,7 +23,7 @@ pub(crate) struct SocketKey {
 
 /// An I/O result from the kernel.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum SocketEvent {
     /// A connection was accepted.
     Accepted(OwnedFd),
     /// Accepting stopped for lack of a resource, until it is enabled again.
@@ -49,12 +49,12 @@ pub(crate) struct Chunk {
     pub(crate) len: usize,
 }
 
-/// The socket operations of a core. Requested operations start with [`Transport::submit`].
+/// The socket operations of a core. Requested operations start with [`SocketTransport::submit`].
 pub(crate) trait SocketTransport {
     /// Collects I/O results without blocking.
     fn poll(&mut self);
     /// The next collected event.
-    fn next_event(&mut self) -> Option<Event>;
+    fn next_event(&mut self) -> Option<SocketEvent>;
     /// The bytes of a chunk.
     fn bytes(&self, chunk: &Chunk) -> &[u8];
     /// Returns a chunk's memory.

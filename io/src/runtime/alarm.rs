@@ -17,7 +17,7 @@ use super::{RuntimeBackend, counter};
 use crate::sys::{self, Epoll};
 use crate::wake_handle::WakeHandle;
 
-/// Wakes the core once per [`Alarm::arm`].
+/// Wakes the core once per [`ReadinessAlarm::arm`].
 pub(crate) struct ReadinessAlarm {
     watcher: AlarmBackend,
     is_armed: bool,

@@ -13,7 +13,7 @@ use crate::server::{ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive}
 
 over_both_transports!(
     a_silent_connection_is_closed_and_a_talking_one_is_not,
-    a_begun_frame_that_does_not_end_is_cut,
+    an_incomplete_frame_times_out,
     a_paused_connection_is_not_late_with_its_frame,
     a_bad_frame_is_answered_before_the_end,
     the_last_answer_is_written_before_the_end,
@@ -63,7 +63,7 @@ fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
     );
 }
 
-fn a_begun_frame_that_does_not_end_is_cut(kind: TransportKind) {
+fn an_incomplete_frame_times_out(kind: TransportKind) {
     let settings = NetOptions {
         frame_deadline: Duration::from_millis(200),
         ..NetOptions::default()
@@ -218,7 +218,7 @@ fn a_close_is_reported_before_its_slot_is_reused(kind: TransportKind) {
 
 fn an_operator_ends_one_connection_and_no_other(kind: TransportKind) {
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
-    let mut kept = server.connect();
+    let mut survivor = server.connect();
     server.opened();
     let mut ended = server.connect();
     let id = server.opened();
@@ -227,8 +227,8 @@ fn an_operator_ends_one_connection_and_no_other(kind: TransportKind) {
 
     assert_eq!(server.closed(), (id, SocketEndedBy::Operator));
     assert_eq!(ended.read(&mut [0; 8]).expect("an orderly end"), 0);
-    kept.write_all(&frame(b"me")).expect("room");
-    assert_eq!(receive(&mut kept, 6), frame(b"me"));
+    survivor.write_all(&frame(b"me")).expect("room");
+    assert_eq!(receive(&mut survivor, 6), frame(b"me"));
     assert_eq!(server.query(0, |net, _| net.open_connections().count()), 1);
 }
 
@@ -264,7 +264,7 @@ fn open_sockets(port: u16) -> usize {
 
 fn a_stopped_listener_refuses_and_keeps_its_connections(kind: TransportKind) {
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
-    let mut kept = server.connect();
+    let mut survivor = server.connect();
     server.opened();
 
     server.query(0, |net, _| net.stop_accepting());
@@ -273,8 +273,8 @@ fn a_stopped_listener_refuses_and_keeps_its_connections(kind: TransportKind) {
     let refused =
         std::net::TcpStream::connect(server.address).and_then(|mut late| late.read(&mut [0; 1]));
     assert!(refused.is_err(), "{refused:?}");
-    kept.write_all(&frame(b"me")).expect("room");
-    assert_eq!(receive(&mut kept, 6), frame(b"me"));
+    survivor.write_all(&frame(b"me")).expect("room");
+    assert_eq!(receive(&mut survivor, 6), frame(b"me"));
 }
 
 /// After such a close, a kernel may keep reporting work when there is none.

@@ -14,7 +14,7 @@ over_both_transports!(
     a_reader_that_takes_nothing_is_bounded_and_cut,
     a_reader_that_owes_too_much_is_cut,
     a_full_queue_reports_when_it_has_room_again,
-    begun_frames_share_one_budget_and_the_largest_is_cut,
+    partial_frames_share_one_budget_and_the_largest_is_closed,
     many_small_frames_that_do_not_end_cost_no_large_one_that_does,
     readers_that_owe_too_much_together_are_cut_and_no_other,
     a_list_that_many_readers_owe_counts_once,
@@ -101,7 +101,7 @@ fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
     }));
 }
 
-fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
+fn partial_frames_share_one_budget_and_the_largest_is_closed(kind: TransportKind) {
     let settings = NetOptions {
         partial_bytes_max: 100_000,
         ..NetOptions::default()
@@ -136,8 +136,8 @@ fn many_small_frames_that_do_not_end_cost_no_large_one_that_does(kind: Transport
         ..NetOptions::default()
     };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
-    let mut begun: Vec<_> = (0..100).map(|_| server.connect()).collect();
-    for client in &mut begun {
+    let mut partial_senders: Vec<_> = (0..100).map(|_| server.connect()).collect();
+    for client in &mut partial_senders {
         let unfinished = &frame(&[1; 10_000])[..SMALL];
         client.write_all(unfinished).expect("room");
     }
@@ -264,8 +264,8 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
     let mut waiting = loop {
         let before = refused();
         let mut client = server.connect();
-        let said = client.write_all(&frame(b"patient"));
-        if said.is_ok() && [refused(), refused()] == [before; 2] {
+        let write_result = client.write_all(&frame(b"patient"));
+        if write_result.is_ok() && [refused(), refused()] == [before; 2] {
             break client;
         }
     };

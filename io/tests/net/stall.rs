@@ -24,7 +24,7 @@ struct StalledCore(Option<Sender<()>>);
 
 impl StalledCore {
     fn of(server: &TestNetServer) -> Self {
-        let (begin, begun) = mpsc::channel();
+        let (begin, started) = mpsc::channel();
         let (end, ended) = mpsc::channel::<()>();
         server.run_on(0, move |net, _| {
             begin.send(()).expect("a test that waits");
@@ -32,7 +32,7 @@ impl StalledCore {
             let _ = ended.recv_timeout(TIMEOUT);
             net.on_stall(Clock::now());
         });
-        begun.recv_timeout(TIMEOUT).expect("a core at work");
+        started.recv_timeout(TIMEOUT).expect("a core at work");
         Self(Some(end))
     }
 
@@ -133,8 +133,8 @@ fn a_stall_restarts_the_timers(kind: TransportKind) {
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
     server.opened();
-    let begun = frame(b"begun before");
-    client.write_all(&begun[..5]).expect("room");
+    let started = frame(b"begun before");
+    client.write_all(&started[..5]).expect("room");
     server.wait_until(0, |net| net.partial_bytes() > 0);
 
     let stall = StalledCore::of(&server);
@@ -142,8 +142,8 @@ fn a_stall_restarts_the_timers(kind: TransportKind) {
     stall.end();
     server.wait_until(0, |_| true);
 
-    client.write_all(&begun[5..]).expect("room");
-    assert_eq!(receive(&mut client, begun.len()), begun);
+    client.write_all(&started[5..]).expect("room");
+    assert_eq!(receive(&mut client, started.len()), started);
     assert_eq!(
         server.closed().1,
         SocketEndedBy::Silent,

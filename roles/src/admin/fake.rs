@@ -471,8 +471,8 @@ impl AdminNode for Rc<FakeNode> {
         })
     }
 
-    fn execute(&self, order: AdminCommand) -> Pending<Result<u64, QueryError>> {
-        self.commands.borrow_mut().push(order);
+    fn execute(&self, command: AdminCommand) -> Pending<Result<u64, QueryError>> {
+        self.commands.borrow_mut().push(command);
         Box::pin(std::future::ready(Ok(1)))
     }
 

@@ -33,7 +33,7 @@ struct AddedKey {
 }
 
 /// A backup: lists of settings, by kind.
-type Backup = BTreeMap<String, Vec<Value>>;
+type BackupSections = BTreeMap<String, Vec<Value>>;
 
 /// The point from which a recovered cluster continues.
 #[derive(Deserialize)]
@@ -195,7 +195,7 @@ impl AdminClient {
     /// The operator settings, as JSON.
     pub fn back_up(&self) -> Result<String, StatusError> {
         let json = self.request("GET", BACKUP, "")?;
-        if self.parse::<Backup>(&json)?.contains_key("values") {
+        if self.parse::<BackupSections>(&json)?.contains_key("values") {
             Ok(json)
         } else {
             Err(self.unexpected("not a backup"))
@@ -205,7 +205,7 @@ impl AdminClient {
     /// Restores a backup and returns the number of settings. Each is sent separately, because the
     /// whole backup may be too large for one request.
     pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
-        let parts: Backup = serde_json::from_str(backup).map_err(|why| {
+        let parts: BackupSections = serde_json::from_str(backup).map_err(|why| {
             StatusError::Refused(format!(
                 "the file is not a backup ({why}); use a file written by `rollcall backup`"
             ))

@@ -32,7 +32,7 @@ const STEP: Duration = Duration::from_secs(2);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event between two steps.
-enum Event {
+enum DemoEvent {
     /// A subscriber of this service printed this line.
     Received(&'static str, String),
     /// A stop signal arrived.
@@ -84,7 +84,7 @@ pub fn run(
     };
     let (sender, events) = mpsc::sync_channel(SERVICES.len());
     let by_signal = sender.clone();
-    signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(failed)?;
+    signal::on_stop(move || drop(by_signal.send(DemoEvent::Stop))).map_err(failed)?;
     let addresses = consecutive(first, nodes.max(1)).ok_or_else(|| {
         StatusError::Refused(format!(
             "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
@@ -139,7 +139,7 @@ impl Demo {
     }
 
     /// Starts a subscriber for each service.
-    fn consume(&mut self, sender: &SyncSender<Event>) -> Result<(), StatusError> {
+    fn consume(&mut self, sender: &SyncSender<DemoEvent>) -> Result<(), StatusError> {
         for service in SERVICES {
             let words = ["subscribe", service, "--http", &self.http];
             let mut consumer = Process::start(&words, |command| {
@@ -150,7 +150,7 @@ impl Demo {
             let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
             thread::spawn(move || {
                 lines
-                    .map(|line| sender.send(Event::Received(service, line)))
+                    .map(|line| sender.send(DemoEvent::Received(service, line)))
                     .all(|output| output.is_ok())
             });
             self.consumers.push(consumer);
@@ -160,7 +160,7 @@ impl Demo {
 
     fn play(
         &mut self,
-        events: &Receiver<Event>,
+        events: &Receiver<DemoEvent>,
         print: impl Fn(&str) -> Result<(), Error>,
     ) -> Result<(), Error> {
         for step in 0.. {
@@ -169,10 +169,10 @@ impl Demo {
             loop {
                 let left = until.saturating_duration_since(Instant::now());
                 match events.recv_timeout(left) {
-                    Ok(Event::Received(service, what)) => {
+                    Ok(DemoEvent::Received(service, what)) => {
                         print(&line(service, &format!("  subscribers receive  {what}")))?;
                     }
-                    Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                    Ok(DemoEvent::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                     Err(RecvTimeoutError::Timeout) => break,
                 }
             }

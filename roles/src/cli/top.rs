@@ -31,7 +31,7 @@ const FIRST_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const EVENTS_MAX: usize = 16;
 
 /// An input of the interactive view.
-enum Event {
+enum TopEvent {
     Key(KeyEvent),
     /// The terminal was resized.
     Resized,
@@ -91,7 +91,7 @@ impl TopSession {
     fn run(mut self, client: AdminClient) -> Result<(), Error> {
         let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
         let by_signal = sender.clone();
-        signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(Error::Output)?;
+        signal::on_stop(move || drop(by_signal.send(TopEvent::Stop))).map_err(Error::Output)?;
         // This also installs a panic hook that restores the terminal before the existing hook runs.
         let terminal = ratatui::try_init().map_err(Error::Output);
         let outcome = terminal.and_then(|mut terminal| {
@@ -106,7 +106,7 @@ impl TopSession {
     fn event_loop(
         &mut self,
         terminal: &mut DefaultTerminal,
-        events: &Receiver<Event>,
+        events: &Receiver<TopEvent>,
         requests: &SyncSender<TopOptions>,
     ) -> Result<(), Error> {
         loop {
@@ -123,10 +123,10 @@ impl TopSession {
                 due.saturating_duration_since(Instant::now())
             });
             match events.recv_timeout(left) {
-                Ok(Event::Key(key)) if !self.on_key(key) => return Ok(()),
-                Ok(Event::Key(_) | Event::Resized) => {}
-                Ok(Event::Sampled(result)) => self.on_sample(*result)?,
-                Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                Ok(TopEvent::Key(key)) if !self.on_key(key) => return Ok(()),
+                Ok(TopEvent::Key(_) | TopEvent::Resized) => {}
+                Ok(TopEvent::Sampled(result)) => self.on_sample(*result)?,
+                Ok(TopEvent::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => {}
             }
             if self.due.is_some_and(|due| due <= Instant::now()) {
@@ -201,28 +201,28 @@ impl TopSession {
 }
 
 /// Starts a thread that fetches a sample for each message on the returned channel.
-fn spawn_sampler(client: AdminClient, sender: SyncSender<Event>) -> SyncSender<TopOptions> {
+fn spawn_sampler(client: AdminClient, sender: SyncSender<TopEvent>) -> SyncSender<TopOptions> {
     let (requests, receiver) = mpsc::sync_channel::<TopOptions>(1);
     thread::spawn(move || {
         let result = receiver
             .iter()
             .map(|options| TopSample::fetch(&client, &options));
-        let mut result = result.map(|result| sender.send(Event::Sampled(Box::new(result))));
+        let mut result = result.map(|result| sender.send(TopEvent::Sampled(Box::new(result))));
         result.all(|sent| sent.is_ok())
     });
     requests
 }
 
-fn read_keys(sender: SyncSender<Event>) {
+fn read_keys(sender: SyncSender<TopEvent>) {
     thread::spawn(move || {
         loop {
             let event = match event::read() {
-                Ok(event::Event::Key(key)) if key.kind == KeyEventKind::Press => Event::Key(key),
-                Ok(event::Event::Resize(..)) => Event::Resized,
+                Ok(event::Event::Key(key)) if key.kind == KeyEventKind::Press => TopEvent::Key(key),
+                Ok(event::Event::Resize(..)) => TopEvent::Resized,
                 Ok(_) => continue,
-                Err(_) => Event::Stop,
+                Err(_) => TopEvent::Stop,
             };
-            let is_last = matches!(event, Event::Stop);
+            let is_last = matches!(event, TopEvent::Stop);
             if sender.send(event).is_err() || is_last {
                 return;
             }

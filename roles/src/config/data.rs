@@ -18,7 +18,7 @@ pub struct DataConfig {
     pub http: Listen,
     /// The durability of the publisher journal.
     pub journal: JournalMode,
-    /// The time between fsyncs with [`Journal::Interval`].
+    /// The time between fsyncs with [`JournalMode::Interval`].
     #[serde(rename = "journal_sync_ms", serialize_with = "as_millis")]
     pub journal_sync: Duration,
     /// How long publishers recovered after a restart stay listed without their client.

@@ -60,7 +60,7 @@ impl AdminClient {
         self.send(method, path, body)?.accept(self, path)
     }
 
-    /// Like [`Self::ask`], but the response must be JSON of the shape `T`.
+    /// Like [`Self::request`], but the response must be JSON of the shape `T`.
     pub(crate) fn request_json<T: DeserializeOwned>(
         &self,
         method: &str,

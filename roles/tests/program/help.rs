@@ -91,21 +91,21 @@ fn a_group_without_its_subcommand_prints_its_help_and_exits_with_64() {
         let (_, help, _) = output(&mut rollcall(&[group, "--help"]));
 
         for arguments in [&[group][..], &[group, "--cores", "1"]] {
-            let (code, printed, told) = output(&mut rollcall(arguments));
+            let (code, printed, stderr) = output(&mut rollcall(arguments));
 
             assert_eq!((code, printed.as_str()), (Some(64), ""));
-            assert_eq!(told, help);
+            assert_eq!(stderr, help);
         }
     }
 }
 
 #[test]
 fn a_usage_error_points_to_the_help_of_its_command() {
-    let (_, _, told) = output(&mut rollcall(&["meta", "add"]));
+    let (_, _, stderr) = output(&mut rollcall(&["meta", "add"]));
 
     assert!(
-        told.ends_with(": <NODE>; see `rollcall meta add --help`\n"),
-        "{told}"
+        stderr.ends_with(": <NODE>; see `rollcall meta add --help`\n"),
+        "{stderr}"
     );
 }
 
@@ -114,9 +114,9 @@ fn every_manual_page_that_another_refers_to_is_written() {
     let parent = tempfile::tempdir().expect("a temporary directory");
     let directory = parent.path().join("man1");
 
-    let (code, printed, told) = output(rollcall(&["man", "--out-dir"]).arg(&directory));
+    let (code, printed, stderr) = output(rollcall(&["man", "--out-dir"]).arg(&directory));
 
-    assert_eq!((code, printed.as_str(), told.as_str()), (Some(0), "", ""));
+    assert_eq!((code, printed.as_str(), stderr.as_str()), (Some(0), "", ""));
     let read = |name: &str| std::fs::read_to_string(directory.join(format!("{name}.1")));
     assert_eq!(
         read("rollcall").expect("the main page"),

@@ -62,12 +62,12 @@ impl SegmentSet {
     }
 
     /// The manifest lists only these segments. Schedules the removal of all others.
-    pub(super) fn keep_only(&mut self, kept: Vec<(u64, u64)>) {
-        let is_kept = |segment| kept.iter().any(|&(kept, _)| kept == segment);
+    pub(super) fn keep_only(&mut self, retained: Vec<(u64, u64)>) {
+        let is_retained = |segment| retained.iter().any(|&(number, _)| number == segment);
         let listed = self.listed.iter().map(|&(segment, _)| segment);
         self.orphans
-            .extend(listed.filter(|&segment| !is_kept(segment)));
-        self.listed = kept;
+            .extend(listed.filter(|&segment| !is_retained(segment)));
+        self.listed = retained;
     }
 
     /// Schedules the removal of all listed segments, although they hold data.

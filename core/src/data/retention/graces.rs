@@ -17,7 +17,7 @@ use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 
 /// One incarnation of a session node. Publishers replayed from a journal have that of
-/// `Holder::NOBODY`.
+/// `Holder::RESTORED`.
 pub(in crate::data) type SessionIncarnation = (NodeId, Incarnation);
 
 /// When the claims of sessions that are down expire.

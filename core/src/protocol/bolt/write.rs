@@ -61,9 +61,9 @@ impl<'a> Head<'a> {
     /// Writes a whole frame with the content that `content` appends. It is meant for small frames
     /// such as responses; a frame that is too long is dropped.
     pub fn write(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
-        let begun = self.begin(out);
+        let frame = self.begin(out);
         content(out);
-        begun.finish(out);
+        frame.finish(out);
     }
 
     /// Writes everything before the content. The content is whatever is appended to `out` until the
@@ -266,9 +266,9 @@ mod tests {
         let shared = b"a body of many publishers";
         let mut out = Vec::new();
 
-        let begun = Head::request(protocol, 1, 4_000, "a.B").begin(&mut out);
+        let partial = Head::request(protocol, 1, 4_000, "a.B").begin(&mut out);
         out.extend(b"own ");
-        let crc = begun
+        let crc = partial
             .finish_with_shared(&mut out, Shared::of(shared))
             .unwrap()
             .unwrap();
@@ -281,8 +281,8 @@ mod tests {
     fn without_a_checksum_the_shared_part_is_the_end() {
         let mut out = Vec::new();
 
-        let begun = Head::request(Protocol::V1, 1, 4_000, "a.B").begin(&mut out);
-        let crc = begun.finish_with_shared(&mut out, Shared { len: 4, crc: 0 });
+        let partial = Head::request(Protocol::V1, 1, 4_000, "a.B").begin(&mut out);
+        let crc = partial.finish_with_shared(&mut out, Shared { len: 4, crc: 0 });
 
         assert_eq!(crc, Ok(None));
         out.extend(b"body");
@@ -293,11 +293,11 @@ mod tests {
     fn a_content_beyond_the_length_field_is_an_error_that_leaves_nothing() {
         for protocol in [Protocol::V1, Protocol::V2 { crc: true }] {
             let mut out = b"a frame before".to_vec();
-            let begun = Head::request(protocol, 1, 4_000, "a.B").begin(&mut out);
+            let partial = Head::request(protocol, 1, 4_000, "a.B").begin(&mut out);
             out.extend(b"own");
             let len = i32::MAX as usize - 2;
 
-            let written = begun.finish_with_shared(&mut out, Shared { len, crc: 0 });
+            let written = partial.finish_with_shared(&mut out, Shared { len, crc: 0 });
 
             let (bytes, limit) = (len + 3, i32::MAX as usize);
             assert_eq!(written, Err(FrameError::TooLarge { bytes, limit }));

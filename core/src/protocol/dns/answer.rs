@@ -501,17 +501,17 @@ mod tests {
             if let Some(InvalidQuestion::Respond(code)) = fault {
                 let mut out = Vec::new();
                 write_error(&query, code, &mut out);
-                let told = Message::from_vec(&out).expect("a message");
-                assert_eq!(told.metadata.id, 7);
+                let response = Message::from_vec(&out).expect("a message");
+                assert_eq!(response.metadata.id, 7);
                 assert!(
                     out.len() <= query.len(),
-                    "nobody is told more than was said"
+                    "an error response must not be longer than the query"
                 );
             }
             fault
         };
 
-        let told = |code| Some(InvalidQuestion::Respond(code));
+        let respond = |code| Some(InvalidQuestion::Respond(code));
         assert_eq!(read(&|_| {}), None);
         assert_eq!(
             read(&|query| query[2] |= 0x80),
@@ -521,18 +521,24 @@ mod tests {
             read(&|query| query.truncate(11)),
             Some(InvalidQuestion::Ignore)
         );
-        assert_eq!(read(&|query| query[2] |= 0x28), told(ResponseCode::NotImp));
+        assert_eq!(
+            read(&|query| query[2] |= 0x28),
+            respond(ResponseCode::NotImp)
+        );
         assert_eq!(
             read(&|query| query.truncate(20)),
-            told(ResponseCode::FormErr)
+            respond(ResponseCode::FormErr)
         );
-        assert_eq!(read(&|query| query[5] = 2), told(ResponseCode::FormErr));
+        assert_eq!(read(&|query| query[5] = 2), respond(ResponseCode::FormErr));
         let version = query.len() - 5;
         assert_eq!(
             read(&|query| query[version] = 1),
-            told(ResponseCode::BADVERS)
+            respond(ResponseCode::BADVERS)
         );
         let class = HEADER_BYTES + 12 + 3;
-        assert_eq!(read(&|query| query[class] = 3), told(ResponseCode::Refused));
+        assert_eq!(
+            read(&|query| query[class] = 3),
+            respond(ResponseCode::Refused)
+        );
     }
 }

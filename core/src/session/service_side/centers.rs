@@ -26,7 +26,7 @@ pub(super) struct RemoteCenters {
     /// The interests by data center. Entries are created on demand, because other cores may learn
     /// of a center earlier or later than this one.
     watched: BTreeMap<Name, Interests>,
-    /// The memory budget used by all lists. `weights` has the bytes of each.
+    /// The memory budget used by all lists. `list_bytes` has the bytes of each.
     memory: BudgetShare,
     list_bytes: BTreeMap<(Name, DataInfoId), usize>,
 }

@@ -591,7 +591,7 @@ impl SessionRegistrations {
     ///
     /// The client is answered, because this session keeps the registration. The change is resent
     /// only if no owner has confirmed anything recently: resending to a busy owner would double its
-    /// load. After `OVERDUE_MAX` timeouts it is resent anyway, in case it was lost.
+    /// load. After `RESEND_DEFERRALS_MAX` timeouts it is resent anyway, in case it was lost.
     fn on_overdue(&mut self, now: Instant, token: Token, actions: &mut Vec<RegistrationAction>) {
         let Some(unconfirmed) = self.changes.find(token) else {
             return;

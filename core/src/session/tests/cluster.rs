@@ -171,15 +171,15 @@ impl ClusterFixture {
     /// The publisher appears in the view, and then disappears.
     fn lose(&mut self) {
         let (_, publisher) = self.put();
-        let [shown, gone] = [7, 8].map(DatumVersion::new);
+        let [listed, gone] = [7, 8].map(DatumVersion::new);
         self.reply(ToSession::Snapshot {
             data_info_id: service("s"),
-            version: shown,
+            version: listed,
             publishers: vec![publisher],
         });
         self.reply(ToSession::Notice {
             data_info_id: service("s"),
-            from: shown,
+            from: listed,
             to: gone,
             changes: [DatumChange::Removed(RegisterId::new(ID))].into(),
         });
@@ -209,12 +209,12 @@ impl ClusterFixture {
     /// Takes the resync that was sent to the next owner, if any.
     fn take_resync(&mut self) -> Option<Resync> {
         let of_slot = |(node, content): (NodeId, PeerPayload)| match content {
-            PeerPayload::Resync(declare) if node == NEXT => Some(declare),
+            PeerPayload::Resync(resync) if node == NEXT => Some(resync),
             _ => None,
         };
-        let declares = std::mem::take(&mut self.sent).into_iter();
-        let mut declares = declares.filter_map(of_slot);
-        declares.find(|declare| !declare.claims.is_empty())
+        let resyncs = std::mem::take(&mut self.sent).into_iter();
+        let mut resyncs = resyncs.filter_map(of_slot);
+        resyncs.find(|resync| !resync.claims.is_empty())
     }
 }
 
@@ -224,13 +224,13 @@ fn a_removal_made_elsewhere_is_sent_to_the_next_owner() {
     fixture.confirm();
     fixture.lose();
 
-    let declare = fixture.resync_to_next();
+    let resync = fixture.resync_to_next();
 
-    let [(_, claim)] = &*declare.claims else {
-        panic!("{declare:?}");
+    let [(_, claim)] = &*resync.claims else {
+        panic!("{resync:?}");
     };
-    let [(data_info_id, register_id, removed)] = &*declare.removed else {
-        panic!("{declare:?}");
+    let [(data_info_id, register_id, removed)] = &*resync.removed else {
+        panic!("{resync:?}");
     };
     assert_eq!(
         (data_info_id, register_id),

@@ -170,11 +170,11 @@ fn a_list_after_the_blacklist_is_newer_than_the_empty_one() {
 #[test]
 fn a_list_after_the_blacklist_is_newer_than_the_empty_one_from_another_core() {
     let mut node = TestSessionNode::new(2);
-    let (shown, near) = (node.service_at(1), node.service_at(0));
+    let (far, near) = (node.service_at(1), node.service_at(0));
     let publisher = node.open(0);
-    node.publish(publisher, &shown, 1, "here");
+    node.publish(publisher, &far, 1, "here");
     let client = node.open_from(1, "10.1.1.1:7");
-    node.subscribe(client, &shown, "sub");
+    node.subscribe(client, &far, "sub");
     node.now.wall_ms -= 5000;
     for version in 1..5 {
         node.publish(publisher, &near, version, "here");
@@ -380,7 +380,7 @@ fn dropping_a_client_ends_its_grace_period() {
         ))
     };
     let commands: [&dyn Fn() -> Event; 2] = [&off, &connection];
-    for order in commands {
+    for command in commands {
         let mut node = TestSessionNode::new(2);
         let client = node.open_from(0, "10.1.1.1:7");
         for core in 0..2 {
@@ -389,7 +389,7 @@ fn dropping_a_client_ends_its_grace_period() {
         }
         node.close(client, ClosedBy::Server);
 
-        node.send_to_all(order);
+        node.send_to_all(command);
 
         for core in 0..2 {
             assert!(node.stored(&node.service_at(core)).is_empty());

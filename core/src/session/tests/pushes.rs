@@ -389,11 +389,11 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
     assert!(node.sent().is_empty());
     let stats = node.stats();
     assert_eq!((stats.pushes_too_long, stats.pushes_in_flight), (1, 0));
-    let nobody = crate::protocol::sofa::received_data::encode_body(std::iter::empty::<(
+    let empty_list = crate::protocol::sofa::received_data::encode_body(std::iter::empty::<(
         &str,
         std::iter::Empty<_>,
     )>());
-    node.send(0, body(after(2), Bytes::from(nobody)));
+    node.send(0, body(after(2), Bytes::from(empty_list)));
     node.run();
     assert_eq!(node.delivered().len(), 1);
 }

@@ -12,7 +12,7 @@ use crate::query::{
     SharedPublisher,
 };
 use crate::session::ClosedBy;
-use crate::session::questions::TransportInfo;
+use crate::session::connection_side::queries::TransportInfo;
 
 fn run_query(node: &TestSessionNode, query: &Query) -> QueryResult {
     let session = || node.session(0).query(query, |_| TransportInfo::default());
@@ -332,8 +332,8 @@ fn every_subscribed_service_is_listed_with_its_client_count() {
     let mut node = TestSessionNode::new(1);
     let clients: Vec<_> = (0..3).map(|_| node.open(0)).collect();
     let services: Vec<_> = (0..600).map(|number| format!("s{number}")).collect();
-    for (place, name) in services.iter().enumerate() {
-        let some = &clients[..1 + place % 3];
+    for (index, name) in services.iter().enumerate() {
+        let some = &clients[..1 + index % 3];
         some.iter()
             .for_each(|&client| node.subscribe(client, name, "one"));
     }

@@ -252,18 +252,18 @@ fn recovered_publishers_return_despite_lower_limits() {
     let mut node = TestSessionNode::with_list_limit(1, &options, 100);
     let texts = ["a", "b", "c"].map(|id| id.repeat(60));
     node.recover("s", &texts);
-    let stranger = node.open(0);
-    let ask = |node: &mut TestSessionNode, service| {
-        node.publish_as("stranger", ZONE, stranger, service, 1, "short");
+    let other_client = node.open(0);
+    let try_publish = |node: &mut TestSessionNode, service| {
+        node.publish_as("stranger", ZONE, other_client, service, 1, "short");
         refusal(node.last_response()).clone()
     };
 
     assert_eq!(
-        ask(&mut node, "s"),
+        try_publish(&mut node, "s"),
         RefusalReason::ListTooLong { bytes_max: 100 }
     );
     let no_memory = RefusalReason::TooManyBytes { limit: 1_000 };
-    assert_eq!(ask(&mut node, "other"), no_memory);
+    assert_eq!(try_publish(&mut node, "other"), no_memory);
     // The last one has another incarnation.
     for (id, text) in ["0", "1", "anew"].into_iter().zip(&texts) {
         let client = node.open_from(0, "10.0.0.1:9");
@@ -274,7 +274,7 @@ fn recovered_publishers_return_despite_lower_limits() {
     assert_eq!(node.stored("s"), texts);
     node.advance(limits::RESTART_GRACE);
     assert_eq!(node.stored("s"), texts);
-    assert_eq!(ask(&mut node, "other"), no_memory);
+    assert_eq!(try_publish(&mut node, "other"), no_memory);
 }
 
 #[test]

@@ -279,7 +279,7 @@ fn a_list_of_any_length_arrives_whole() {
 
 #[test]
 fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
-    const PARCELS: u64 = 4_000;
+    const MESSAGE_COUNT: u64 = 4_000;
     run(|| async {
         let (one, other) = pair((1, 1));
         link(&one, &other, 1).await;
@@ -287,7 +287,7 @@ fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
         link(&one, &other, 2).await;
 
         let publisher = publisher(128 << 10);
-        for number in 0..PARCELS {
+        for number in 0..MESSAGE_COUNT {
             one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
         }
         let longest = Cell::new(0);
@@ -296,28 +296,28 @@ fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
             let links = one.borrow().local.link_table().links();
             let queued = links.iter().map(|link| link.queue_bytes).sum();
             longest.set(longest.get().max(queued));
-            other.borrow().received(0).len() as u64 == PARCELS
+            other.borrow().received(0).len() as u64 == MESSAGE_COUNT
         })
         .await;
 
         let other = other.borrow();
-        assert_eq!(other.received(0), (0..PARCELS).collect::<Vec<_>>());
+        assert_eq!(other.received(0), (0..MESSAGE_COUNT).collect::<Vec<_>>());
         assert_eq!(other.linked(0, Direction::In), 2);
         assert!(longest.get() < 1 << 20, "{} bytes queued", longest.get());
         let sent = one.borrow().local.link_table().counts().sent_bytes;
         let received = other.local.link_table().counts().received_bytes;
-        assert!(sent >= PARCELS * (128 << 10) && received >= PARCELS * (128 << 10));
+        assert!(sent >= MESSAGE_COUNT * (128 << 10) && received >= MESSAGE_COUNT * (128 << 10));
     });
 }
 
 #[test]
 fn a_paused_receiver_loses_nothing_and_buffers_little() {
-    const PARCELS: u64 = 512;
+    const MESSAGE_COUNT: u64 = 512;
     run(|| async {
         let (one, other) = pair((1, 1));
         link(&one, &other, 1).await;
         let publisher = publisher(128 << 10);
-        for number in 0..PARCELS {
+        for number in 0..MESSAGE_COUNT {
             one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
         }
 
@@ -325,14 +325,14 @@ fn a_paused_receiver_loses_nothing_and_buffers_little() {
         let held = other.borrow().cores[0].queues.inbox.borrow().bytes;
         until(|| {
             other.borrow_mut().take();
-            other.borrow().received(0).len() as u64 == PARCELS
+            other.borrow().received(0).len() as u64 == MESSAGE_COUNT
         })
         .await;
 
         assert!(held <= limits::PEER_INBOX_BYTES_MAX + (256 << 10));
         assert!(held >= limits::PEER_INBOX_BYTES_MAX);
         let other = other.borrow();
-        assert_eq!(other.received(0), (0..PARCELS).collect::<Vec<_>>());
+        assert_eq!(other.received(0), (0..MESSAGE_COUNT).collect::<Vec<_>>());
         assert_eq!(other.linked(0, Direction::In), 1);
     });
 }
@@ -393,7 +393,7 @@ fn late_messages_of_an_old_link_are_dropped() {
         <(PeerEncoder, PeerDecoder)>::default(),
         <(PeerEncoder, PeerDecoder)>::default(),
     );
-    let say = |link, (encoder, decoder): &mut (PeerEncoder, PeerDecoder), number| {
+    let send = |link, (encoder, decoder): &mut (PeerEncoder, PeerDecoder), number| {
         let mut output = Vec::new();
         encoder.encode(&numbered_message(number), &mut output);
         encoder.end(&mut output);
@@ -401,10 +401,10 @@ fn late_messages_of_an_old_link_are_dropped() {
     };
 
     let output = [
-        say(1, &mut previous, 10),
-        say(2, &mut newest, 20),
-        say(1, &mut previous, 11),
-        say(2, &mut newest, 21),
+        send(1, &mut previous, 10),
+        send(2, &mut newest, 20),
+        send(1, &mut previous, 11),
+        send(2, &mut newest, 21),
     ];
 
     assert_eq!(output, [Ok(()); 4]);

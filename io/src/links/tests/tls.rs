@@ -149,11 +149,11 @@ fn a_relay_forwards_encrypted_traffic() {
         relay.reaches(2).await;
 
         let silent = silent_address();
-        let meant = DialTarget::Node {
+        let dial_target = DialTarget::Node {
             node: NodeId(2),
             incarnation: None,
         };
-        one.links.maintain_to(&silent.1.to_string(), meant);
+        one.links.maintain_to(&silent.1.to_string(), dial_target);
         one.reaches(2).await;
         let large = vec![7; 3 << 20];
         let reply = one.links.request(NodeId(2), ECHO, &large, SOON).await;

@@ -97,10 +97,10 @@ fn bytes_after_the_end_of_a_session_are_an_error() {
     server.send_close_notify();
     exchange(&mut client, &mut server).expect("an orderly end");
 
-    let heard = client.decrypt(b"more", &mut Vec::new());
+    let decrypted = client.decrypt(b"more", &mut Vec::new());
 
     assert_eq!(
-        heard.expect_err("no session").to_string(),
+        decrypted.expect_err("no session").to_string(),
         "the server sent data after closing the TLS session"
     );
 }

@@ -16,7 +16,7 @@ pub(in crate::admin) fn list(facts: &NodeFacts) -> HttpResponse {
     };
     let identity = local.identity();
     let mut links = local.link_table().links();
-    links.sort_by(|one, other| order(one).cmp(&order(other)));
+    links.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
     reply::json(&json!({
         "cluster": identity.cluster,
         "node": node(&identity),
@@ -24,7 +24,7 @@ pub(in crate::admin) fn list(facts: &NodeFacts) -> HttpResponse {
     }))
 }
 
-fn order(link: &LinkInfo) -> (&str, &str, u16) {
+fn sort_key(link: &LinkInfo) -> (&str, &str, u16) {
     let name = &*link.hello.identity.name;
     (name, link.direction.as_str(), link.purpose.0)
 }

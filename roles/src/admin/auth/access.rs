@@ -473,11 +473,11 @@ mod tests {
         assert_eq!(check(&access, NEAR, &[guess]), Some(401));
         let forwarded = ("x-forwarded-for", "10.0.0.9");
         assert_eq!(check(&access, NEAR, &[forwarded]), Some(401));
-        let nobody = AccessPolicy {
+        let anonymous = AccessPolicy {
             trust_loopback: false,
             ..AccessPolicy::default()
         };
-        assert_eq!(check(&nobody, NEAR, &[]), Some(403));
+        assert_eq!(check(&anonymous, NEAR, &[]), Some(403));
     }
 
     #[test]
@@ -509,8 +509,9 @@ mod tests {
             assert_eq!(check(&AccessPolicy::default(), NEAR, &[sign]), Some(403));
             assert_eq!(check(&open, FAR, &[sign]), Some(403), "{sign:?}");
             assert_eq!(check(&with_token(), NEAR, &[sign, TOKEN]), None);
-            let question = rejection(&AccessPolicy::default(), "/digest/pushSwitch", FAR, &[sign]);
-            assert_eq!(question, None);
+            let read_rejection =
+                rejection(&AccessPolicy::default(), "/digest/pushSwitch", FAR, &[sign]);
+            assert_eq!(read_rejection, None);
         }
         assert_eq!(check(&open, FAR, &[("user-agent", "curl/8.5.0")]), None);
     }
@@ -621,7 +622,7 @@ mod tests {
             trust_loopback: false,
             ..AccessPolicy::default()
         };
-        let ask = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
+        let status_of = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
             let mut request = hyper::Request::builder()
                 .method(route.method.clone())
                 .uri(route.path.replace(['{', '}'], ""));
@@ -641,15 +642,27 @@ mod tests {
             let is_open = needs == AdminRole::Nothing;
             assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
             assert!(!route.is_change() || needs >= AdminRole::Operate, "{path}");
-            let nobody = ["somebody", "client"];
+            let anonymous = ["somebody", "client"];
             for (number, (admin_role, name, secret)) in keys.iter().enumerate() {
                 let may = *admin_role >= needs;
                 open_to[number] += usize::from(may);
-                let shown = ("authorization", &**secret);
+                let authorization = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];
-                assert_eq!(ask(route, &[shown], nobody), may, "{path} {name}");
-                assert_eq!(ask(route, &[], [name, "client"]), may, "{path} {name}");
-                assert_eq!(ask(route, &by_page, [name, "client"]), is_open, "{path}");
+                assert_eq!(
+                    status_of(route, &[authorization], anonymous),
+                    may,
+                    "{path} {name}"
+                );
+                assert_eq!(
+                    status_of(route, &[], [name, "client"]),
+                    may,
+                    "{path} {name}"
+                );
+                assert_eq!(
+                    status_of(route, &by_page, [name, "client"]),
+                    is_open,
+                    "{path}"
+                );
             }
             for headers in [
                 &[][..],
@@ -658,9 +671,13 @@ mod tests {
                 &[("x-forwarded-for", "127.0.0.1")],
                 &[("host", "evil.example")],
             ] {
-                assert_eq!(ask(route, headers, nobody), is_open, "{path} {headers:?}");
+                assert_eq!(
+                    status_of(route, headers, anonymous),
+                    is_open,
+                    "{path} {headers:?}"
+                );
             }
-            assert!(ask(route, &[], ["somebody", "operator"]), "{path}");
+            assert!(status_of(route, &[], ["somebody", "operator"]), "{path}");
         }
         assert!(
             open_to.is_sorted_by(|less, more| less < more),

@@ -43,10 +43,10 @@ struct Metric {
     labels: BTreeMap<String, BTreeSet<String>>,
 }
 
-type Metrics = BTreeMap<String, Metric>;
+type MetricsByName = BTreeMap<String, Metric>;
 
-fn parse(scrape: &str) -> Metrics {
-    let mut metrics = Metrics::new();
+fn parse(scrape: &str) -> MetricsByName {
+    let mut metrics = MetricsByName::new();
     for family in scrape.split("# HELP ").skip(1) {
         let mut lines = family.lines();
         let first = lines.next().and_then(|line| line.split_once(' '));
@@ -67,7 +67,7 @@ fn parse(scrape: &str) -> Metrics {
 }
 
 /// The metrics of a node with a TLS certificate and every role.
-fn scrape(member: Option<&ClusterFacts>) -> Metrics {
+fn scrape(member: Option<&ClusterFacts>) -> MetricsByName {
     let facts = NodeFacts {
         tls_expires_ms: Some(1),
         ..tests::facts()
@@ -87,7 +87,7 @@ fn scrape(member: Option<&ClusterFacts>) -> Metrics {
     parse(&text.0)
 }
 
-fn table(metrics: &Metrics) -> String {
+fn table(metrics: &MetricsByName) -> String {
     let rows = metrics.iter().map(|(name, metric)| {
         let labels = metric.labels.iter().map(|(label, values)| {
             if OPEN_LABELS.contains(&label.as_str()) {
@@ -110,7 +110,7 @@ fn total_of(per_core: &str) -> String {
     per_core.replacen("rollcall_core_", "rollcall_", 1)
 }
 
-fn per_core_table(metrics: &Metrics) -> String {
+fn per_core_table(metrics: &MetricsByName) -> String {
     let rows = metrics
         .iter()
         .map(|(name, metric)| format!("| `{name}` | {} | `{}` |\n", metric.kind, total_of(name)));
@@ -126,10 +126,11 @@ fn page() -> String {
     }));
     cluster.retain(|name, _| !single.contains_key(name));
     let is_per_core = |(_, metric): &(String, Metric)| metric.labels.contains_key("core");
-    let (per_core, rest): (Metrics, Metrics) = single.into_iter().partition(is_per_core);
+    let (per_core, rest): (MetricsByName, MetricsByName) =
+        single.into_iter().partition(is_per_core);
     let totals: BTreeSet<_> = per_core.keys().map(|name| total_of(name)).collect();
     let is_total = |(name, _): &(String, Metric)| totals.contains(name);
-    let (registry, node): (Metrics, Metrics) = rest.into_iter().partition(is_total);
+    let (registry, node): (MetricsByName, MetricsByName) = rest.into_iter().partition(is_total);
     format!(
         "{INTRODUCTION}\n## Node\n\n{}\n## Registry\n\nThese metrics are totals over all cores of the node.\n\n{}\n\
          ## Cluster\n\nOnly members of a cluster report these metrics.\n\n{}\n## Per core\n\n{PER_CORE}\n{}",

@@ -100,10 +100,10 @@ fn addresses_stay_disabled_until_enabled() {
         query(),
         "{\"success\":true,\"message\":null,\"data\":{\"version\":2,\"clientOffAddress\":{},\"reduces\":[]}}"
     );
-    let nobody = "{\"success\":false,\"message\":\"ips is empty\"}";
+    let no_addresses = "{\"success\":false,\"message\":\"ips is empty\"}";
     assert!(
         port.post("/api/clientManager/clientOff", "")
-            .is_ok("application/json", nobody)
+            .is_ok("application/json", no_addresses)
     );
     assert_eq!(
         port.post("/api/clientManager/clientOff", "ips=host").status,

@@ -152,8 +152,8 @@ fn a_thousand_connections_take_one_scan() {
         let parsed = response.json();
         let parsed = parsed.as_object().expect("an object");
         assert_eq!(parsed.len(), connections);
-        for (at, (shown, publishers)) in parsed.iter().enumerate() {
-            assert_eq!(*shown, format!("10.0.0.1:{}_10.0.0.2:1", 1_000 + at));
+        for (at, (connect_id, publishers)) in parsed.iter().enumerate() {
+            assert_eq!(*connect_id, format!("10.0.0.1:{}_10.0.0.2:1", 1_000 + at));
             assert_eq!(publishers.as_object().map(|it| it.len()), Some(3));
         }
         node.queries.get()
@@ -172,11 +172,11 @@ fn connections_over_the_memory_limit_take_several_scans() {
 
     let parsed = response.json();
     let parsed = parsed.as_object().expect("an object");
-    let shown: Vec<_> = parsed.keys().map(|shown| &shown[..13]).collect();
+    let prefixes: Vec<_> = parsed.keys().map(|connect_id| &connect_id[..13]).collect();
     let expected: Vec<_> = (0..7)
         .map(|at| format!("10.0.0.1:{}", 1_000 + at))
         .collect();
-    assert_eq!(shown, expected);
+    assert_eq!(prefixes, expected);
     assert!(
         parsed
             .values()

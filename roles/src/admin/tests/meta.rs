@@ -127,9 +127,9 @@ fn a_value_is_put_queried_and_removed() {
     let older = port.post("/persistentData/put", &value(1000, "older"));
     let why = "{\"success\":false,\"message\":\"version 1000 is not newer than 1024\"}";
     assert!(older.is_ok("application/json", why), "{older:?}");
-    let shown = "{\"success\":true,\"message\":null,\"data\":{\"dataId\":\"com.example.golden.Config\",\
+    let expected_body = "{\"success\":true,\"message\":null,\"data\":{\"dataId\":\"com.example.golden.Config\",\
                  \"group\":\"DEFAULT_GROUP\",\"instanceId\":\"DEFAULT_INSTANCE_ID\",\"version\":1024,\"data\":\"hello\"}}";
-    assert!(port.get(query).is_ok("application/json", shown));
+    assert!(port.get(query).is_ok("application/json", expected_body));
     assert!(
         port.post("/persistentData/remove", &value(1025, ""))
             .is_ok("application/json", SUCCESS)

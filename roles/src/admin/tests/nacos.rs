@@ -49,11 +49,11 @@ fn only_nacos_connections_are_listed_by_id() {
 #[test]
 fn a_connection_is_found_by_id_and_a_malformed_id_is_rejected() {
     let port = TestPort::of(&node(), SESSION);
-    let ask = |name: &str| port.get(&format!("/nacos/v2/ns/client?clientId={name}"));
+    let get_client = |name: &str| port.get(&format!("/nacos/v2/ns/client?clientId={name}"));
 
-    assert_eq!(ask(NAME).json()["data"]["clientPort"], "51234");
-    assert_eq!(ask("1_10.0.0.9_1").json()["data"], Value::Null);
-    assert_eq!(ask("me").status, StatusCode::BAD_REQUEST);
+    assert_eq!(get_client(NAME).json()["data"]["clientPort"], "51234");
+    assert_eq!(get_client("1_10.0.0.9_1").json()["data"], Value::Null);
+    assert_eq!(get_client("me").status, StatusCode::BAD_REQUEST);
 }
 
 #[test]

@@ -87,7 +87,7 @@ pub fn command() -> Command {
     ))
 }
 
-/// Every command but `help`, parents first, for generated documentation. Its `get_bin_name` is the path of its [`Topic`].
+/// Every command but `help`, parents first, for generated documentation. Its `get_bin_name` is the path of its [`HelpTopic`].
 pub fn all_commands() -> Vec<Command> {
     fn flatten(command: &Command) -> Vec<Command> {
         let below = command.get_subcommands().flat_map(flatten);

@@ -315,13 +315,13 @@ impl<'a> ShardReplayer<'a> {
 
 /// Removes the files that are not referenced.
 fn clean(folder: &JournalFolder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
-    let is_kept = |file: &JournalFile| match *file {
+    let is_referenced = |file: &JournalFile| match *file {
         JournalFile::Manifest | JournalFile::Gap => true,
-        JournalFile::Segment(number) => segments.iter().any(|&(kept, _)| kept == number),
+        JournalFile::Segment(number) => segments.iter().any(|&(listed, _)| listed == number),
     };
     folder.create()?;
     let mut files = folder.list()?;
-    files.retain(|file| !is_kept(file));
+    files.retain(|file| !is_referenced(file));
     // A killed node may have replaced the manifest without a sync. The new manifest must be durable
     // before files that only the old one names are removed.
     folder.sync()?;
@@ -352,8 +352,8 @@ fn header(folder: &JournalFolder, segment: u64) -> Option<SegmentHeader> {
 
 /// Moves an unreadable file aside and logs its new path.
 fn move_aside(folder: &JournalFolder, file: JournalFile) -> Result<(), RecoveryError> {
-    let kept = folder.set_aside(file).map_err(RecoveryError::Disk)?;
+    let moved_to = folder.set_aside(file).map_err(RecoveryError::Disk)?;
     let path = folder.path().join(file.to_string());
-    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), kept = %kept.display(), "moved an unreadable journal file aside");
+    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), kept = %moved_to.display(), "moved an unreadable journal file aside");
     Ok(())
 }

@@ -336,8 +336,8 @@ fn without_a_manifest_every_segment_is_read_and_none_written_over() {
         );
         assert_eq!(previous_run.next_segment, 5, "{how}");
         assert_eq!(previous_run.key, 77, "{how}: headers tell it");
-        let kept = path(&directory, "0/0/manifest.damaged");
-        assert_eq!(kept.exists(), bytes.is_some(), "{how}");
+        let set_aside = path(&directory, "0/0/manifest.damaged");
+        assert_eq!(set_aside.exists(), bytes.is_some(), "{how}");
     }
 }
 
@@ -449,8 +449,8 @@ fn an_unreadable_segment_is_moved_aside() {
 
     assert_eq!(recovery_summary(&directory), (1, 2, true));
 
-    let kept = path(&directory, &format!("{}.damaged", segment_name(2)));
-    assert_eq!(fs::read(kept).expect("kept"), [1; 1_000]);
+    let set_aside = path(&directory, &format!("{}.damaged", segment_name(2)));
+    assert_eq!(fs::read(set_aside).expect("kept"), [1; 1_000]);
 }
 
 #[test]
@@ -467,8 +467,8 @@ fn a_damaged_generation_is_moved_aside_after_a_migration() {
 
     journals.commit_generation().expect("begun");
 
-    let kept = path(&directory, "0.damaged/0").join(JournalFile::Segment(4).to_string());
-    assert!(kept.exists());
+    let set_aside = path(&directory, "0.damaged/0").join(JournalFile::Segment(4).to_string());
+    assert!(set_aside.exists());
     assert!(!path(&directory, "0").exists());
 }
 

@@ -39,13 +39,13 @@ impl ConsensusEventQueue {
 
     /// Queues a whole state, which replaces the queued commands.
     pub(crate) fn replace_state(&mut self, index: u64, state: &ClusterState) {
-        let is_kept = |event: &ConsensusEvent| {
+        let is_retained = |event: &ConsensusEvent| {
             matches!(
                 event,
                 ConsensusEvent::Leadership(_) | ConsensusEvent::ProposalResult(..)
             )
         };
-        self.events.retain(is_kept);
+        self.events.retain(is_retained);
         let jumped = ConsensusEvent::Snapshot(LogIndex(index), Box::new(state.clone()));
         // Bounded by one, because earlier states were just removed. It goes first because it
         // includes the commands of the queued results.

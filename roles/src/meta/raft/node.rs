@@ -53,7 +53,7 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 const SNAPSHOT_EVERY: u64 = 4_096;
 
 type Raft = openraft::Raft<TypeConfig>;
-type Metrics = RaftMetrics<u64, BasicNode>;
+type RaftNodeMetrics = RaftMetrics<u64, BasicNode>;
 
 /// Why a meta node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +75,7 @@ pub struct RaftNode<P> {
     /// The start of the last election that this node knows of.
     pub(super) election_started_at: Cell<Option<Instant>>,
     /// openraft's latest metrics, and the earliest time at which they can have been taken.
-    pub(super) metrics: RefCell<(Metrics, Instant)>,
+    pub(super) metrics: RefCell<(RaftNodeMetrics, Instant)>,
     /// The end of the log at startup. A restarted leader must apply up to here before its state
     /// includes all that it acknowledged.
     last_log_at_start: Option<LogId>,

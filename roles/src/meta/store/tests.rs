@@ -197,11 +197,11 @@ fn format_1_is_read() {
 
 #[test]
 fn a_recorded_file_of_format_1_is_upgraded() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/data");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/data");
     for folder in ["stopped", "killed"] {
         let directory = directory();
         fs::copy(
-            kept.join(folder).join(SPEC.file),
+            golden.join(folder).join(SPEC.file),
             directory.path().join(SPEC.file),
         )
         .expect("room");
@@ -213,8 +213,8 @@ fn a_recorded_file_of_format_1_is_upgraded() {
         let off: Vec<_> = state.clients_off().map(|it| it.client.ip).collect();
         assert_eq!(off, [IpAddr::from([10, 0, 0, 7])]);
         assert_eq!(state.apps_off().count(), 0);
-        let kept = state.provided(&DataInfoId::new("kept", "", ""));
-        assert!(kept.is_some_and(|kept| kept.value.is_some()));
+        let stored = state.provided(&DataInfoId::new("kept", "", ""));
+        assert!(stored.is_some_and(|stored| stored.value.is_some()));
         assert_eq!(
             (format_of(&directory), reopened(&directory)),
             (SPEC.format, state)

@@ -1,6 +1,6 @@
 //! The HTTP response of a node, and the one place that decides whether it is a refusal.
 //!
-//! A body reaches a command only through [`Response::accept`], so no command can take an error for its result.
+//! A body reaches a command only through [`AdminResponse::accept`], so no command can take an error for its result.
 
 use std::io::{self, ErrorKind, Read};
 

@@ -51,8 +51,8 @@ impl Gateway {
         service: &DataInfoId,
         id: &RegisterId,
     ) -> oneshot::Receiver<ClientResponse> {
-        let declared = self.registration(connection, service, id.clone());
-        self.submit(connection, ClientRequest::Withdraw(declared))
+        let registration = self.registration(connection, service, id.clone());
+        self.submit(connection, ClientRequest::Withdraw(registration))
     }
 
     /// Awaits the response to a publish, and retries once if it was superseded.

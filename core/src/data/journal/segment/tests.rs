@@ -395,7 +395,7 @@ impl Mutated {
     fn new(written: &WrittenSegment, kind: usize, random: &mut Random) -> Self {
         let mut bytes = written.bytes.clone();
         let hits = match kind {
-            0..6 => hit_in_place(&mut bytes, written, kind, random),
+            0..6 => corrupt_in_place(&mut bytes, written, kind, random),
             _ => {
                 let rest = move_all_from(&mut bytes, written, kind, random)..usize::MAX;
                 vec![rest]
@@ -451,7 +451,7 @@ impl Mutated {
 }
 
 /// Changes bytes in place, and returns their ranges.
-fn hit_in_place(
+fn corrupt_in_place(
     bytes: &mut [u8],
     written: &WrittenSegment,
     kind: usize,

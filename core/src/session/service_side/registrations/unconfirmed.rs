@@ -24,7 +24,7 @@ pub(super) struct UnconfirmedChange {
     pub(super) change: ChangeKind,
     /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
-    /// The request that waits for the confirmation. It is answered after `ANSWER_WITHIN` anyway,
+    /// The request that waits for the confirmation. It is answered after `REGISTRATION_RESPONSE_TIMEOUT` anyway,
     /// because the session itself keeps the registration.
     pub(super) pending: Option<PendingResponse>,
     /// The number of timeouts since the change was last sent.

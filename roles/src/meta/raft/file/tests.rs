@@ -126,11 +126,11 @@ fn an_older_snapshot_never_replaces_a_newer_one() {
     let file = filled(&directory());
 
     file.save_snapshot(&meta(3), b"older").expect("room");
-    let kept = file.snapshot().expect("sound").expect("it was written").0;
+    let stored = file.snapshot().expect("sound").expect("it was written").0;
     file.save_snapshot(&meta(8), b"newer").expect("room");
     let (newest, data) = file.snapshot().expect("sound").expect("it was written");
 
-    assert_eq!((kept, newest), (meta(4), meta(8)));
+    assert_eq!((stored, newest), (meta(4), meta(8)));
     assert_eq!(data, b"newer");
 }
 

@@ -59,14 +59,14 @@ fn run_seed(seed: u64, disks_lie: bool) -> Vec<String> {
 }
 
 async fn run_scenario(world: Rc<World>) {
-    (1..=NODE_COUNT).for_each(|seat| world.start(seat));
+    (1..=NODE_COUNT).for_each(|position| world.start(position));
     settle(&world).await;
     let active_faults = Rc::new(Cell::new(0));
     for _ in 0..FAULTS {
         world.inject_fault(&active_faults);
         for _ in 0..world.executor.below(5) {
-            let seat = 1 + world.executor.below(3) as u64;
-            world.propose(world.node_ids.borrow()[&seat]);
+            let position = 1 + world.executor.below(3) as u64;
+            world.propose(world.node_ids.borrow()[&position]);
             Runtime::sleep(world.executor.time(0..400_000)).await;
         }
     }
@@ -76,8 +76,8 @@ async fn run_scenario(world: Rc<World>) {
         .await;
     settle(&world).await;
     // Acknowledged commands survive a power loss of all nodes at once.
-    (1..=NODE_COUNT).for_each(|seat| world.lose_power(world.node_ids.borrow()[&seat]));
-    (1..=NODE_COUNT).for_each(|seat| world.start(seat));
+    (1..=NODE_COUNT).for_each(|position| world.lose_power(world.node_ids.borrow()[&position]));
+    (1..=NODE_COUNT).for_each(|position| world.start(position));
     settle(&world).await;
 }
 
@@ -158,7 +158,7 @@ fn a_node_whose_disk_fails_lets_its_other_tasks_run() {
         let run = SeededRun(seed, World::new(seed, false));
         let world = Rc::clone(&run.1);
         run.1.run(async move {
-            (1..=NODE_COUNT).for_each(|seat| world.start(seat));
+            (1..=NODE_COUNT).for_each(|position| world.start(position));
             settle(&world).await;
             // The node's disk fails before it can join.
             world.wipe(3);
@@ -197,7 +197,7 @@ fn a_heartbeat_during_the_pre_vote_cancels_the_campaign() {
         let run = SeededRun(seed, World::new(seed, false));
         let world = Rc::clone(&run.1);
         run.1.run(async move {
-            (1..=NODE_COUNT).for_each(|seat| world.start(seat));
+            (1..=NODE_COUNT).for_each(|position| world.start(position));
             settle(&world).await;
             let leads = |id: &u64| {
                 let leadership = world.processes.borrow()[id].machine.leadership;

@@ -131,12 +131,15 @@ impl BatchEncoder {
     /// The differences from the previous numbers to this publisher's, in encoding order.
     #[inline(always)]
     fn deltas_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
-        let (previous, order) = (&mut self.numbers, publisher.precedence);
-        let timestamp = order.timestamp.cast_unsigned();
+        let (previous, precedence) = (&mut self.numbers, publisher.precedence);
+        let timestamp = precedence.timestamp.cast_unsigned();
         let timestamp = timestamp.wrapping_sub(publisher.registered_ms);
         [
             advance(&mut previous.version, version.number()),
-            advance(&mut previous.client_version, order.version.cast_unsigned()),
+            advance(
+                &mut previous.client_version,
+                precedence.version.cast_unsigned(),
+            ),
             advance(&mut previous.registered_ms, publisher.registered_ms),
             advance(&mut previous.timestamp, timestamp),
         ]
