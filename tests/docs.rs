@@ -1,5 +1,5 @@
 //! Checks the Markdown pages of the repository: links, anchors, images and paths resolve, every page under `docs/` can
-//! be reached from the README, and the README stays short.
+//! be reached from the README, the README stays short, and the overview's path of a publish matches the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 
 const README: &str = "README.md";
 const README_LINES_MAX: usize = 130;
+const OVERVIEW: &str = "docs/architecture/overview.md";
+const PUBLISH_HEADING: &str = "## The path of a publish";
+/// The most files that the table under that heading may name.
+const PUBLISH_FILES_MAX: usize = 12;
 /// Folders that build tools and running nodes create. They are not part of the repository.
 const GENERATED: [&str; 6] = [
     "target",
@@ -236,6 +240,51 @@ impl Manual {
     }
 }
 
+/// A function that a row of the publish table names.
+#[derive(Debug)]
+struct PublishStep<'a> {
+    file: &'a str,
+    type_name: &'a str,
+    function: &'a str,
+}
+
+/// The functions in the first table under `PUBLISH_HEADING`. A function without a type belongs to the type before it.
+fn publish_steps(overview: &str) -> Vec<PublishStep<'_>> {
+    let (_, section) = overview.split_once(PUBLISH_HEADING).expect("the heading");
+    let lines = section.lines().skip_while(|line| !line.starts_with('|'));
+    let mut steps = Vec::new();
+    for row in lines.take_while(|line| line.starts_with('|')).skip(2) {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let ["", _, file, functions, _, ""] = cells[..] else {
+            panic!("expected a step, a file, functions and a description: {row}");
+        };
+        let mut type_name = "";
+        for name in functions.split(", ").map(|name| name.trim_matches('`')) {
+            let function;
+            (type_name, function) = name.split_once("::").unwrap_or((type_name, name));
+            steps.push(PublishStep {
+                file: file.trim_matches('`'),
+                type_name,
+                function,
+            });
+        }
+    }
+    steps
+}
+
+/// Whether a top-level `impl` block of the type defines the function. The source must be formatted by rustfmt.
+fn defines_method(source: &str, type_name: &str, function: &str) -> bool {
+    let heads = [format!("fn {function}("), format!("fn {function}<")];
+    source.split("\nimpl").skip(1).any(|rest| {
+        let block = rest.split_once("\n}").map_or(rest, |(block, _)| block);
+        let (header, body) = block.split_once('{').unwrap_or_default();
+        let mut words = header.split(|c: char| !c.is_alphanumeric());
+        !type_name.is_empty()
+            && words.any(|word| word == type_name)
+            && heads.iter().any(|head| body.contains(head))
+    })
+}
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -271,6 +320,43 @@ fn the_readme_is_short() {
         lines <= README_LINES_MAX,
         "{README} has {lines} lines, the limit is {README_LINES_MAX}: move details to docs/"
     );
+}
+
+#[test]
+fn every_function_on_the_path_of_a_publish_is_defined_in_the_file_of_its_row() {
+    let overview = read(OVERVIEW);
+    let steps = publish_steps(&overview);
+    let faults: Vec<_> = steps
+        .iter()
+        .filter(|step| !defines_method(&read(step.file), step.type_name, step.function))
+        .map(|step| format!("{OVERVIEW}: no such function: {step:?}"))
+        .collect();
+
+    assert!(steps.len() > 20, "{OVERVIEW}: too few functions were found");
+    assert_no_faults(&faults);
+}
+
+#[test]
+fn the_table_of_a_publish_names_few_files() {
+    let overview = read(OVERVIEW);
+    let steps = publish_steps(&overview);
+    let files: BTreeSet<_> = steps.iter().map(|step| step.file).collect();
+
+    assert!(
+        files.len() <= PUBLISH_FILES_MAX,
+        "{OVERVIEW}: the limit is {PUBLISH_FILES_MAX} files: {files:#?}"
+    );
+}
+
+#[test]
+fn a_method_is_found_only_in_an_impl_block_of_its_type() {
+    let source = "\nimpl<F> Net<F> {\n    fn poll<S>() { flush() }\n}\nfn free() {}\nimpl Other {\n    fn flush() {}\n}";
+
+    assert!(defines_method(source, "Net", "poll"));
+    assert!(defines_method(source, "Other", "flush"));
+    for function in ["flush", "free", "pol"] {
+        assert!(!defines_method(source, "Net", function), "{function}");
+    }
 }
 
 #[test]
