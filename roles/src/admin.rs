@@ -26,7 +26,6 @@ pub(crate) mod fake;
 #[cfg(test)]
 mod tests;
 
-pub use crate::runtime::messages::{ClientMove, ClientsToMove};
 pub use auth::access::AccessPolicy;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeEntry,

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::io::{ErrorKind, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -99,14 +100,7 @@ fn run() -> Result<(), Error> {
             let backup = open(args.flags, admin)?.back_up()?;
             print(&format!("{backup}\n"))
         }
-        Command::Restore { file, admin } => {
-            let unread =
-                |error| StatusError::Refused(format!("cannot read {}: {error}", file.display()));
-            let backup = std::fs::read_to_string(&file).map_err(unread)?;
-            let done = open(args.flags, admin)?.restore(&backup)?;
-            let plural = if done == 1 { "" } else { "s" };
-            print(&format!("Restored {done} setting{plural}\n"))
-        }
+        Command::Restore { file, admin } => restore(args.flags, admin, &file),
         Command::Tls { subcommand } => print(&run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(&change_access(args.flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(args.flags, subcommand),
@@ -117,6 +111,14 @@ fn run() -> Result<(), Error> {
             out_dir: Some(directory),
         } => manual::write_pages(&directory),
     }
+}
+
+fn restore(flags: Flags, admin: AdminArgs, file: &Path) -> Result<(), Error> {
+    let unread = |error| StatusError::Refused(format!("cannot read {}: {error}", file.display()));
+    let backup = std::fs::read_to_string(file).map_err(unread)?;
+    let done = open(flags, admin)?.restore(&backup)?;
+    let plural = if done == 1 { "" } else { "s" };
+    print(&format!("Restored {done} setting{plural}\n"))
 }
 
 fn check_config(flags: Flags) -> Result<(), Error> {

@@ -41,12 +41,6 @@ use crate::config::{Config, Cores, JournalMode};
 use crate::data::clock;
 use crate::data::recovery::{Journals, RecoveryError};
 use crate::meta::store::SettingsStore;
-use crate::node::admin_settings::AdminSettings;
-use crate::node::control::Control;
-use crate::node::core_client::CoreClient;
-use crate::node::membership::{ClusterEndpoints, ClusterSetup};
-use crate::node::ports::BoundPorts;
-use crate::node::worker::setup::EngineSetup;
 use crate::runtime::exit::Exit;
 use crate::runtime::host;
 use crate::runtime::keys;
@@ -60,7 +54,13 @@ use crate::session::bolt::cancel::CancelPolicy;
 use crate::session::connections::ConnectionLog;
 use crate::session::dns;
 use crate::session::http::is_v1_path;
+use admin_settings::AdminSettings;
+use control::Control;
+use core_client::CoreClient;
 use cores::{StartGate, start_cores};
+use membership::{ClusterEndpoints, ClusterSetup};
+use ports::BoundPorts;
+use worker::setup::EngineSetup;
 
 /// How long open HTTP requests may take at shutdown.
 const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -114,14 +114,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let runtime =
         host::select_runtime(&config.node, assignments.len()).map_err(StartError::unavailable)?;
 
-    let wake_handles: Vec<_> = assignments
-        .iter()
-        .map(|assignment| assignment.wake_handle.clone())
-        .collect();
-    let mut meshes = mesh::connect(&wake_handles, &control);
-    let control_mesh = meshes
-        .pop()
-        .expect("the last mesh is the control executor's");
+    let (meshes, control_mesh) = connect_meshes(&assignments, &control);
     let persisted = PersistedState {
         journals: find_journals(&config, &directory, assignments.len())?,
         admin_state: Arc::clone(&admin_state),
@@ -168,6 +161,23 @@ pub fn run(config: Config) -> Result<(), StartError> {
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(served?);
     join_all(cores)
+}
+
+/// Connects the cores and the control executor. Returns the cores' meshes, then the control
+/// executor's.
+fn connect_meshes(
+    assignments: &[CoreAssignment],
+    control: &WakeHandle,
+) -> (Vec<Mesh<MeshMessage>>, Mesh<MeshMessage>) {
+    let wake_handles: Vec<_> = assignments
+        .iter()
+        .map(|assignment| assignment.wake_handle.clone())
+        .collect();
+    let mut meshes = mesh::connect(&wake_handles, control);
+    let control_mesh = meshes
+        .pop()
+        .expect("the last mesh is the control executor's");
+    (meshes, control_mesh)
 }
 
 fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {

@@ -8,9 +8,9 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use crate::model::boxes::Boxes;
 use crate::model::names::Name;
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
 
 /// One provider of a service: a published string, usually an address such as `10.0.0.7:12200?weight=50`.
 ///

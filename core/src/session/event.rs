@@ -8,10 +8,10 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::meta::{MetaCommand, MetaState};
+use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
 use crate::query::AdminCommand;
 
 use super::core_message::{ClosedBy, CoreMessage, RequestOrigin};

@@ -204,6 +204,19 @@ enum ConnectionOutcome {
 /// per connection.
 type OutcomeCell = Cell<Option<ConnectionOutcome>>;
 
+fn http1_builder(limits: &HttpLimits) -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder
+        .header_read_timeout(None)
+        .max_buf_size(limits.head_bytes.max(HTTP_HEAD_BYTES_MAX))
+        .max_header_size(limits.head_bytes)
+        .max_headers(HTTP_HEADERS_MAX)
+        // A client that has closed its write side still awaits the response, and its request must
+        // run to completion.
+        .half_close(true);
+    builder
+}
+
 async fn run_hyper<S: HttpService>(
     transport: &HttpTransport,
     permit: &HttpPermit,
@@ -226,15 +239,7 @@ async fn run_hyper<S: HttpService>(
             service,
         ))
     });
-    let mut connection = http1::Builder::new()
-        .header_read_timeout(None)
-        .max_buf_size(limits.head_bytes.max(HTTP_HEAD_BYTES_MAX))
-        .max_header_size(limits.head_bytes)
-        .max_headers(HTTP_HEADERS_MAX)
-        // A client that has closed its write side still awaits the response, and its request must
-        // run to completion.
-        .half_close(true)
-        .serve_connection(transport.clone(), respond);
+    let mut connection = http1_builder(limits).serve_connection(transport.clone(), respond);
     let mut watch = TimeoutWatch::new(limits);
     let mut is_shutting_down = false;
     let end = poll_fn(|context| {

@@ -339,9 +339,10 @@ mod tests {
     /// A client sends "text" to a server, with `change` applied to its records first. Returns the
     /// plaintext that the server receives.
     fn exchange(
-        (server, client): &(Arc<ServerConfig>, Arc<ClientConfig>),
+        configs: &(Arc<ServerConfig>, Arc<ClientConfig>),
         mut change: impl FnMut(&mut Vec<u8>),
     ) -> Vec<u8> {
+        let (server, client) = configs;
         let name = ServerName::try_from("localhost").expect("a name");
         let mut client = ClientConnection::new(Arc::clone(client), name).expect("a client");
         let mut server = TlsSession::new(Arc::clone(server)).expect("a server");

@@ -13,13 +13,12 @@ use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
 use rollcall_core::model::publisher::{Holder, Publisher};
 use rollcall_core::protocol::sofa::Boxes;
+use rollcall_core::query::topic::{Projection, TopicKey};
 use rollcall_core::query::{
     AdminCommand, BusyRow, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow,
     DatumRow, PageCursor, PublisherRow, Query, QueryResult, RegistrationRow, ResultPage, Selection,
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
-use rollcall_core::session::core_message;
-use rollcall_core::session::pushes::TopicKey;
 use rollcall_core::stats::Stats;
 
 use crate::meta::raft::{LatencyTotals, RecoveryPoint};
@@ -363,7 +362,7 @@ impl FakeCore {
         let ids = self.datums.iter().map(|datum| &datum.data_info_id);
         let parts = ids.filter(|id| of.contains(id)).map(|id| TopicKey {
             data_info_id: id.clone(),
-            projection: core_message::Projection::All,
+            projection: Projection::All,
         });
         parts.collect()
     }

@@ -308,16 +308,7 @@ impl Journals {
                 ends.extend(end);
             }
         }
-        let written_in = |end: &ShardEnd| {
-            if end.is_sealed {
-                None
-            } else {
-                Some(end.boot_id.unwrap_or_default())
-            }
-        };
-        // If the shards differ, a boot id other than the current one wins.
-        let boots = ends.iter().filter_map(written_in);
-        previous_run.boot_id = boots.max_by_key(|boot_id| *boot_id != self.boot_id);
+        previous_run.boot_id = self.unsealed_boot_id(&ends);
         let mut damages = replayer.damages;
         if damages > 0 {
             self.is_damaged.store(true, Relaxed);
@@ -344,6 +335,20 @@ impl Journals {
             damages,
             replayed,
         })
+    }
+
+    /// The boot in which the unsealed shards were written, or `None` if all are sealed.
+    fn unsealed_boot_id(&self, ends: &[ShardEnd]) -> Option<[u8; 16]> {
+        let written_in = |end: &ShardEnd| {
+            if end.is_sealed {
+                None
+            } else {
+                Some(end.boot_id.unwrap_or_default())
+            }
+        };
+        // If the shards differ, a boot id other than the current one wins.
+        let boots = ends.iter().filter_map(written_in);
+        boots.max_by_key(|boot_id| *boot_id != self.boot_id)
     }
 
     fn path_in(&self, generation: u64, core: CoreId) -> PathBuf {

@@ -31,7 +31,7 @@ use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::request::NacosStreamMessage;
 use rollcall_core::protocol::nacos::{GrpcMessage, datagram, response, service_info, settings};
 use rollcall_core::query::ClientInfo;
-use rollcall_core::session::core_message::Projection;
+use rollcall_core::query::topic::Projection;
 use rollcall_core::session::pushes::PushContent;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;

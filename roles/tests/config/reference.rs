@@ -130,9 +130,10 @@ fn page() -> Result<String, std::fmt::Error> {
             "| Key | Default | Flag | Description |\n|---|---|---|---|"
         )?;
         for key in &section.keys {
-            let (default, example) = match key.is_default {
-                true => (format!("`{}`", key.value), String::new()),
-                false => ("not set".to_owned(), format!(" Example: `{}`.", key.value)),
+            let (default, example) = if key.is_default {
+                (format!("`{}`", key.value), String::new())
+            } else {
+                ("not set".to_owned(), format!(" Example: `{}`.", key.value))
             };
             let flag = flags.get(&(section.name, key.name));
             let flag = flag.map(|flag| format!("`{flag}`")).unwrap_or_default();

@@ -74,12 +74,13 @@ fn options(command: &Command) -> String {
         |it: &&Arg| !it.is_hide_set() && !["help", "version"].contains(&it.get_id().as_str());
     let mut arguments: Vec<_> = command.get_arguments().filter(is_own).collect();
     arguments.sort_by_key(|it| !it.is_positional());
-    match arguments.is_empty() {
-        true => String::new(),
-        false => table(
+    if arguments.is_empty() {
+        String::new()
+    } else {
+        table(
             ["Argument", "Description", "Default", "Environment variable"],
             arguments.into_iter().map(option),
-        ),
+        )
     }
 }
 
@@ -99,9 +100,10 @@ fn option(argument: &Arg) -> [String; 4] {
         .map(|it| format!("`{}`", it.get_name()))
         .collect();
     let takes_value = argument.get_action().takes_values();
-    let description = match takes_value && !values.is_empty() {
-        true => format!("{text}. One of {}", values.join(", ")),
-        false => text.to_owned(),
+    let description = if takes_value && !values.is_empty() {
+        format!("{text}. One of {}", values.join(", "))
+    } else {
+        text.to_owned()
     };
     let default = argument
         .get_default_values()

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
+use crate::model::boxes::Boxes;
 use crate::model::names::{
     CompactAddress, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
 };
 use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
 pub use encoding::{BatchEncoder, read};
 
 /// A journal record to be written.

@@ -103,7 +103,8 @@ pub struct NacosHost<'a> {
 pub(crate) fn encode<'a>(
     service: &DataInfoId,
     filter: &InstanceFilter,
-    (settings, visibility): (&ServiceSettings, Visibility),
+    settings: &ServiceSettings,
+    visibility: Visibility,
     version: DatumVersion,
     publishers: impl Iterator<Item = &'a Publisher>,
 ) -> Vec<u8> {
@@ -191,8 +192,15 @@ pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
         only_healthy: false,
         is_grouped: false,
     };
-    let defaults = (&ServiceSettings::default(), Visibility::default());
-    encode(service, &filter, defaults, version, std::iter::empty())
+    let settings = ServiceSettings::default();
+    encode(
+        service,
+        &filter,
+        &settings,
+        Visibility::default(),
+        version,
+        std::iter::empty(),
+    )
 }
 
 fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
@@ -262,7 +270,15 @@ mod tests {
         };
         let service = DataInfoId::new("shop", "", "G");
         let version = DatumVersion::new(80);
-        let mut json = encode(&service, &filter, set, version, publishers.iter());
+        let (settings, visibility) = set;
+        let mut json = encode(
+            &service,
+            &filter,
+            settings,
+            visibility,
+            version,
+            publishers.iter(),
+        );
         assert_eq!(json.pop(), Some(b'}'), "the end of what it is in");
         let info: Value = serde_json::from_slice(&json).expect("JSON");
         assert_eq!(info["clusters"], clusters);
@@ -348,8 +364,18 @@ mod tests {
             is_grouped: true,
         };
         let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
-        let set = (&ServiceSettings::default(), Visibility::default());
-        let full = standalone(&encode(&service, &filter, set, version, publishers.iter()).into());
+        let (settings, visibility) = (&ServiceSettings::default(), Visibility::default());
+        let full = standalone(
+            &encode(
+                &service,
+                &filter,
+                settings,
+                visibility,
+                version,
+                publishers.iter(),
+            )
+            .into(),
+        );
         let empty = standalone(&encode_empty(&service, version).into());
 
         assert!(has_hosts(&full));

@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use crate::machine::{Instant, Now};
+use crate::model::boxes::Boxes;
 use crate::model::names::{DataInfoId, Name, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::protocol::sofa::Boxes;
 use crate::session::event::CenterList;
 use crate::session::options::SessionOptions;
 use crate::support::budget::BudgetShare;

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use super::node::{TestSessionNode, ZONE, accepted, registration_info};
 use crate::meta::{MetaCommand, OffApp, OffClient};
+use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, Scope};
-use crate::protocol::sofa::Boxes;
 use crate::query::AdminCommand;
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::{ClosedBy, Event};

@@ -13,10 +13,10 @@ use crate::cluster::slots::{
 };
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
+use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
 use crate::session::request::ClientRequest;
 use crate::session::{Effect, Event, Session, SessionIdentity};
 use crate::support::tables::Seed;

@@ -2,8 +2,8 @@
 
 use super::node::{TestSessionNode, ZONE, registration_info, service};
 use crate::limits;
+use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, CoreId, Scope};
-use crate::protocol::sofa::Boxes;
 use crate::session::request::ClientRequest;
 use crate::session::{ClosedBy, Event};
 

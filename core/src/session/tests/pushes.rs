@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::node::{TestSessionNode, ZONE, service};
 use crate::model::names::{CoreId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::core_message::{CoreMessage, Projection, ToSocket};
+use crate::query::topic::Projection;
+use crate::session::core_message::{CoreMessage, ToSocket};
 use crate::session::{ClosedBy, Event};
 
 #[test]

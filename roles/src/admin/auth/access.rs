@@ -598,17 +598,15 @@ mod tests {
         assert_eq!(check(&denied, NEAR, &[name]), Some(421));
     }
 
-    /// Checks every route against every kind of caller, so a new route is covered automatically.
-    #[test]
-    fn with_keys_every_route_requires_its_admin_role() {
-        let root = Secret::new(b"what only the nodes know").expect("long enough");
+    /// Stores one access key per admin role. Returns each role, key name and bearer header.
+    fn keys_for_all_roles(root: &Secret) -> (MetaState, Vec<(AdminRole, &'static str, String)>) {
         let mut meta_state = MetaState::default();
         let keys = AdminRole::ALL.map(|admin_role| {
             let (name, key) = (
                 admin_role.as_str(),
                 AccessKey::new(Vec::new(), Vec::new(), admin_role, 1),
             );
-            let secret = format!("Bearer {name}:{}", key.secret(&root, name));
+            let secret = format!("Bearer {name}:{}", key.secret(root, name));
             let put = MetaCommand::Put {
                 data_info_id: AccessKey::id(name),
                 version: 1,
@@ -617,12 +615,20 @@ mod tests {
             meta_state.apply(put).expect("there is room");
             (admin_role, name, secret)
         });
+        (meta_state, keys.into())
+    }
+
+    /// Checks every route against every kind of caller, so a new route is covered automatically.
+    #[test]
+    fn with_keys_every_route_requires_its_admin_role() {
+        let root = Secret::new(b"what only the nodes know").expect("long enough");
+        let (meta_state, keys) = keys_for_all_roles(&root);
         let access = AccessPolicy {
             root_secret: Some(root),
             trust_loopback: false,
             ..AccessPolicy::default()
         };
-        let status_of = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
+        let allows = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
             let mut request = hyper::Request::builder()
                 .method(route.method.clone())
                 .uri(route.path.replace(['{', '}'], ""));
@@ -642,27 +648,15 @@ mod tests {
             let is_open = needs == AdminRole::Nothing;
             assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
             assert!(!route.is_change() || needs >= AdminRole::Operate, "{path}");
-            let anonymous = ["somebody", "client"];
+            let unknown = ["somebody", "client"];
             for (number, (admin_role, name, secret)) in keys.iter().enumerate() {
                 let may = *admin_role >= needs;
                 open_to[number] += usize::from(may);
-                let authorization = ("authorization", &**secret);
+                let bearer = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];
-                assert_eq!(
-                    status_of(route, &[authorization], anonymous),
-                    may,
-                    "{path} {name}"
-                );
-                assert_eq!(
-                    status_of(route, &[], [name, "client"]),
-                    may,
-                    "{path} {name}"
-                );
-                assert_eq!(
-                    status_of(route, &by_page, [name, "client"]),
-                    is_open,
-                    "{path}"
-                );
+                assert_eq!(allows(route, &[bearer], unknown), may, "{path} {name}");
+                assert_eq!(allows(route, &[], [name, "client"]), may, "{path} {name}");
+                assert_eq!(allows(route, &by_page, [name, "client"]), is_open, "{path}");
             }
             for headers in [
                 &[][..],
@@ -672,12 +666,12 @@ mod tests {
                 &[("host", "evil.example")],
             ] {
                 assert_eq!(
-                    status_of(route, headers, anonymous),
+                    allows(route, headers, unknown),
                     is_open,
                     "{path} {headers:?}"
                 );
             }
-            assert!(status_of(route, &[], ["somebody", "operator"]), "{path}");
+            assert!(allows(route, &[], ["somebody", "operator"]), "{path}");
         }
         assert!(
             open_to.is_sorted_by(|less, more| less < more),

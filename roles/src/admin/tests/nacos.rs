@@ -3,6 +3,7 @@
 use rollcall_core::query::ClientInfo;
 
 use super::*;
+use crate::runtime::messages::ClientsToMove;
 
 const NAME: &str = "1700000000000_10.0.0.7_51234";
 

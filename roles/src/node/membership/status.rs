@@ -93,10 +93,12 @@ impl ClusterMember {
 
     /// The priority of a node in the server list for clients.
     pub(crate) fn client_priority(&self, node: NodeId) -> DiscoveryPreference {
-        match self.clients.is_underloaded(node) {
-            _ if self.is_decommissioning(node) => DiscoveryPreference::Last,
-            true => DiscoveryPreference::First,
-            false => DiscoveryPreference::Normal,
+        if self.is_decommissioning(node) {
+            DiscoveryPreference::Last
+        } else if self.clients.is_underloaded(node) {
+            DiscoveryPreference::First
+        } else {
+            DiscoveryPreference::Normal
         }
     }
 

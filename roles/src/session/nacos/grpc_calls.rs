@@ -49,7 +49,21 @@ impl Nacos {
         if let Err(denied) = self.authorize_call(connection, &call) {
             return denied.encode(&call.request_id);
         }
-        let response = match call.request {
+        let response = self.dispatch_call(connection, call.request).await;
+        let refused = |message| NacosResponse::Refused {
+            code: SERVER_ERROR,
+            message,
+        };
+        response.unwrap_or_else(refused).encode(&call.request_id)
+    }
+
+    /// Executes an authorized request. An error is the message for the client.
+    async fn dispatch_call(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        request: Call,
+    ) -> Result<NacosResponse, String> {
+        match request {
             Call::ServerCheck => Ok(NacosResponse::ServerCheck(connection.name.clone())),
             Call::HealthCheck => Ok(NacosResponse::HealthCheck),
             Call::Publish {
@@ -101,12 +115,7 @@ impl Nacos {
                 let names = page.slice(&names).to_vec();
                 NacosResponse::Listed { count, names }
             }),
-        };
-        let refused = |message| NacosResponse::Refused {
-            code: SERVER_ERROR,
-            message,
-        };
-        response.unwrap_or_else(refused).encode(&call.request_id)
+        }
     }
 
     /// Logs a request if its client's address is traced.

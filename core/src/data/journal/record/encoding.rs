@@ -16,8 +16,8 @@ use serde::{Deserialize, Deserializer};
 use super::{PublisherOrigin, PublisherRecord, Record, RecordError, RegisterIdRef, ServiceParts};
 use crate::encoding::delta::{ByteDelta, DeltaBase};
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
+use crate::model::boxes::Boxes;
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::Boxes;
 pub use encoder::BatchEncoder;
 
 /// A [`Record`] as stored, with `None` for fields that equal the previous record's. `BatchEncoder`

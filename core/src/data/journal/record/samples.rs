@@ -2,9 +2,9 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 
+use crate::model::boxes::Boxes;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::protocol::sofa::Boxes;
 
 /// SplitMix64, which gives the same sequence for a seed on every platform.
 pub(crate) struct Random(pub(crate) u64);

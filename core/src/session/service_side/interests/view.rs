@@ -99,8 +99,14 @@ impl DatumView {
             Projection::Instances(filter) => {
                 let publishers = self.publishers.iter().map(Arc::as_ref);
                 let settings = ServiceSettings::load(service, meta);
-                let set = (&settings, visibility);
-                service_info::encode(service, filter, set, self.version, publishers)
+                service_info::encode(
+                    service,
+                    filter,
+                    &settings,
+                    visibility,
+                    self.version,
+                    publishers,
+                )
             }
             Projection::Json => {
                 let publishers = self.publishers.iter().map(Arc::as_ref);

@@ -128,16 +128,21 @@ impl World {
                 self.lose_power(id);
                 self.start(position);
             }
-            RaftSimFault::PurgesLog(position) => self.at_node(id(position), |node| async move {
-                let applied = node.raft.metrics().borrow().last_applied;
-                let trigger = node.raft.trigger();
-                // Raft may have stopped, or be about to.
-                let _ = trigger.snapshot().await;
-                let _ = trigger
-                    .purge_log(applied.map_or(0, |applied| applied.index))
-                    .await;
-            }),
+            RaftSimFault::PurgesLog(position) => self.purge_log(id(position)),
         }
+    }
+
+    /// Makes a node take a snapshot and purge its log up to the last applied entry.
+    fn purge_log(&self, id: u64) {
+        self.at_node(id, |node| async move {
+            let applied = node.raft.metrics().borrow().last_applied;
+            let trigger = node.raft.trigger();
+            // Raft may have stopped, or be about to.
+            let _ = trigger.snapshot().await;
+            let _ = trigger
+                .purge_log(applied.map_or(0, |applied| applied.index))
+                .await;
+        });
     }
 
     async fn degrade_network(&self, time: Duration) {
