@@ -8,12 +8,13 @@ use std::time::Duration;
 mod invalid;
 mod sessions;
 
+use super::journal::{JournaledShard, ShardTestDisk, replay};
 use super::{id, order, publisher};
 use crate::cluster::digest::{ClaimDigest, SlotDigests};
 use crate::cluster::exchange::{Removal, ToData, ToSession, Token};
 use crate::cluster::link::Roles;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::resync::Resync;
+use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{
     Completeness, NodeState, PreviousReplica, SessionNode, Slot, SlotFollower, SlotRow, SlotTable,
     SlotTableNode, TableVersion,
@@ -48,6 +49,8 @@ struct TestDataNodes {
     reports: Vec<OwnerReport>,
     /// The sessions that were asked to resync.
     resync_requests: Vec<NodeId>,
+    /// The disk of `B`, if a test gives it a journal. Its operations complete at once.
+    disk_of_b: ShardTestDisk,
 }
 
 impl TestDataNodes {
@@ -69,6 +72,7 @@ impl TestDataNodes {
             to_sessions: Vec::new(),
             reports: Vec::new(),
             resync_requests: Vec::new(),
+            disk_of_b: ShardTestDisk::default(),
         };
         for node in ALL {
             let data = Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off());
@@ -167,6 +171,15 @@ impl TestDataNodes {
                     _ => self.net.push_back((node, to, peer_message)),
                 },
                 Effect::ToMeta(report) => self.reports.push(report),
+                Effect::Disk { queue, operation } if node == B => {
+                    let (result, buffer) = self.disk_of_b.perform(operation);
+                    let done = Event::Disk {
+                        queue,
+                        result,
+                        buffer,
+                    };
+                    self.handle(node, done);
+                }
                 effect => panic!("there is no disk: {effect:?}"),
             }
         }
@@ -667,4 +680,73 @@ fn a_snapshot_that_arrives_before_its_table_survives_the_tables_in_between() {
     nodes.commit(&ALL, |row| row.followers.clear());
     nodes.deliver();
     assert!(nodes.stored(C).is_empty());
+}
+
+#[test]
+fn a_learner_that_dropped_its_data_in_a_table_that_the_owner_missed_gets_a_snapshot() {
+    let mut nodes = TestDataNodes::new();
+    nodes.put(C, A, "p", 1);
+    let learner = |number| SlotFollower {
+        node: C,
+        since: TableVersion {
+            generation: 0,
+            number,
+        },
+        is_learner: true,
+    };
+    nodes.commit(&ALL, |row| row.followers = vec![learner(1)]);
+    nodes.deliver();
+    nodes.commit(&[B, C], |row| row.followers.clear());
+    nodes.deliver();
+    assert!(nodes.stored(C).is_empty());
+
+    nodes.commit(&ALL, |row| row.followers = vec![learner(3)]);
+    nodes.deliver();
+
+    assert_eq!(nodes.stored(C), ["p"]);
+}
+
+#[test]
+fn a_publisher_adopted_from_a_list_outranks_a_resynced_removal_in_the_journal() {
+    let mut shard = JournaledShard::new();
+    shard.put("s", published(C, "p", 1));
+    shard.settle();
+    let shard = shard.kill();
+    let inherited = shard.version("s");
+    let mut nodes = TestDataNodes::new();
+    (nodes.now, nodes.disk_of_b) = (shard.now, shard.disk);
+    *nodes.data_mut(B) = shard.data;
+    nodes.row = SlotRow {
+        is_clean_takeover: false,
+        is_complete: false,
+        ..SlotRow::owned_by(B)
+    };
+    nodes.incarnations.retain(|(node, _)| *node != A);
+    nodes.join(B, INCARNATION);
+
+    // `B` has missed that the publisher was removed, and then registered again through `A`.
+    let removal = Resync {
+        removed: vec![(id("s"), RegisterId::new("p"), order(2, 1))],
+        ..Resync::default()
+    };
+    nodes.send(C, B, PeerPayload::Resync(removal));
+    assert!(nodes.stored(B).is_empty());
+    let list = Resync {
+        visible: vec![VisibleList {
+            data_info_id: id("s"),
+            version: inherited.successor(),
+            publishers: vec![Arc::new(published(A, "p", 3))],
+        }],
+        ..Resync::default()
+    };
+    nodes.send(B, B, PeerPayload::Resync(list));
+    nodes.deliver();
+    nodes.now.monotonic = nodes.now.monotonic + limits::JOURNAL_GATHER_MAX;
+    nodes.deliver();
+
+    assert_eq!(nodes.stored(B), ["p"]);
+    let (_, replayed) = replay(&nodes.disk_of_b);
+    let publishers = replayed.services.iter().flat_map(|it| &it.publishers);
+    let versions: Vec<_> = publishers.map(|it| it.precedence.version).collect();
+    assert_eq!(versions, [3]);
 }

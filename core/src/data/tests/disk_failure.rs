@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::journal::{BOOT, JournaledShard};
+use super::journal::{BOOT, JournaledShard, replay};
 use super::*;
 use crate::data::DataReport;
 use crate::data::journal::{Durability, JournalFile};
@@ -184,4 +184,53 @@ fn a_log_that_fills_the_disk_is_discarded_for_a_snapshot() {
     let again = started_again(&node);
     assert!(again.data.journal().is_complete());
     assert_eq!(again.stored("s"), 50);
+}
+
+/// Adds a publisher. The ids sort in the order of registration.
+fn put_next(node: &mut JournaledShard) {
+    let register_id = format!("p{:03}", node.stored("s"));
+    node.put("s", publisher(&register_id, 1, 1, "here"));
+}
+
+/// Fills the disk so that one change is in no log, then frees it and makes the retry due.
+fn cause_gap(node: &mut JournaledShard) {
+    node.disk.is_full = true;
+    put_next(node);
+    node.settle();
+    assert!(node.data.journal().failure().is_some());
+    node.disk.is_full = false;
+    node.now.monotonic = node.now.monotonic + limits::JOURNAL_RETRY_MAX;
+}
+
+/// Adds a publisher before each disk operation. After each, the journal must replay to a list that
+/// once existed: it may lack the latest publishers, but none in between.
+fn step_and_check_replay(node: &mut JournaledShard, steps: usize) {
+    for _ in 0..steps {
+        put_next(node);
+        node.step();
+        let (_, replayed) = replay(&node.disk);
+        let publishers = replayed.services.iter().flat_map(|it| &it.publishers);
+        let ids: Vec<_> = publishers.map(|it| it.register_id.to_string()).collect();
+        let expected: Vec<_> = (0..ids.len()).map(|it| format!("p{it:03}")).collect();
+        assert_eq!(ids, expected);
+    }
+}
+
+#[test]
+fn records_after_a_gap_are_replayed_only_with_the_snapshot_that_closes_it() {
+    const RECOVERY_STEPS: usize = 24;
+    // The disk fails a second time at each step of the recovery.
+    for steps in 0..=RECOVERY_STEPS {
+        let mut node = JournaledShard::new();
+        node.interest("s");
+        put_next(&mut node);
+        node.settle();
+
+        cause_gap(&mut node);
+        step_and_check_replay(&mut node, steps);
+        cause_gap(&mut node);
+        step_and_check_replay(&mut node, RECOVERY_STEPS);
+
+        assert_eq!(node.data.journal().failure(), None, "after {steps}");
+    }
 }

@@ -40,7 +40,10 @@ impl Default for ShardTestDisk {
 }
 
 impl ShardTestDisk {
-    fn perform(&mut self, operation: DiskOperation) -> (Result<(), DiskFailure>, Vec<u8>) {
+    pub(super) fn perform(
+        &mut self,
+        operation: DiskOperation,
+    ) -> (Result<(), DiskFailure>, Vec<u8>) {
         let is_small =
             matches!(&operation, DiskOperation::Replace { bytes, .. } if bytes.is_empty());
         let is_full = match &operation {
@@ -175,7 +178,7 @@ impl JournaledShard {
         self.kill_at_once()
     }
 
-    fn kill_at_once(self) -> Self {
+    pub(super) fn kill_at_once(self) -> Self {
         Self::start(
             self.disk,
             self.now,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::journal::{BOOT, JournaledShard, ShardTestDisk, now};
+use super::journal::{BOOT, JournaledShard, ShardTestDisk, now, replay};
 use super::{closed, publisher};
 use crate::data::journal::Durability;
 use crate::data::{DataReport, Event};
@@ -214,6 +214,58 @@ fn after_a_power_cut_a_list_is_withheld_for_ten_seconds_at_most() {
     node.advance(limits::WITHHELD_AFTER_POWER_LOSS);
 
     assert_eq!(node.take_pushed().first().map(|pushed| pushed.1), Some(1));
+}
+
+#[test]
+fn a_list_that_a_power_cut_lost_entirely_is_withheld_although_a_publisher_is_back() {
+    let mut node = JournaledShard::new();
+    for register_id in ["a", "b"] {
+        node.put("s", publisher(register_id, 1, 1, register_id));
+    }
+    node.advance(limits::JOURNAL_GATHER_MAX);
+    let mut node = node.cut_power();
+    assert_eq!(node.stored("s"), 0);
+
+    node.put("s", publisher("a", 2, 1, "a"));
+    node.interest("s");
+    node.settle();
+    assert_eq!(node.take_pushed(), []);
+    node.put("s", publisher("b", 2, 1, "b"));
+    node.advance(limits::WITHHELD_AFTER_POWER_LOSS);
+
+    assert_eq!(node.take_pushed().first(), Some(&(node.version("s"), 2)));
+}
+
+#[test]
+fn the_last_writes_of_a_killed_process_are_fsynced_by_the_next() {
+    let mut node = JournaledShard::new();
+    node.put("s", publisher("a", 1, 1, "here"));
+    node.advance(limits::JOURNAL_GATHER_MAX);
+    assert!(node.disk.stable != node.disk.page_cache, "not fsynced yet");
+
+    let mut node = node.kill_at_once();
+    node.advance(Duration::from_secs(1));
+
+    assert_eq!(node.cut_power().stored("s"), 1);
+}
+
+#[test]
+fn the_version_that_a_list_gets_after_a_power_cut_is_in_the_journal() {
+    let mut node = JournaledShard::new();
+    node.put("s", publisher("a", 1, 1, "here"));
+    node.advance(Duration::from_secs(2));
+    let before = node.version("s");
+    let mut node = node.cut_power();
+
+    // The publisher returns unchanged, which writes no record.
+    node.put("s", publisher("a", 2, 1, "here"));
+    node.interest("s");
+    node.settle();
+
+    let (_, replayed) = replay(&node.disk);
+    let journaled = replayed.services[0].version;
+    assert_eq!(node.take_pushed(), [(journaled, 1)]);
+    assert!(journaled > before);
 }
 
 #[test]

@@ -216,6 +216,18 @@ impl ClusterFixture {
         let mut resyncs = resyncs.filter_map(of_slot);
         resyncs.find(|resync| !resync.claims.is_empty())
     }
+
+    /// The kinds of the messages about the service that were sent to `owner`, in order.
+    fn stream_to(&self, owner: NodeId) -> Vec<&'static str> {
+        let sent = self.sent.iter().filter(|(node, _)| *node == owner);
+        let kinds = sent.filter_map(|(_, content)| match content {
+            PeerPayload::Resync(resync) if !resync.claims.is_empty() => Some("resync"),
+            PeerPayload::ToData(ToData::Put { .. }) => Some("put"),
+            PeerPayload::ToData(ToData::Interest { .. }) => Some("interest"),
+            _ => None,
+        });
+        kinds.collect()
+    }
 }
 
 #[test]
@@ -325,4 +337,25 @@ fn a_publisher_larger_than_a_journal_record_is_refused() {
 
     assert!(fixture.sent.is_empty());
     assert_eq!(fixture.session.refresh_stats().refused_list_bytes, 1);
+}
+
+/// A complete owner answers an interest at once. If the interest came first, subscribers would get
+/// a list without the publishers of this session.
+#[test]
+fn after_a_reconnect_the_owner_gets_the_registrations_before_the_interests() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.sent.clear();
+
+    fixture.handle(Event::Linked(OWNER));
+
+    assert_eq!(fixture.stream_to(OWNER), ["resync", "put", "interest"]);
+}
+
+#[test]
+fn a_new_owner_gets_the_registrations_before_the_interests() {
+    let mut fixture = ClusterFixture::publishing();
+
+    fixture.hand_over(None);
+
+    assert_eq!(fixture.stream_to(NEXT), ["resync", "put", "interest"]);
 }
