@@ -104,6 +104,10 @@ impl ServiceSide {
     }
 
     pub(super) fn prefetch(&self, events: &[Event]) {
+        // During a fan-out, batches hold only acknowledgements.
+        if !events.iter().any(|event| prefetch_target(event).is_some()) {
+            return;
+        }
         for events in events.chunks(PREFETCH_BATCH) {
             let mut publishes = [None; PREFETCH_BATCH];
             for (publish, event) in publishes.iter_mut().zip(events) {
@@ -589,7 +593,7 @@ impl ServiceHandler<'_> {
                     data_info_id,
                 });
             }
-            publishes => unreachable!("an interest never says {publishes:?}"),
+            publishes => unreachable!("unexpected {publishes:?} from an interest"),
         }
     }
 

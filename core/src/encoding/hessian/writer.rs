@@ -58,7 +58,7 @@ impl<'o> Writer<'o> {
     /// Writes a floating-point number.
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "the casts are the tests for the short forms"
+        reason = "the casts test whether a value fits a short encoding"
     )]
     pub fn double(&mut self, value: f64) {
         let whole = value as i32;
@@ -88,8 +88,7 @@ impl<'o> Writer<'o> {
     pub fn text(&mut self, text: &str) {
         // Fast path: for one chunk of ASCII, bytes and units are the same.
         if text.len() <= CHUNK_MAX && text.is_ascii() {
-            self.last_chunk_head(text.len());
-            return self.out.extend_from_slice(text.as_bytes());
+            return self.ascii(text.as_bytes());
         }
         let (mut chunk, mut rest) = split_chunk(text);
         while !rest.is_empty() {
@@ -100,6 +99,14 @@ impl<'o> Writer<'o> {
         }
         self.last_chunk_head(utf16_len(chunk));
         self.characters(chunk);
+    }
+
+    /// Writes a string that the caller knows to be ASCII and to fit in one chunk.
+    #[inline]
+    pub(crate) fn ascii(&mut self, text: &[u8]) {
+        debug_assert!(text.len() <= CHUNK_MAX && text.is_ascii());
+        self.last_chunk_head(text.len());
+        self.out.extend_from_slice(text);
     }
 
     /// Writes a string, or null.
@@ -242,6 +249,7 @@ impl<'o> Writer<'o> {
         self.characters(name);
     }
 
+    #[inline]
     fn last_chunk_head(&mut self, units: usize) {
         match u8::try_from(units) {
             Ok(short @ 0..=31) => self.out.push(short),

@@ -76,7 +76,12 @@ pub(super) fn write_register_ids<'a>(
     register_ids: impl Iterator<Item = &'a RegisterId> + Clone,
 ) {
     writer.list(register_ids.clone().count());
-    register_ids.for_each(|id| id.with_text(|id| writer.text(id)));
+    for register_id in register_ids {
+        match register_id {
+            RegisterId::Uuid(uuid) => writer.ascii(&uuid.text()),
+            RegisterId::Text(text) => writer.text(text),
+        }
+    }
     writer.end();
 }
 
@@ -89,7 +94,7 @@ where
     let len = body_len(zones.clone());
     let mut out = Vec::with_capacity(len);
     write_body(&mut out, zones);
-    debug_assert_eq!(out.len(), len, "the length of a body is known before");
+    debug_assert_eq!(out.len(), len, "the body must have its precomputed length");
     out
 }
 
