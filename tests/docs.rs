@@ -272,6 +272,18 @@ fn publish_steps(overview: &str) -> Vec<PublishStep<'_>> {
     steps
 }
 
+impl PublishStep<'_> {
+    /// A free function is written with the name of its module in place of a type.
+    fn is_defined(&self) -> bool {
+        let (source, function) = (read(self.file), self.function);
+        if self.file.ends_with(&format!("/{}.rs", self.type_name)) {
+            let heads = [format!("\nfn {function}("), format!("\nfn {function}<")];
+            return heads.iter().any(|head| source.contains(head));
+        }
+        defines_method(&source, self.type_name, function)
+    }
+}
+
 /// Whether a top-level `impl` block of the type defines the function. The source must be formatted by rustfmt.
 fn defines_method(source: &str, type_name: &str, function: &str) -> bool {
     let heads = [format!("fn {function}("), format!("fn {function}<")];
@@ -328,7 +340,7 @@ fn every_function_on_the_path_of_a_publish_is_defined_in_the_file_of_its_row() {
     let steps = publish_steps(&overview);
     let faults: Vec<_> = steps
         .iter()
-        .filter(|step| !defines_method(&read(step.file), step.type_name, step.function))
+        .filter(|step| !step.is_defined())
         .map(|step| format!("{OVERVIEW}: no such function: {step:?}"))
         .collect();
 

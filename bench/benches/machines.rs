@@ -162,7 +162,7 @@ impl BenchCore {
         };
         (0..=count).for_each(|slot| core.open(slot));
         for slot in 1..=count {
-            core.send_request(slot, subscription(declared(2, slot, 1)));
+            core.send_request(slot, subscription(registration(2, slot, 1)));
         }
         let pushes = core.turns();
         assert_eq!(pushes, count, "everyone gets a first push");
@@ -185,18 +185,18 @@ impl BenchCore {
         numbers: Range<usize>,
         version: u8,
     ) -> Vec<(usize, RegistrationInfo, Boxes)> {
-        let (like, boxes) = (declared(3, 0, version.into()), boxes(version.into()));
+        let (like, boxes) = (registration(3, 0, version.into()), boxes(version.into()));
         let other = |number: usize| {
             let slot = 2 * BATCH + number / 10;
             if version == 1 && number.is_multiple_of(10) {
                 self.open(slot);
             }
-            let declared = RegistrationInfo {
+            let info = RegistrationInfo {
                 data_info_id: service(1 + number / 50),
                 register_id: register_id(3, number),
                 ..like.clone()
             };
-            (slot, declared, boxes.clone())
+            (slot, info, boxes.clone())
         };
         numbers.map(other).collect()
     }
@@ -229,7 +229,7 @@ impl BenchCore {
         self.changes += 1;
         self.engine.set_time(now(1 + self.changes));
         let request = ClientRequest::Publisher {
-            info: declared(1, 0, i64::try_from(self.changes).expect("a run ends")),
+            info: registration(1, 0, i64::try_from(self.changes).expect("a run ends")),
             boxes: Some(boxes(self.changes)),
         };
         self.send_request(0, request);
@@ -262,11 +262,11 @@ impl BenchCore {
                     let session = self.engine.session();
                     black_box(session.write_push(connect_id, request_id, &mut self.out));
                 }
-                ClientEffect::Answer {
+                ClientEffect::Response {
                     reply_to,
-                    ref answer,
+                    ref response,
                     ..
-                } => answer.encode(reply_to, &mut self.out),
+                } => response.encode(reply_to, &mut self.out),
                 ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
             }
         }
@@ -303,7 +303,7 @@ fn subscription(info: RegistrationInfo) -> ClientRequest {
     }
 }
 
-fn declared(kind: u16, number: usize, version: i64) -> RegistrationInfo {
+fn registration(kind: u16, number: usize, version: i64) -> RegistrationInfo {
     RegistrationInfo {
         data_info_id: service(0),
         register_id: register_id(kind, number),
@@ -350,8 +350,8 @@ fn among_others(c: &mut Criterion) {
         while let Some(batch) = batches.next_if(|batch| batch.start < held) {
             let others = core.background_publishers(batch, 1);
             core.publish(others.clone());
-            for (slot, declared, _) in others {
-                core.send_request(slot, subscription(declared));
+            for (slot, info, _) in others {
+                core.send_request(slot, subscription(info));
             }
             core.turns();
         }

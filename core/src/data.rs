@@ -34,7 +34,7 @@ use std::time::Duration;
 use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 pub use crate::cluster::slots::OwnerReport;
-use crate::cluster::slots::SlotTable;
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::ClientSelector;
 use crate::model::memory::PublisherTotals;
@@ -63,7 +63,7 @@ use retention::empty_datums::EmptyDatums;
 use retention::protection::{self, ListProtection};
 use retention::restart::{self, RestartHandler};
 use store::DatumStore;
-use topology::{Standalone, Topology};
+use topology::Topology;
 
 /// An output of a data shard.
 #[derive(Debug)]
@@ -578,6 +578,60 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
 
     fn send_gated(&mut self, out: &mut Vec<Effect>) {
         self.topology.route_all(&mut self.state.outbox.gated, out);
+    }
+}
+
+/// The topology of a single node. It owns every service, is always complete and waits for no
+/// replica, so these methods compile to almost nothing.
+struct Standalone;
+
+impl Topology for Standalone {
+    const IS_CLUSTER: bool = false;
+
+    fn slot_of(&self, _: &DataInfoId) -> Option<Slot> {
+        None
+    }
+
+    fn epoch_of(&self, _: &DataInfoId) -> Option<u64> {
+        None
+    }
+
+    fn is_complete(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_remove(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_be_outdated(&self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn mark_dirty(&mut self, _: &DataInfoId, _: Option<&RegisterId>) {}
+
+    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {
+        Some(interest)
+    }
+
+    fn cancel_interest(&mut self, _: NodeCore, _: &DataInfoId) {}
+
+    fn defer_notice(&mut self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn send(
+        &mut self,
+        _: Option<Slot>,
+        session: NodeCore,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    ) {
+        out.push(Effect::ToSession { session, message });
+    }
+
+    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
+        out.append(effects);
     }
 }
 

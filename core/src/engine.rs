@@ -1,6 +1,7 @@
 //! The engine of one core: a [`Session`], a [`Data`] shard, and the routing between them.
 //!
-//! Production, the simulator and the benchmarks all drive this type, so they share one order of events.
+//! Production, the simulator and the benchmarks all drive this type, so they share one order of
+//! events.
 //!
 //! ```text
 //! sockets, cores ──► queue ──► Session ──┬─► Data ──┬─► Session
@@ -8,8 +9,10 @@
 //!                                        └─► output: clients, cores, federation, peers
 //! ```
 //!
-//! Session events and session effects are both processed in batches, which keeps the memory they need in the cache. One turn of a driver is:
-//! [`Engine::set_time`], any number of inputs, [`Engine::settle`], [`Engine::handle_due`], then drain [`Engine::output`].
+//! Session events and session effects are both processed in batches, which keeps the memory they
+//! need in the cache. One turn of a driver is:
+//! [`Engine::set_time`], any number of inputs, [`Engine::settle`], [`Engine::handle_due`], then
+//! drain [`Engine::output`].
 
 mod observer;
 mod output;
@@ -30,7 +33,8 @@ pub use output::{ClientEffect, FederationEffect, Output};
 
 /// Rounds of timeouts in one turn, after which the driver serves its sockets again.
 const ROUNDS_PER_TURN: usize = 3;
-/// Queued events at which the session handles them. It prefetches for the whole batch, so it waits for memory only once.
+/// Queued events at which the session handles them. It prefetches for the whole batch, so it waits
+/// for memory only once.
 const EVENT_BATCH: usize = 16;
 /// Pending session effects at which they are routed, while they are still in the L1 cache.
 const EFFECT_BATCH: usize = 64;
@@ -94,7 +98,8 @@ impl<O: Observer> Engine<O> {
         }
     }
 
-    /// Sets the time at which everything is handled from here on, including events that are already queued.
+    /// Sets the time at which everything is handled from here on, including events that are already
+    /// queued.
     pub fn set_time(&mut self, now: Now) {
         self.now = now;
     }
@@ -129,7 +134,8 @@ impl<O: Observer> Engine<O> {
         &mut self.data
     }
 
-    /// Queues an event for the session. A full batch of events is handled at once, and a full batch of effects is routed at once.
+    /// Queues an event for the session. A full batch of events is handled at once, and a full batch
+    /// of effects is routed at once.
     pub fn enqueue(&mut self, event: session::Event) {
         self.queued.push(event);
         if self.queued.len() >= EVENT_BATCH {
@@ -151,14 +157,16 @@ impl<O: Observer> Engine<O> {
         }
     }
 
-    /// Whether a request of this connection for this service may be queued. If not, the connection is parked until [`ClientEffect::Resume`].
+    /// Whether a request of this connection for this service may be queued. If not, the connection
+    /// is parked until [`ClientEffect::Resume`].
     pub fn admit(&mut self, connect_id: ConnectId, data_info_id: &DataInfoId) -> bool {
         // Each queued request may use up a credit first.
         self.session.has_credit(data_info_id, self.queued.len())
             || self.session().admit(connect_id, data_info_id)
     }
 
-    /// Has the shard handle an event. Its effects wait for [`Self::route_data_effects`], which a round of timeouts also calls.
+    /// Has the shard handle an event. Its effects wait for [`Self::route_data_effects`], which a
+    /// round of timeouts also calls.
     pub fn handle_data_event(&mut self, mut event: data::Event) {
         if self
             .observer
@@ -169,7 +177,8 @@ impl<O: Observer> Engine<O> {
         }
     }
 
-    /// Installs a slot table; the first one joins the cluster. The shard gets it before the session, which may send to the shard in response.
+    /// Installs a slot table; the first one joins the cluster. The shard gets it before the
+    /// session, which may send to the shard in response.
     pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<SlotTable>) {
         self.settle();
         if let Some(previous) = self.incarnation.replace(incarnation) {
@@ -233,22 +242,21 @@ impl<O: Observer> Engine<O> {
                     self.output.disk.push((queue, operation))
                 }
                 data::Effect::Report(report) => self.output.reports.push(report),
-                data::Effect::ToNode {
-                    node,
-                    message: parcel,
-                } => self.output.peers.push((node, parcel)),
+                data::Effect::ToNode { node, message } => self.output.peers.push((node, message)),
                 data::Effect::ToMeta(report) => self.output.owner_reports.push(report),
             }
         }
     }
 
-    /// Handles queued events, then routes effects between the session and the shard until the session has none left.
+    /// Handles queued events, then routes effects between the session and the shard until the
+    /// session has none left.
     pub fn settle(&mut self) {
         self.handle_queued();
         while !self.session_effects.is_empty() {
             std::mem::swap(&mut self.session_effects, &mut self.routing);
             for effect in self.routing.drain(..) {
-                if let Some(mut event) = self.output.route(self.options.me, effect)
+                if let Some(mut event) =
+                    route_session_effect(&mut self.output, self.options.me, effect)
                     && self
                         .observer
                         .on_data_event(self.now, &self.data, &mut event)
@@ -261,7 +269,8 @@ impl<O: Observer> Engine<O> {
         }
     }
 
-    /// Handles what is due (merged changes, pushes, the journal) up to the limit of one turn. Returns whether anything was due.
+    /// Handles what is due (merged changes, pushes, the journal) up to the limit of one turn.
+    /// Returns whether anything was due.
     pub fn handle_due(&mut self) -> bool {
         let mut worked = false;
         let limit = self.output.local_len() + limits::FANOUT_SLICE;
@@ -299,6 +308,71 @@ impl<O: Observer> Engine<O> {
         self.next_timeout()
             .is_some_and(|at| at <= self.now.monotonic)
     }
+}
+
+/// Queues an effect of the session `me` for its consumer. If that is the local shard, returns
+/// the event for it instead.
+#[inline]
+fn route_session_effect(
+    output: &mut Output,
+    me: NodeCore,
+    effect: session::Effect,
+) -> Option<data::Event> {
+    use session::Effect;
+
+    match effect {
+        Effect::ToData { message } => {
+            return Some(data::Event::FromSession {
+                session: me,
+                message,
+            });
+        }
+        Effect::Resync { slot, resync } => {
+            return Some(data::Event::Resync {
+                session: me,
+                slot,
+                resync,
+            });
+        }
+        Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
+        Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
+        Effect::Response {
+            connect_id,
+            reply_to,
+            response,
+        } => output.clients.push(ClientEffect::Response {
+            connect_id,
+            reply_to,
+            response,
+        }),
+        Effect::Push {
+            connect_id,
+            request_id,
+        } => output.clients.push(ClientEffect::Push {
+            connect_id,
+            request_id,
+        }),
+        Effect::Resume(connect_id) => output.clients.push(ClientEffect::Resume(connect_id)),
+        Effect::Close(connect_id) => output.clients.push(ClientEffect::Close(connect_id)),
+        Effect::ClientsDropped(clients) => output.taken_offline.push(clients),
+        Effect::ToCore { core, message } => output.cores.push((core, message)),
+        Effect::ToNode { node, message } => output.peers.push((node, message)),
+        Effect::Follow {
+            center,
+            data_info_id,
+        } => output.federation.push(FederationEffect::Follow {
+            center,
+            data_info_id,
+        }),
+        Effect::Unfollow {
+            center,
+            data_info_id,
+        } => output.federation.push(FederationEffect::Unfollow {
+            center,
+            data_info_id,
+        }),
+    }
+    None
 }
 
 #[cfg(test)]

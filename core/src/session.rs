@@ -7,7 +7,7 @@
 //! - The *service side* owns the services whose *home* is this core: their registrations, and the
 //!   views that subscribers are served from. It talks to the data shard that owns each service.
 //!
-//! The sides exchange the messages of [`lane`]. A message crosses cores at most once in each
+//! The sides exchange the messages of [`core_message`]. A message crosses cores at most once in each
 //! direction, and is a plain call when the socket and the home are on the same core.
 
 mod connection_side;
@@ -276,19 +276,15 @@ impl Session {
                 subscription(info, Projection::Config, Scope::DataCenter, registers)
             }
             ClientRequest::SyncConfig => {
-                return out.push(Effect::respond(
-                    origin,
-                    side.on_sync_config(context, connection),
-                ));
+                let response = side.on_sync_config(context, connection);
+                return out.push(Effect::respond(origin, response));
             }
             ClientRequest::CancelAddresses(addresses) => {
                 return self.on_cancel(now, origin, &addresses, out);
             }
             ClientRequest::Refused(refused) => {
-                return out.push(Effect::respond(
-                    origin,
-                    response::ClientResponse::refused(refused, &mut context.stats),
-                ));
+                let response = response::ClientResponse::refused(refused, &mut context.stats);
+                return out.push(Effect::respond(origin, response));
             }
         };
         self.on_subscription(now, origin, subscription, out);
@@ -485,10 +481,9 @@ impl Machine for Session {
             } => self.on_closed(now, connect_id, closed_by, out),
             Event::FromCore { core, message } => self.on_core_message(now, core, message, out),
             Event::FromData(message) => self.services(now, out).on_owner_message(message),
-            Event::FromNode {
-                node,
-                message: parcel,
-            } => self.services(now, out).on_peer_message(node, *parcel),
+            Event::FromNode { node, message } => {
+                self.services(now, out).on_peer_message(node, *message)
+            }
             Event::Table(table) => self.services(now, out).on_table(table),
             Event::Linked(node) => self.services(now, out).on_reconnected(node),
             Event::FromCenter(list) => self.services(now, out).on_center_list(list),

@@ -51,7 +51,7 @@ use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
 use stall::DeferredCloses;
 use tls_mode::CoreTlsState;
-use transport::{SocketEvent, SocketKey, SocketTransport};
+use transport::{SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.
 const CONNECTION_BYTES: usize = size_of::<NetConnection>() + 64;
@@ -188,71 +188,6 @@ impl<F: Framing> Net<F> {
             traffic: Traffic::default(),
             framing: PhantomData,
         }
-    }
-
-    /// Handles pending I/O and timeouts, calling `service`. Returns false if there was nothing to
-    /// do.
-    pub fn poll<S: FrameService<F>>(&mut self, now: Now, service: &mut S) -> bool {
-        self.now = now.monotonic;
-        self.turn += 1;
-        self.transport.poll();
-        let mut worked = self.start_deferred_sends();
-        worked |= self.handle_due_closes();
-        worked |= self.handle_deferred(service);
-        worked |= self.resume_handshakes(service);
-        while let Some(event) = self.transport.next_event() {
-            worked = true;
-            self.on_event(event, service);
-        }
-        worked |= self.handle_deadlines();
-        worked | self.report_closes(service)
-    }
-
-    fn on_event<S: FrameService<F>>(&mut self, event: SocketEvent, service: &mut S) {
-        match event {
-            SocketEvent::Accepted(socket) => {
-                // The new connection may reuse the slot of one whose close is not reported yet.
-                self.report_closes(service);
-                let _ = self.on_accepted(socket, service);
-            }
-            SocketEvent::AcceptStopped(error) => self.on_accept_stopped(&error),
-            SocketEvent::Received(key, chunk) => self.on_received(key, chunk, service),
-            SocketEvent::ReceiveEnded(key, error) => self.on_receive_ended(key, error),
-            SocketEvent::Sent(key, flight, result) => self.on_sent(key, flight, result, service),
-            SocketEvent::Released(key) => self.on_released(key),
-            SocketEvent::Lost => self.on_lost(),
-        }
-    }
-
-    /// Does the work deferred by earlier turns and by calls between turns.
-    fn handle_deferred<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
-        let waited =
-            !self.over_budget.is_empty() || !self.resumed.is_empty() || !self.writable.is_empty();
-        for key in std::mem::take(&mut self.over_budget) {
-            if let Some(connection) = self.slots.find(key) {
-                connection.pauses.over_budget = false;
-                self.update_reading(key);
-            }
-        }
-        for key in std::mem::take(&mut self.resumed) {
-            self.offer_again(key, service);
-        }
-        for key in std::mem::take(&mut self.writable) {
-            if self
-                .slots
-                .find(key)
-                .is_some_and(|connection| connection.phase == ConnectionPhase::Open)
-            {
-                service.writable(self.id(key));
-            }
-        }
-        waited | self.report_closes(service)
-    }
-
-    /// Sends the appended output and submits all other pending operations.
-    pub fn flush(&mut self) {
-        self.start_sends();
-        self.transport.submit();
     }
 
     /// The output queue of a connection. `None` if it is closing or closed.

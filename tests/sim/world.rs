@@ -403,7 +403,7 @@ impl SimWorld {
             connect_id: effect.connect_id(),
         };
         match effect {
-            ClientEffect::Answer { answer, .. } => self.answer(key, answer),
+            ClientEffect::Response { response, .. } => self.answer(key, response),
             ClientEffect::Push { request_id, .. } => self.push(core, key, request_id),
             ClientEffect::Resume(_) => {
                 if let Some(connection) = self.connections.get_mut(&key) {

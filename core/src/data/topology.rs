@@ -1,7 +1,4 @@
 //! The points at which the write path of a cluster differs from that of a single node.
-//!
-//! A single node owns every service, is always complete and waits for no replica, so its
-//! implementation compiles to nothing.
 
 use crate::cluster::exchange::ToSession;
 use crate::cluster::slots::Slot;
@@ -69,58 +66,5 @@ pub(super) trait Topology {
         for effect in std::mem::take(effects) {
             self.route(effect, out);
         }
-    }
-}
-
-/// The topology of a single node.
-pub(super) struct Standalone;
-
-impl Topology for Standalone {
-    const IS_CLUSTER: bool = false;
-
-    fn slot_of(&self, _: &DataInfoId) -> Option<Slot> {
-        None
-    }
-
-    fn epoch_of(&self, _: &DataInfoId) -> Option<u64> {
-        None
-    }
-
-    fn is_complete(&self, _: &DataInfoId) -> bool {
-        true
-    }
-
-    fn may_remove(&self, _: &DataInfoId) -> bool {
-        true
-    }
-
-    fn may_be_outdated(&self, _: &DataInfoId) -> bool {
-        false
-    }
-
-    fn mark_dirty(&mut self, _: &DataInfoId, _: Option<&RegisterId>) {}
-
-    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {
-        Some(interest)
-    }
-
-    fn cancel_interest(&mut self, _: NodeCore, _: &DataInfoId) {}
-
-    fn defer_notice(&mut self, _: &DataInfoId) -> bool {
-        false
-    }
-
-    fn send(
-        &mut self,
-        _: Option<Slot>,
-        session: NodeCore,
-        message: ToSession,
-        out: &mut Vec<Effect>,
-    ) {
-        out.push(Effect::ToSession { session, message });
-    }
-
-    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
-        out.append(effects);
     }
 }

@@ -1,6 +1,7 @@
 //! Hooks into the traffic between the session and the data shard of an engine.
 //!
-//! That traffic never leaves the engine. Change tracing reads it, and tests alter or drop it to inject faults.
+//! That traffic never leaves the engine. Change tracing reads it, and tests alter or drop it to
+//! inject faults.
 
 use crate::data::{self, Data};
 use crate::machine::Now;
@@ -8,7 +9,8 @@ use crate::session::{self, Session};
 
 /// Sees the events and effects inside an engine. Every method does nothing by default.
 pub trait Observer {
-    /// Called before the session handles a queued event. Messages from the local shard pass [`Self::on_data_effect`] instead.
+    /// Called before the session handles a queued event. Messages from the local shard pass
+    /// [`Self::on_data_effect`] instead.
     #[inline]
     fn on_session_event(&mut self, _now: Now, _session: &mut Session, _event: &session::Event) {}
 

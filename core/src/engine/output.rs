@@ -1,14 +1,14 @@
 //! What an engine asks its driver to do, with one queue per consumer.
 //!
-//! Each queue's type holds only what that consumer can carry out. Order is kept within a queue; the queues are independent of each other.
+//! Each queue's type holds only what that consumer can carry out. Order is kept within a queue; the
+//! queues are independent of each other.
 
 use std::net::SocketAddr;
 
 use crate::cluster::peer_message::PeerMessage;
 use crate::data::journal::{self, DiskOperation};
-use crate::data::{self, DataReport, OwnerReport};
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
-use crate::session;
+use crate::data::{DataReport, OwnerReport};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
 use crate::session::core_message::CoreMessage;
 use crate::session::response::{ClientResponse, ReplyTo};
 
@@ -21,7 +21,8 @@ pub struct Output {
     pub cores: Vec<(CoreId, CoreMessage)>,
     /// Changes to the subscriptions in other data centers.
     pub federation: Vec<FederationEffect>,
-    /// For each admin request over Bolt, the addresses of the clients that it took offline. To be logged.
+    /// For each admin request over Bolt, the addresses of the clients that it took offline. To be
+    /// logged.
     pub taken_offline: Vec<Vec<SocketAddr>>,
     /// Messages of the session and the shard to other nodes.
     pub peers: Vec<(NodeId, Box<PeerMessage>)>,
@@ -37,15 +38,15 @@ pub struct Output {
 #[derive(Debug)]
 pub enum ClientEffect {
     /// Send the response to a request.
-    Answer {
+    Response {
         /// The connection that sent the request.
         connect_id: ConnectId,
         /// The framing and id of the request.
         reply_to: ReplyTo,
         /// The response.
-        answer: ClientResponse,
+        response: ClientResponse,
     },
-    /// Send a push. [`session::Session::write_push`] produces its bytes.
+    /// Send a push. [`crate::session::Session::write_push`] produces its bytes.
     Push {
         /// The subscriber's connection.
         connect_id: ConnectId,
@@ -62,7 +63,7 @@ impl ClientEffect {
     /// The connection that the effect is for.
     pub fn connect_id(&self) -> ConnectId {
         match *self {
-            Self::Answer { connect_id, .. }
+            Self::Response { connect_id, .. }
             | Self::Push { connect_id, .. }
             | Self::Resume(connect_id)
             | Self::Close(connect_id) => connect_id,
@@ -94,68 +95,5 @@ impl Output {
     #[inline]
     pub(super) fn local_len(&self) -> usize {
         self.clients.len() + self.cores.len() + self.federation.len() + self.taken_offline.len()
-    }
-
-    /// Queues an effect of the session `me` for its consumer. If that is the local shard, returns the event for it instead.
-    #[inline]
-    pub(super) fn route(&mut self, me: NodeCore, effect: session::Effect) -> Option<data::Event> {
-        use session::Effect;
-
-        match effect {
-            Effect::ToData { message, .. } => {
-                return Some(data::Event::FromSession {
-                    session: me,
-                    message,
-                });
-            }
-            Effect::Resync { slot, resync } => {
-                return Some(data::Event::Resync {
-                    session: me,
-                    slot,
-                    resync,
-                });
-            }
-            Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
-            Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
-            Effect::Response {
-                connect_id,
-                reply_to,
-                response,
-            } => self.clients.push(ClientEffect::Answer {
-                connect_id,
-                reply_to,
-                answer: response,
-            }),
-            Effect::Push {
-                connect_id,
-                request_id,
-            } => self.clients.push(ClientEffect::Push {
-                connect_id,
-                request_id,
-            }),
-            Effect::Resume(connect_id) => self.clients.push(ClientEffect::Resume(connect_id)),
-            Effect::Close(connect_id) => self.clients.push(ClientEffect::Close(connect_id)),
-            Effect::ClientsDropped(clients) => self.taken_offline.push(clients),
-            Effect::ToCore { core, message } => self.cores.push((core, message)),
-            Effect::ToNode {
-                node,
-                message: parcel,
-            } => self.peers.push((node, parcel)),
-            Effect::Follow {
-                center,
-                data_info_id,
-            } => self.federation.push(FederationEffect::Follow {
-                center,
-                data_info_id,
-            }),
-            Effect::Unfollow {
-                center,
-                data_info_id,
-            } => self.federation.push(FederationEffect::Unfollow {
-                center,
-                data_info_id,
-            }),
-        }
-        None
     }
 }

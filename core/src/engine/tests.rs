@@ -20,8 +20,8 @@ fn engine() -> Engine {
     let node = NodeId(1);
     let core = CoreId(0);
     let me = NodeCore { node, core };
-    let place = SessionIdentity::new(me, 7, 1);
-    let session = Session::with_options(place, Seed(7), SessionOptions::default());
+    let identity = SessionIdentity::new(me, 7, 1);
+    let session = Session::with_options(identity, Seed(7), SessionOptions::default());
     let floor = DatumVersion::UNKNOWN;
     let data = Data::new(Seed(7), floor, Journal::off());
     let options = EngineOptions {
@@ -46,7 +46,7 @@ fn opened() -> Event {
     }
 }
 
-fn declared(number: usize) -> RegistrationInfo {
+fn registration(number: usize) -> RegistrationInfo {
     RegistrationInfo {
         data_info_id: DataInfoId::new("service", "", ""),
         register_id: RegisterId::new(&number.to_string()),
@@ -72,14 +72,14 @@ fn request_event(request: ClientRequest) -> Event {
 
 fn publish(number: usize) -> Event {
     request_event(ClientRequest::Publisher {
-        info: declared(number),
+        info: registration(number),
         boxes: Some(["one"].into_iter().collect()),
     })
 }
 
 fn subscribe() -> Event {
     request_event(ClientRequest::Subscriber {
-        info: declared(0),
+        info: registration(0),
         scope: Scope::DataCenter,
         accepts_compressed: false,
         registers: true,

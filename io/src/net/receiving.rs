@@ -1,4 +1,4 @@
-//! Turns received bytes into frames.
+//! Polls the transport, and turns received bytes into frames.
 //!
 //! A frame that is complete in a receive buffer is passed to the service in place. Only an
 //! incomplete frame is copied, into a buffer that grows with the bytes received, never with the
@@ -6,12 +6,13 @@
 
 use std::io;
 
+use rollcall_core::machine::Now;
 use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use super::pool::Pool;
 use super::tls_mode::ConnectionTls;
-use super::transport::{Chunk, lacks_resource};
+use super::transport::{Chunk, SocketEvent, lacks_resource};
 use super::{
     CloseReason, ConnectionPhase, Deadline, Flow, FrameLen, FrameService, Framing, Net,
     NetConnection, SocketEndedBy, SocketKey,
@@ -32,12 +33,66 @@ enum ParseStop<E> {
 }
 
 impl<F: Framing> Net<F> {
-    pub(super) fn on_received<S: FrameService<F>>(
-        &mut self,
-        key: SocketKey,
-        chunk: Chunk,
-        service: &mut S,
-    ) {
+    /// Handles pending I/O and timeouts, calling `service`. Returns false if there was nothing to
+    /// do.
+    pub fn poll<S: FrameService<F>>(&mut self, now: Now, service: &mut S) -> bool {
+        self.now = now.monotonic;
+        self.turn += 1;
+        self.transport.poll();
+        let mut worked = self.start_deferred_sends();
+        worked |= self.handle_due_closes();
+        worked |= self.handle_deferred(service);
+        worked |= self.resume_handshakes(service);
+        while let Some(event) = self.transport.next_event() {
+            worked = true;
+            self.on_event(event, service);
+        }
+        worked |= self.handle_deadlines();
+        worked | self.report_closes(service)
+    }
+
+    fn on_event<S: FrameService<F>>(&mut self, event: SocketEvent, service: &mut S) {
+        match event {
+            SocketEvent::Accepted(socket) => {
+                // The new connection may reuse the slot of one whose close is not reported yet.
+                self.report_closes(service);
+                let _ = self.on_accepted(socket, service);
+            }
+            SocketEvent::AcceptStopped(error) => self.on_accept_stopped(&error),
+            SocketEvent::Received(key, chunk) => self.on_received(key, chunk, service),
+            SocketEvent::ReceiveEnded(key, error) => self.on_receive_ended(key, error),
+            SocketEvent::Sent(key, flight, result) => self.on_sent(key, flight, result, service),
+            SocketEvent::Released(key) => self.on_released(key),
+            SocketEvent::Lost => self.on_lost(),
+        }
+    }
+
+    /// Does the work deferred by earlier turns and by calls between turns.
+    fn handle_deferred<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
+        let waited =
+            !self.over_budget.is_empty() || !self.resumed.is_empty() || !self.writable.is_empty();
+        for key in std::mem::take(&mut self.over_budget) {
+            if let Some(connection) = self.slots.find(key) {
+                connection.pauses.over_budget = false;
+                self.update_reading(key);
+            }
+        }
+        for key in std::mem::take(&mut self.resumed) {
+            self.offer_again(key, service);
+        }
+        for key in std::mem::take(&mut self.writable) {
+            if self
+                .slots
+                .find(key)
+                .is_some_and(|connection| connection.phase == ConnectionPhase::Open)
+            {
+                service.writable(self.id(key));
+            }
+        }
+        waited | self.report_closes(service)
+    }
+
+    fn on_received<S: FrameService<F>>(&mut self, key: SocketKey, chunk: Chunk, service: &mut S) {
         self.traffic.bytes_in += chunk.len as u64;
         let Some(connection) = self.slots.find(key) else {
             return self.transport.recycle(chunk);

@@ -49,6 +49,12 @@ impl<F: Framing> Net<F> {
         had_some
     }
 
+    /// Sends the appended output and submits all other pending operations.
+    pub fn flush(&mut self) {
+        self.start_sends();
+        self.transport.submit();
+    }
+
     pub(super) fn start_sends(&mut self) {
         let mut dirty = std::mem::take(&mut self.dirty);
         for key in dirty.drain(..) {

@@ -28,7 +28,6 @@ use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
 
-use crate::node::worker::query_queue::QueryQueue;
 use crate::runtime::messages::{MeshMessage, ToControl};
 use crate::session::apis::ClientApis;
 use crate::session::bolt::cancel::CancelPolicy;
@@ -38,6 +37,7 @@ use crate::session::federation::Federation;
 
 use drain::ClientHandover;
 pub(crate) use peers::CoreLinks;
+use query_queue::QueryQueue;
 
 /// A data core: its engine and all I/O around it.
 pub(crate) struct Worker {
@@ -309,7 +309,7 @@ impl Worker {
             (_, MeshMessage::FromNode(node, message)) => engine.on_peer_message(node, message),
             (_, MeshMessage::Linked(node)) => engine.on_linked(node),
             (_, MeshMessage::ToCore(command)) => commands.push(command),
-            (from, message) => unreachable!("{from:?} never says {message:?} to a data core"),
+            (from, message) => unreachable!("unexpected {message:?} from {from:?} to a data core"),
         });
         engine.handle_queued();
         for command in commands {
@@ -321,7 +321,7 @@ impl Worker {
     fn submit_disk_operations(&mut self) {
         for (queue, operation) in self.handler.engine.output.disk.drain(..) {
             let files = self.journal_files.as_mut();
-            let files = files.expect("only a journal asks for anything, and it has files");
+            let files = files.expect("a core that issues disk operations has journal files");
             files.begin(queue, operation);
         }
     }
@@ -344,9 +344,9 @@ impl Worker {
         // Taken out because writing a push needs the session, which the engine also owns.
         let mut effects = std::mem::take(&mut self.handler.engine.output.clients);
         for effect in effects.drain(..) {
-            if let ClientEffect::Answer {
+            if let ClientEffect::Response {
                 connect_id,
-                answer: ClientResponse::Refused(refused),
+                response: ClientResponse::Refused(refused),
                 ..
             } = &effect
             {
@@ -449,7 +449,7 @@ impl Worker {
 }
 
 fn core_at(index: usize) -> CoreId {
-    CoreId(u16::try_from(index).expect("cores are numbered in 16 bits"))
+    CoreId(u16::try_from(index).expect("core numbers fit in u16"))
 }
 
 fn core_address(index: usize) -> MeshAddress {

@@ -67,7 +67,7 @@ pub(crate) struct ClientApis {
 }
 
 impl ClientApis {
-    /// Creates the front ends without listeners. They wake the worker through `ringer`.
+    /// Creates the front ends without listeners. They wake the worker through `wake_handle`.
     pub(crate) fn new(
         core: CoreId,
         wake_handle: WakeHandle,
@@ -153,9 +153,9 @@ impl ClientApis {
             return;
         };
         match effect {
-            ClientEffect::Answer {
-                reply_to, answer, ..
-            } => connection.on_response(reply_to.request_id, answer),
+            ClientEffect::Response {
+                reply_to, response, ..
+            } => connection.on_response(reply_to.request_id, response),
             ClientEffect::Push { request_id, .. } => {
                 if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
                     self.nacos.push(&connection, request_id, push);

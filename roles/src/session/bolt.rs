@@ -26,10 +26,11 @@ use rollcall_io::net::{
 use rollcall_io::tls::PeerCertificate;
 
 use crate::runtime::change_trace::ChangeTracer;
-use crate::session::bolt::cancel::CancelPolicy;
-use crate::session::bolt::refusal_log::RefusalLog;
 use crate::session::connections::ConnectionListener;
 use crate::session::permissions::BoltPermissions;
+
+use cancel::CancelPolicy;
+use refusal_log::RefusalLog;
 
 /// The framing of Bolt connections.
 #[derive(Debug)]
@@ -323,14 +324,15 @@ impl ClientHandler {
     /// Carries out an effect on a Bolt connection.
     pub(crate) fn perform(&mut self, effect: ClientEffect, net: &mut Net<Bolt>) {
         match effect {
-            ClientEffect::Answer {
+            ClientEffect::Response {
                 connect_id,
                 reply_to,
-                mut answer,
+                mut response,
             } => {
                 if let Some(out) = net.out(connect_id) {
-                    self.permissions.restore_client_ids(connect_id, &mut answer);
-                    answer.encode(reply_to, out.bytes());
+                    self.permissions
+                        .restore_client_ids(connect_id, &mut response);
+                    response.encode(reply_to, out.bytes());
                 }
             }
             ClientEffect::Push {
@@ -407,8 +409,8 @@ mod tests {
         let node = NodeId(1);
         let core = CoreId(0);
         let (me, seed) = (NodeCore { node, core }, Seed(7));
-        let place = SessionIdentity::new(me, 7, 1);
-        let session = Session::with_options(place, seed, SessionOptions::default());
+        let identity = SessionIdentity::new(me, 7, 1);
+        let session = Session::with_options(identity, seed, SessionOptions::default());
         let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
         let options = EngineOptions { me, cores: 1, seed };
         ClientHandler::new(

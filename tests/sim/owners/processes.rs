@@ -326,11 +326,11 @@ impl ClusterWorld {
         assert!(!has_admin_effects, "no operator acts on clients");
         for effect in output.clients {
             match effect {
-                ClientEffect::Answer {
+                ClientEffect::Response {
                     connect_id,
                     reply_to,
-                    answer,
-                } => self.on_answer(node, connect_id, reply_to, &answer),
+                    response,
+                } => self.on_answer(node, connect_id, reply_to, &response),
                 ClientEffect::Push {
                     connect_id,
                     request_id,

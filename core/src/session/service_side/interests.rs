@@ -473,8 +473,7 @@ impl Interests {
         let (mut encoded_bytes, mut is_behind) = (0, false);
         for (projection, cores) in &watched.interested {
             let previous = watched.bodies.get(projection);
-            let merged =
-                previous.filter(|previous| merges_until.is_some() && previous.is_expensive());
+            let merged = previous.filter(|body| merges_until.is_some() && body.is_expensive());
             let newest = view.projection_version(projection);
             let version = merged.map_or(newest, |previous| previous.version);
             is_behind |= version < newest;
@@ -484,21 +483,21 @@ impl Interests {
             if !cores.iter().any(needs_body) {
                 continue;
             }
+            let encode = || {
+                stats.bodies_encoded += 1;
+                view.encode(&data_info_id, projection, self.visibility, meta)
+            };
             let cached = previous.filter(|body| body.version == version);
             let body = match cached.and_then(|body| body.bytes.clone()) {
                 Some(bytes) => bytes,
                 None => {
-                    let (bytes, uncompressed_bytes) =
-                        watched.build_body(projection, version, || {
-                            stats.bodies_encoded += 1;
-                            view.encode(&data_info_id, projection, self.visibility, meta)
-                        });
-                    encoded_bytes += uncompressed_bytes;
+                    let (bytes, plain_bytes) = watched.build_body(projection, version, encode);
+                    encoded_bytes += plain_bytes;
                     self.cached_bytes += bytes.len();
                     // Bounded by `evict` at the end of the turn.
                     self.cached
                         .push_back((data_info_id.clone(), projection.clone(), version));
-                    let body = CachedBody::new(version, bytes.clone(), uncompressed_bytes);
+                    let body = CachedBody::new(version, bytes.clone(), plain_bytes);
                     let replaced = watched.bodies.insert(projection.clone(), body);
                     self.cached_bytes -= replaced.map_or(0, |body| body.len());
                     bytes
@@ -520,9 +519,7 @@ impl Interests {
         }
         let delay = self.push_interval_min.max(merge_delay(encoded_bytes));
         watched.merges_until = merges_until.max((!delay.is_zero()).then(|| now + delay));
-        if let Some(until) = watched.merges_until.filter(|_| is_behind) {
-            watched.is_changed = true;
-            watched.postponed_until = Some(until);
+        if is_behind && let Some(until) = watched.defer_until_merged() {
             self.postponed.insert((until, data_info_id));
         }
     }
@@ -610,6 +607,14 @@ fn cancel_interest(data_info_id: DataInfoId, actions: &mut Vec<InterestAction>) 
 }
 
 impl WatchedService {
+    /// Keeps the service marked as changed until its merge window ends, and returns that time.
+    fn defer_until_merged(&mut self) -> Option<Instant> {
+        let until = self.merges_until?;
+        self.is_changed = true;
+        self.postponed_until = Some(until);
+        Some(until)
+    }
+
     /// Builds a body, and returns it with its size before compression. A compressed body reuses the
     /// cached uncompressed one of the same version.
     fn build_body(

@@ -568,9 +568,9 @@ impl TestSessionNode {
         }
         for effect in output.clients {
             match effect {
-                ClientEffect::Answer {
+                ClientEffect::Response {
                     connect_id,
-                    answer: response,
+                    response,
                     ..
                 } => self.responses.push((connect_id, response)),
                 ClientEffect::Push {
