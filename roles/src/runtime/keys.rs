@@ -1,12 +1,12 @@
 //! The root secret from which the secrets of access keys are derived. Only the nodes of the cluster
 //! know it.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::Path;
 
 use rollcall_core::cluster::link::Secret;
+use rollcall_io::file::replace;
 use rollcall_io::host::random_bytes;
 
 use crate::config::ClusterConfig;
@@ -15,24 +15,68 @@ use crate::config::ClusterConfig;
 const FILE: &str = "access.root";
 
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
-/// standalone node generates and saves its own.
+/// standalone node generates its own, and fsyncs it before use.
 pub(crate) fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
     if cluster.is_enabled() {
         let secret = cluster.secret.as_ref();
         return Ok(secret.map(|secret| secret.hardened(cluster.name())));
     }
-    let file = data.join(FILE);
-    let text = match fs::read(&file) {
+    load_or_create(&data.join(FILE)).map(Some)
+}
+
+fn load_or_create(file: &Path) -> io::Result<Secret> {
+    let text = match fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let generated = random_bytes::<32>()
                 .map(|byte| format!("{byte:02x}"))
                 .concat();
-            let mut options = OpenOptions::new();
-            let options = options.write(true).create_new(true).mode(0o600);
-            options.open(&file)?.write_all(generated.as_bytes())?;
+            replace(file, generated.as_bytes()).map_err(io::Error::other)?;
             generated.into_bytes()
         }
         read => read?,
     };
-    Secret::new(&text).map(Some).map_err(io::Error::other)
+    Secret::new(&text).map_err(|error| {
+        io::Error::other(format!(
+            "{} is damaged: {error}; restore the file, or remove it, which changes the secrets of all access keys",
+            file.display()
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn the_secret_appears_whole_or_not_at_all_and_is_private() {
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let file = directory.path().join(FILE);
+        let temporary = file.with_extension("next");
+        fs::create_dir(&temporary).expect("a folder of ours");
+
+        assert!(load_or_create(&file).is_err());
+        assert!(!file.exists(), "a failed write leaves no secret");
+
+        fs::remove_dir(&temporary).expect("an empty folder");
+        load_or_create(&file).expect("a folder of ours");
+        let saved = fs::read(&file).expect("written");
+        assert!(saved.len() == 64 && saved.iter().all(u8::is_ascii_hexdigit));
+        let mode = fs::metadata(&file).expect("written").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        load_or_create(&file).expect("written");
+        assert_eq!(fs::read(&file).expect("written"), saved);
+    }
+
+    #[test]
+    fn an_empty_file_is_refused_with_the_remedy() {
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let file = directory.path().join(FILE);
+        fs::write(&file, "").expect("a folder of ours");
+
+        let refused = load_or_create(&file).map(drop).expect_err("empty");
+
+        assert!(refused.to_string().contains("access.root is damaged"));
+    }
 }
