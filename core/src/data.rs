@@ -157,6 +157,13 @@ impl Data {
         self
     }
 
+    /// Sets how long the publishers of a session node stay listed after it is gone.
+    #[must_use]
+    pub fn with_session_grace(mut self, grace: Duration) -> Self {
+        self.state.retention.set_session_grace(grace);
+        self
+    }
+
     /// Sets whether grace periods are paused. While they are, none of them removes a publisher.
     #[must_use]
     pub fn with_graces_paused(mut self, is_paused: bool) -> Self {

@@ -19,7 +19,7 @@ use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
-use graces::{GracePeriods, SessionIncarnation};
+use graces::{GraceLengths, GracePeriods, SessionIncarnation};
 use restart_grace::RestartGrace;
 
 /// The restart and grace period state of a shard.
@@ -29,6 +29,8 @@ pub(super) struct Retention {
     restart_grace: Option<RestartGrace>,
     /// The grace periods of a cluster node.
     cluster_graces: GracePeriods,
+    /// How long the publishers of a session node stay listed after it is gone.
+    session_grace: Duration,
     /// The length of the restart grace period.
     return_grace: Duration,
     /// The number of listed publishers that await their client.
@@ -48,6 +50,7 @@ impl Default for Retention {
         Self {
             restart_grace: None,
             cluster_graces: GracePeriods::default(),
+            session_grace: limits::GRACE,
             return_grace: limits::RESTART_GRACE,
             awaited_count: 0,
             expired_count: 0,
@@ -59,6 +62,10 @@ impl Default for Retention {
 }
 
 impl Retention {
+    pub(super) fn set_session_grace(&mut self, grace: Duration) {
+        self.session_grace = grace;
+    }
+
     pub(super) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
@@ -145,7 +152,7 @@ impl Retention {
         let sessions = previous.sessions().iter();
         for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
             let session = (lost.node, lost.incarnation);
-            self.cluster_graces.start(session, now + limits::GRACE);
+            self.cluster_graces.start(session, now + self.session_grace);
             datums.for_each_mut(|datum| datum.remove_interest_of(lost.node));
         }
     }
@@ -158,8 +165,12 @@ impl Retention {
         table: &SlotTable,
         datums: &DatumStore,
     ) {
+        let lengths = GraceLengths {
+            session: self.session_grace,
+            restart: self.return_grace,
+        };
         let graces = &mut self.cluster_graces;
-        graces.start_for(now, self.return_grace, table, datums.in_slot(slot));
+        graces.start_for(now, lengths, table, datums.in_slot(slot));
     }
 
     /// When the next grace period of a cluster node ends.

@@ -41,7 +41,8 @@ pub struct SessionConfig {
     /// How long this node must have more clients than its peers before it asks some to move; zero disables balancing.
     #[serde(rename = "balance_after_ms", serialize_with = "as_millis")]
     pub balance_after: Duration,
-    /// How long publishers stay listed after this node itself closed their connection.
+    /// How long publishers stay listed after this node itself closed their connection, or after their
+    /// session node left the cluster.
     #[serde(rename = "grace_ms", serialize_with = "as_millis")]
     pub grace: Duration,
     /// The memory limit for publishers and subscribers; 0 derives it from the available memory.

@@ -27,6 +27,15 @@ pub(super) struct GracePeriods {
     replayed: Option<ReplayedGrace>,
 }
 
+/// How long publishers stay listed without a live session.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GraceLengths {
+    /// For those of a session node that is gone.
+    pub(super) session: Duration,
+    /// For those that were replayed from a journal.
+    pub(super) restart: Duration,
+}
+
 /// The grace period of publishers that were replayed from journals and await their clients.
 #[derive(Clone, Copy, Debug)]
 struct ReplayedGrace {
@@ -50,7 +59,7 @@ impl GracePeriods {
     pub(super) fn start_for<'a>(
         &mut self,
         now: Instant,
-        return_grace: Duration,
+        lengths: GraceLengths,
         table: &SlotTable,
         datums: impl Iterator<Item = &'a Datum>,
     ) {
@@ -62,13 +71,13 @@ impl GracePeriods {
         down.retain(|&(node, incarnation)| table.session(node) != Some(incarnation));
         down.remove(&session_of(Holder::RESTORED));
         for session in down {
-            self.start(session, now + limits::GRACE);
+            self.start(session, now + lengths.session);
         }
         if awaited > 0 {
-            self.start(session_of(Holder::RESTORED), now + return_grace);
+            self.start(session_of(Holder::RESTORED), now + lengths.restart);
             let replayed = self.replayed.get_or_insert(ReplayedGrace {
                 awaited: 0,
-                deadline_max: now + return_grace.max(limits::RESTART_GRACE_MAX),
+                deadline_max: now + lengths.restart.max(limits::RESTART_GRACE_MAX),
             });
             replayed.awaited += awaited;
         }

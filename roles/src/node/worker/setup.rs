@@ -117,6 +117,7 @@ impl EngineSetup {
     fn configure(&self, data: Data) -> Data {
         let memory = Arc::clone(&self.session_options.memory);
         data.with_protection(self.protect)
+            .with_session_grace(self.session_options.grace_period)
             .with_graces_paused(self.admin_state.is_expiry_paused())
             .with_limits(self.list_bytes_max, memory)
     }

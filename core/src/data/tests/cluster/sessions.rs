@@ -29,6 +29,34 @@ fn a_resync_removes_missing_claims_and_those_of_a_dead_session_get_a_grace_perio
 }
 
 #[test]
+fn the_configured_grace_period_applies_at_an_owner_and_at_its_successor() {
+    for (grace, owner) in [(1, A), (90, A), (1, B), (90, B)] {
+        let grace = Duration::from_secs(grace);
+        let mut nodes = TestDataNodes::new();
+        let shards = nodes.shards.drain(..);
+        nodes.shards = shards.map(|it| it.with_session_grace(grace)).collect();
+        nodes.put(C, A, "p", 1);
+        nodes.deliver();
+
+        let gone_at = nodes.now.monotonic;
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&ALL, |_| {});
+        if owner == B {
+            nodes.a_is_down(&[B]);
+            nodes.resync(B, Vec::new());
+        }
+        nodes.deliver();
+
+        nodes.now.monotonic = gone_at + (grace - Duration::from_millis(1));
+        nodes.deliver();
+        assert_eq!(nodes.stored(owner), ["p"]);
+        nodes.now.monotonic = gone_at + grace;
+        nodes.deliver();
+        assert!(nodes.stored(owner).is_empty());
+    }
+}
+
+#[test]
 fn a_session_that_is_listed_again_with_the_same_incarnation_loses_nothing() {
     let mut nodes = TestDataNodes::new();
     nodes.put(C, A, "p", 1);
