@@ -13,6 +13,7 @@ mod link;
 mod local;
 mod peer_messages;
 mod pending;
+mod probe;
 mod relay;
 mod table;
 
@@ -42,6 +43,7 @@ pub use acceptor::PeerListener;
 pub use link::{LinkRequestError, SendError};
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
+pub use probe::PeerPort;
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.
@@ -101,9 +103,6 @@ pub trait LinkObserver {
 
     /// A link is down, for the given reason.
     fn on_down(&self, link: &LinkInfo, why: &str);
-
-    /// An address where a node was reached refuses connections, so its process has exited.
-    fn on_peer_exited(&self, _address: &str) {}
 }
 
 /// The links of one executor and purpose. Clones share them.

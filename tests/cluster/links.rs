@@ -2,10 +2,13 @@
 //! own address in 127.0.0.0/8.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::{Certificates, Cluster, Rollcall, eventually, http};
+use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::program::{free_port, freeze, signal};
+use rollcall_tests::{Certificates, Cluster, Rollcall, eventually, http, timing};
 use serde_json::Value as Json;
 
 fn told(node: &Rollcall) -> Json {
@@ -269,4 +272,160 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
     eventually("it is refused", || refused(&nodes[0], "us", "tls") > 0);
     assert!(links(&stranger).is_empty());
     assert!(are_under_tls(&nodes));
+}
+
+const EXITED: &str = "peer has exited: its links are closed and its port refuses connections";
+
+/// A TCP proxy whose destination can change, as that of a host name can.
+struct Proxy {
+    address: SocketAddr,
+    state: Arc<Mutex<ProxyState>>,
+}
+
+struct ProxyState {
+    /// `None` stops the proxy.
+    destination: Option<SocketAddr>,
+    sockets: Vec<TcpStream>,
+}
+
+impl Proxy {
+    fn to(destination: SocketAddr) -> Self {
+        let address = free_port(Ipv4Addr::new(127, 0, 0, 6));
+        let listener = TcpListener::bind(address).expect("a free port");
+        let state = Arc::new(Mutex::new(ProxyState {
+            destination: Some(destination),
+            sockets: Vec::new(),
+        }));
+        let shared = Arc::clone(&state);
+        std::thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                let mut state = shared.lock().expect("no holder panics");
+                let Some(destination) = state.destination else {
+                    return;
+                };
+                if let Ok(far) = TcpStream::connect(destination) {
+                    forward(&near, &far);
+                    forward(&far, &near);
+                    state.sockets.extend([near, far]);
+                }
+            }
+        });
+        Self { address, state }
+    }
+
+    /// Sets the destination of further connections.
+    fn lead_to(&self, destination: Option<SocketAddr>) {
+        self.state.lock().expect("no holder panics").destination = destination;
+    }
+
+    fn close_connections(&self) {
+        let mut state = self.state.lock().expect("no holder panics");
+        for socket in state.sockets.drain(..) {
+            let _ = socket.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.lead_to(None);
+        // Wakes the accepting thread, which closes the port.
+        let _ = TcpStream::connect(self.address);
+        self.close_connections();
+    }
+}
+
+fn forward(from: &TcpStream, to: &TcpStream) {
+    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor is left"));
+    let _ = to.set_nodelay(true);
+    std::thread::spawn(move || {
+        let mut chunk = [0; 16 << 10];
+        while let Ok(length @ 1..) = from.read(&mut chunk)
+            && to.write_all(&chunk[..length]).is_ok()
+        {}
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+/// Starts three nodes, of which `n0` advertises the address of a proxy.
+fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Proxy) {
+    let listen = cluster.peer_addresses[0];
+    let proxy = Proxy::to(listen);
+    cluster.peer_addresses[0] = proxy.address;
+    let first = cluster.options(0).set("cluster.listen", listen);
+    let first = first.set("cluster.advertise", proxy.address);
+    let options = [first, cluster.options(1), cluster.options(2)];
+    let nodes = std::thread::scope(|scope| {
+        let starting = options.map(|options| scope.spawn(move || Rollcall::with(options)));
+        Vec::from(starting.map(|node| node.join().expect("it starts")))
+    });
+    all_know_each_other(&nodes);
+    (nodes, proxy)
+}
+
+/// The number of links, of all purposes, that a node has dialed to `peer`.
+fn dialed(node: &Rollcall, peer: &str) -> usize {
+    let told = told(node);
+    let links = told["links"].as_array().expect("a list").iter();
+    links
+        .filter(|link| link["direction"] == "out" && link["peer"]["name"] == peer)
+        .count()
+}
+
+#[test]
+fn an_address_that_led_to_the_dialer_or_to_another_node_is_dialed_again() {
+    let mut cluster = Cluster::new();
+    let right = cluster.peer_addresses[0];
+    let (nodes, proxy) = first_behind_proxy(&mut cluster);
+
+    proxy.lead_to(Some(cluster.peer_addresses[1]));
+    proxy.close_connections();
+    eventually("n1 reaches itself", || {
+        refused(&nodes[1], "peer", "myself") >= 3
+    });
+    eventually("n2 reaches n1 in place of n0", || {
+        dialed(&nodes[2], "n1") == 5
+    });
+    proxy.lead_to(Some(right));
+
+    for node in &nodes[1..] {
+        eventually("the presence, Raft and data links lead to n0", || {
+            dialed(node, "n0") == 3
+        });
+    }
+    all_know_each_other(&nodes);
+}
+
+#[test]
+fn a_killed_node_without_the_meta_role_is_removed_at_once() {
+    let cluster = Cluster::new();
+    let mut nodes = all(&cluster);
+    nodes.push(Rollcall::with(cluster.non_meta_options("guest")));
+    wait_until_settled(&nodes);
+
+    nodes[3].kill();
+    let killed_at = Instant::now();
+
+    let any_logs = |message| nodes.iter().any(|node| says(node, message, "guest"));
+    eventually("its exit is noticed", || any_logs(EXITED));
+    eventually("it is removed", || any_logs("node left the cluster"));
+    let limit = Duration::from_millis(300);
+    timing::report("removing a killed node", killed_at.elapsed(), limit);
+}
+
+#[test]
+fn a_live_node_whose_proxy_stops_is_not_taken_for_dead() {
+    let mut cluster = Cluster::new();
+    let (mut nodes, proxy) = first_behind_proxy(&mut cluster);
+    wait_until_settled(&nodes);
+
+    drop(proxy);
+    eventually("the links through the proxy are down", || {
+        dialed(&nodes[1], "n0") == 0
+    });
+    // This exit is noticed after the proxy's would have been.
+    nodes[2].kill();
+    eventually("n2's exit is noticed", || says(&nodes[1], EXITED, "n2"));
+
+    assert!(nodes.iter().all(|node| !says(node, EXITED, "\"n0\"")));
 }

@@ -19,6 +19,13 @@ pub const LINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const LINK_RELAY_ATTEMPTS_MAX: usize = 2;
 /// Interval at which a node that is reached through a relay is dialed directly.
 pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
+/// Interval at which an address is dialed again while its link leads to a node that does not
+/// advertise it.
+pub const LINK_ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay before each probe of a node whose link has dropped. A live node redials sooner.
+pub const LINK_EXIT_PROBE_DELAY: Duration = LINK_RETRY_MIN.saturating_mul(2);
+/// Maximum number of probes after a link has dropped. After that, the node's lease decides.
+pub const LINK_EXIT_PROBES_MAX: usize = 10;
 /// Maximum number of concurrent incoming handshakes. A further connection is refused.
 pub const LINK_HANDSHAKES_MAX: usize = 64;
 /// Maximum number of links per node, over all its executors: a few for each core of each other

@@ -45,6 +45,11 @@ impl NodeLeases {
         self.suspected.remove(&node);
     }
 
+    /// Clears the suspicion of all nodes that are not members.
+    pub fn retain_suspects(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.suspected.retain(|node, _| is_member(*node));
+    }
+
     /// Resets the leases because this node is not leader.
     pub fn step_down(&mut self) {
         *self = Self {

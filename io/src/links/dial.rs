@@ -1,5 +1,8 @@
 //! Dials one address until told to stop, with exponential backoff. An inbound link cuts the backoff
 //! short.
+//!
+//! No answer is final, because a name or a proxy can lead to the wrong place for a while. Each
+//! attempt resolves the name again and tries all of its addresses.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -11,13 +14,14 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{
-    Backoff, DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason,
+    Backoff, DialTarget, HandshakeError, LinkPurpose, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
 use super::acceptor::{HandshakeFailure, dial_handshake};
 use super::link::{LinkEnd, NodeLink};
+use super::local::LinkEndpoint;
 use super::{Links, relay};
 use crate::clock::Clock;
 use crate::executor::rt;
@@ -30,11 +34,11 @@ use crate::tcp_client;
 pub(super) struct Dialer {
     address: Box<str>,
     target: DialTarget,
-    /// The node last reached there.
-    last_node: Cell<Option<NodeId>>,
+    /// The node last reached there, if it advertises another address. Relays know it only by id.
+    alias_of: Cell<Option<NodeId>>,
     is_active: Cell<bool>,
     link: RefCell<Option<Rc<NodeLink>>>,
-    /// A direct connection that was established while the link was relayed.
+    /// A direct connection that replaces a relayed or misdirected link.
     direct: RefCell<Option<PeerRoute>>,
     /// The peer did not accept TLS, and TLS is optional.
     is_plaintext: Cell<bool>,
@@ -65,6 +69,15 @@ pub(super) enum DialError {
 }
 
 impl DialError {
+    /// Selects the failure to act on when two addresses of a name fail. A refusal explains the
+    /// most, and one about TLS allows a retry in plaintext.
+    fn or_later(self, later: Self) -> Self {
+        match self {
+            Self::Refused(_) if !later.is_about_tls() => self,
+            _ => later,
+        }
+    }
+
     fn is_about_tls(&self) -> bool {
         matches!(
             self,
@@ -76,12 +89,24 @@ impl DialError {
     }
 }
 
+impl From<HandshakeFailure> for DialError {
+    fn from(failure: HandshakeFailure) -> Self {
+        match failure {
+            HandshakeFailure::Failed(failed) => Self::Refused(failed),
+            HandshakeFailure::Disconnected => {
+                Self::Network("the peer closed the connection".to_owned())
+            }
+            HandshakeFailure::TimedOut => Self::Network("the handshake timed out".to_owned()),
+        }
+    }
+}
+
 impl Dialer {
     pub(super) fn new(address: &str, target: DialTarget) -> Self {
         Self {
             address: address.into(),
             target,
-            last_node: Cell::default(),
+            alias_of: Cell::default(),
             is_active: Cell::new(true),
             link: RefCell::default(),
             direct: RefCell::default(),
@@ -113,17 +138,23 @@ impl Dialer {
 
     pub(super) async fn run(self: Rc<Self>, links: Links) {
         let mut backoff = Backoff::default();
-        let (mut was_up, mut is_lost) = (false, false);
+        let mut is_lost = false;
         while self.is_active.get() {
             let route = self.direct.take();
             let established = match route {
-                Some(route) => self.handshake(&links, route).await,
+                Some(route) => match self.handshake(&links, route).await {
+                    Ok(link) => Ok(link),
+                    // Another address of the name may lead to the right node.
+                    Err(_) => self.establish_direct(&links).await,
+                },
                 None => self.establish(&links).await,
             };
             match established {
                 Ok(link) => {
                     self.last_logged.take();
-                    was_up = true;
+                    if self.alias_of.get().is_some() {
+                        rt::spawn(Rc::clone(&self).check_address(links.clone(), Rc::clone(&link)));
+                    }
                     if std::mem::take(&mut is_lost) {
                         links.0.local.link_table().count_reconnect();
                     }
@@ -136,23 +167,7 @@ impl Dialer {
                         backoff.reset();
                     }
                 }
-                Err(DialError::Refused(HandshakeError::RefusedByPeer(
-                    LinkRefusalReason::SelfConnection,
-                ))) => {
-                    tracing::info!(
-                        target: "rollcall_io::links::dial",
-                        address = &*self.address,
-                        "not connecting to a peer address that is this node"
-                    );
-                    return;
-                }
                 Err(failure) => {
-                    if was_up && matches!(failure, DialError::Closed(_)) {
-                        let observers = &links.0.observers;
-                        observers
-                            .iter()
-                            .for_each(|each| each.on_peer_exited(&self.address));
-                    }
                     let is_about_tls = failure.is_about_tls();
                     self.log_failure(&links, failure);
                     let is_tls_optional = links.0.local.tls().is_some_and(|tls| !tls.is_required);
@@ -197,7 +212,7 @@ impl Dialer {
     /// Connects directly, or else through a relay. Tries the relay first if other links to the node
     /// are already relayed.
     async fn establish(self: &Rc<Self>, links: &Links) -> Result<Rc<NodeLink>, DialError> {
-        let target = match self.last_node.get() {
+        let target = match self.alias_of.get() {
             Some(node) => DialTarget::Node {
                 node,
                 incarnation: None,
@@ -245,8 +260,8 @@ impl Dialer {
                 Err(failure) => Err(failure),
             };
             match outcome {
-                Ok(_) | Err(DialError::Refused(_)) => return outcome,
-                Err(failure) => last = failure,
+                Ok(link) => return Ok(link),
+                Err(failure) => last = last.or_later(failure),
             }
         }
         Err(last)
@@ -257,17 +272,40 @@ impl Dialer {
     async fn retry_direct(self: Rc<Self>, relayed: Rc<NodeLink>) {
         while !relayed.has_ended() {
             rt::sleep(limits::LINK_RELAYED_RETRY).await;
+            if let Some(route) = connect_to_any(&self.address).await {
+                return self.replace_link(&relayed, route, LinkEnd::Direct);
+            }
+        }
+    }
+
+    /// Watches a direct link to a node that does not advertise the dialed address. The address is
+    /// either an alias of that node, or led to it by mistake. Replaces the link once the address
+    /// leads to the node that advertises it, or the name has moved to another node.
+    async fn check_address(self: Rc<Self>, links: Links, link: Rc<NodeLink>) {
+        loop {
+            rt::sleep(limits::LINK_ADDRESS_CHECK_INTERVAL).await;
+            let Some(info) = link.info().filter(|info| info.relay.is_none()) else {
+                return;
+            };
             let addresses = resolve(&self.address).await.unwrap_or_default();
+            let has_moved = !addresses.contains(&info.address);
             for address in addresses {
-                let route = connect(address).await;
-                if relayed.has_ended() {
-                    return;
-                }
-                if let Ok(route) = route {
-                    self.direct.replace(Some(route));
-                    return relayed.end(LinkEnd::Direct);
+                if let Ok(found) = identify(&links.0.local, address, info.is_tls).await
+                    && found.node != info.hello.identity.node
+                    && (has_moved || self.target.matches(&found))
+                    && let Ok(route) = connect(address).await
+                {
+                    return self.replace_link(&link, route, LinkEnd::Misdirected);
                 }
             }
+        }
+    }
+
+    /// Closes `link`, so that the next handshake uses `route`.
+    fn replace_link(&self, link: &NodeLink, route: PeerRoute, why: LinkEnd) {
+        if !link.has_ended() {
+            self.direct.replace(Some(route));
+            link.end(why);
         }
     }
 
@@ -286,17 +324,13 @@ impl Dialer {
         let why = match outcome.unwrap_or(Err(HandshakeFailure::TimedOut)) {
             Ok((peer, unread)) => {
                 local.on_handshake(&peer, route.address);
-                self.last_node.set(Some(peer.hello.identity.node));
+                let identity = &peer.hello.identity;
+                let is_alias = !self.target.matches(identity);
+                self.alias_of.set(is_alias.then_some(identity.node));
                 return NodeLink::dialled(route, peer, unread, &links.0)
                     .map_err(DialError::Refused);
             }
-            Err(HandshakeFailure::Failed(failed)) => DialError::Refused(failed),
-            Err(HandshakeFailure::Disconnected) => {
-                DialError::Network("the peer closed the connection".to_owned())
-            }
-            Err(HandshakeFailure::TimedOut) => {
-                DialError::Network("the handshake timed out".to_owned())
-            }
+            Err(failure) => DialError::from(failure),
         };
         route.socket.end();
         Err(why)
@@ -320,6 +354,32 @@ pub(super) async fn connect(address: SocketAddr) -> Result<PeerRoute, DialError>
         address,
         relay: None,
     })
+}
+
+/// Connects to the first address of `name` that accepts.
+pub(super) async fn connect_to_any(name: &str) -> Option<PeerRoute> {
+    for address in resolve(name).await.ok()? {
+        if let Ok(route) = connect(address).await {
+            return Some(route);
+        }
+    }
+    None
+}
+
+/// Returns the node that listens at `address`. The handshake is that of a relay request, which
+/// every node accepts and which replaces no link.
+pub(super) async fn identify(
+    local: &LinkEndpoint,
+    address: SocketAddr,
+    is_tls: bool,
+) -> Result<NodeIdentity, DialError> {
+    let socket = connect(address).await?.socket;
+    let anyone = DialTarget::Address(address.to_string().into());
+    let outcome = dial_handshake(local, &socket, anyone, LinkPurpose::RELAY, !is_tls);
+    let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
+    socket.end();
+    let (peer, _) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
+    Ok(peer.hello.identity)
 }
 
 fn classify_connect_error(error: std::io::Error) -> DialError {

@@ -97,6 +97,9 @@ pub(super) enum LinkEnd {
     /// The link was relayed, and a direct connection is available again.
     #[error("replaced by a direct link")]
     Direct,
+    /// The dialed address leads to another node than the one on this link.
+    #[error("its address leads to another node")]
+    Misdirected,
     /// A message was dropped, so the stream must start over.
     #[error("closed because a message could not be queued")]
     Reset,

@@ -18,7 +18,7 @@ use rollcall_core::cluster::link::{
 use rollcall_core::limits;
 
 use super::acceptor::dial_handshake;
-use super::dial::{PeerRoute, connect, resolve};
+use super::dial::{PeerRoute, connect_to_any};
 use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
@@ -61,13 +61,13 @@ async fn request_relay(
     target: &DialTarget,
 ) -> Option<PeerRoute> {
     let relay = &link.hello.identity;
-    let address = *resolve(&relay.advertised.links).await.ok()?.first()?;
-    let route = connect(address).await.ok()?;
+    let PeerRoute {
+        socket, address, ..
+    } = connect_to_any(&relay.advertised.links).await?;
     let relay_node = DialTarget::Node {
         node: relay.node,
         incarnation: None,
     };
-    let socket = route.socket;
     let handshake = dial_handshake(local, &socket, relay_node, LinkPurpose::RELAY, !link.is_tls);
     let (peer, mut unread) = handshake.await.ok()?;
     let mut request = Vec::new();
@@ -133,10 +133,7 @@ async fn connect_to_target(
     let links = local.link_table().links();
     let mut direct_links = links.iter().filter(|link| link.relay.is_none());
     let direct = direct_links.find(|link| target.matches(&link.hello.identity))?;
-    let address = resolve(&direct.hello.identity.advertised.links)
-        .await
-        .ok()?;
-    let route = connect(*address.first()?).await.ok()?;
+    let route = connect_to_any(&direct.hello.identity.advertised.links).await?;
     Some(route.socket)
 }
 

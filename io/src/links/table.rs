@@ -12,6 +12,7 @@ use rollcall_core::cluster::link::{
 };
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::model::names::NodeId;
 
 use crate::clock::Clock;
 
@@ -112,6 +113,13 @@ impl LinkTable {
         let links = self.lock();
         let mut info = links.up.values().map(|record| &record.info);
         info.any(|info| info.relay.is_some() && target.matches(&info.hello.identity))
+    }
+
+    /// Whether any executor has a link to `node`.
+    pub(super) fn has_link_to(&self, node: NodeId) -> bool {
+        let links = self.lock();
+        let mut records = links.up.values();
+        records.any(|record| record.info.hello.identity.node == node)
     }
 
     /// A snapshot of the counters.
