@@ -1,12 +1,19 @@
-//! Draining on SIGTERM: the node closes its connections gradually and pushes no removals.
+//! Draining on SIGTERM: the node closes its connections gradually and pushes no removals. A cluster
+//! node hands over its slots before that, and leaves the cluster afterwards.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use rollcall_core::limits;
+use rollcall_tests::cluster_checks::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
 use rollcall_tests::frame::FrameKind;
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Options, RawClient, Registration, Rollcall, cpu, eventually, http, timing,
+    CLOSE_TIMEOUT, Cluster, Options, RawClient, Registration, Rollcall, cpu, eventually, http,
+    timing,
 };
+use serde_json::Value as Json;
 
 const PAIRS: usize = 100;
 
@@ -95,4 +102,145 @@ fn closed_without_a_push(mut client: RawClient) -> std::thread::JoinHandle<Insta
         assert!(pushes.is_empty(), "pushed while draining: {pushes:?}");
         end
     })
+}
+
+/// A drain that outlasts every test. A node's only client is closed at its very end.
+const ENDLESS_DRAIN: (&str, u32) = ("session.drain_ms", 600_000);
+
+fn cluster_of(node: &Rollcall) -> Json {
+    http::get(node.addresses.session, "/api/cluster").json()
+}
+
+/// The entry of `member` in the member list of `node`.
+fn entry_of(node: &Rollcall, member: &Rollcall) -> Option<Json> {
+    let address = member.addresses.bolt.to_string();
+    let status = cluster_of(node);
+    let mut entries = status["nodes"].as_array().into_iter().flatten();
+    entries.find(|it| it["clientsAt"] == *address).cloned()
+}
+
+/// Waits for the slots to settle, then takes the leader or a follower out of `nodes`.
+fn take_node(nodes: &mut Vec<Rollcall>, is_leader: bool) -> Rollcall {
+    wait_until_settled(nodes);
+    let has_role = |node: &Rollcall| (node.metric("rollcall_raft_leads") == 1) == is_leader;
+    eventually("a node has the role", || nodes.iter().any(has_role));
+    nodes.remove(nodes.iter().position(has_role).unwrap_or(0))
+}
+
+fn begin_drain(node: &Rollcall) {
+    node.terminate();
+    eventually("the node drains", || !node.logged("draining").is_empty());
+}
+
+#[test]
+fn a_stopping_leader_hands_over_its_slots_and_stays_a_member_until_its_clients_are_gone() {
+    let cluster = Cluster::new().set(ENDLESS_DRAIN.0, ENDLESS_DRAIN.1);
+    let mut nodes = cluster.start_all();
+    let mut stopping = take_node(&mut nodes, true);
+    let mut client = publisher(&stopping, "staying");
+    let mut other = publisher(&nodes[0], "other");
+    client.subscribe_all(&services());
+    let mut watching = subscribers(&nodes);
+    watching.push(client);
+    assert_all_receive(&mut watching, &["staying", "other"]);
+
+    begin_drain(&stopping);
+
+    eventually("the node owns no slot", || {
+        let entry = entry_of(&nodes[0], &stopping).expect("a draining node is a member");
+        entry["slots"]["owned"] == 0
+    });
+    other.publish_all(&services(), "other", 2, "changed");
+    assert_all_receive(&mut watching, &["staying", "changed"]);
+    watching.pop().expect("the draining node's client").close();
+    assert_eq!(stopping.wait_for_exit(CLOSE_TIMEOUT).code(), Some(0));
+    wait_until_settled(&nodes);
+}
+
+#[test]
+fn a_stopping_node_is_not_offered_to_clients_and_is_no_home_for_nacos_instances() {
+    let cluster = Cluster::new().set(ENDLESS_DRAIN.0, ENDLESS_DRAIN.1);
+    let mut nodes = cluster.start_all_with_nacos();
+    let stopping = take_node(&mut nodes, false);
+    let _client = publisher(&stopping, "staying");
+
+    begin_drain(&stopping);
+
+    let servers = || {
+        http::get(
+            nodes[0].addresses.session,
+            "/digest/session/serverList/query",
+        )
+    };
+    eventually("two servers are listed", || {
+        servers().json().as_array().map(Vec::len) == Some(2)
+    });
+    let instances = "/nacos/v1/ns/instance";
+    for port in 1..=16 {
+        // A host name gets no health checks.
+        let path = format!("{instances}?serviceName=shop&ip=host&port={port}&ephemeral=false");
+        let response = http::request(nodes[0].nacos(), "POST", &path, None);
+        assert_eq!(response.body, "ok");
+    }
+    let list = format!("{instances}/list?serviceName=shop");
+    eventually("all instances are listed", || {
+        let list = http::get(nodes[0].nacos(), &list).json();
+        list["hosts"].as_array().map(Vec::len) == Some(16)
+    });
+}
+
+#[test]
+fn the_last_of_two_nodes_serves_every_slot() {
+    for is_leader in [true, false] {
+        let mut cluster = Cluster::new().set("session.drain_ms", 0);
+        cluster.peer_addresses.truncate(2);
+        let mut nodes = std::thread::scope(|scope| {
+            let first = scope.spawn(|| cluster.start(0));
+            vec![cluster.start(1), first.join().expect("it starts")]
+        });
+        let mut stopping = take_node(&mut nodes, is_leader);
+        let mut client = publisher(&nodes[0], "before");
+        let mut watching = subscribers(&nodes);
+        assert_all_receive(&mut watching, &["before"]);
+
+        assert_eq!(stopping.stop().code(), Some(0));
+
+        eventually("the node has left", || {
+            entry_of(&nodes[0], &stopping).is_none()
+        });
+        client.publish_all(&services(), "before", 2, "after");
+        watching.extend(subscribers(&nodes));
+        assert_all_receive(&mut watching, &["after"]);
+    }
+}
+
+#[test]
+fn a_cluster_node_stops_on_a_second_signal_and_without_a_leader() {
+    let cluster = Cluster::new().set(ENDLESS_DRAIN.0, ENDLESS_DRAIN.1);
+    let mut nodes = cluster.start_all();
+    let mut hurried = take_node(&mut nodes, false);
+    let _client = publisher(&hurried, "staying");
+    begin_drain(&hurried);
+
+    assert_eq!(hurried.stop().code(), Some(0));
+    nodes[0].kill();
+    assert_eq!(nodes[1].stop().code(), Some(0));
+}
+
+#[test]
+fn owners_keep_the_publishers_of_a_dead_node_for_the_configured_grace_period() {
+    let grace = limits::GRACE + Duration::from_secs(3);
+    let cluster = Cluster::new().set("session.grace_ms", grace.as_millis());
+    let mut nodes = cluster.start_all();
+    let mut dying = take_node(&mut nodes, false);
+    let _client = publisher(&dying, "orphan");
+    let mut watching = subscribers(&nodes[..1]);
+    assert_all_receive(&mut watching, &["orphan"]);
+
+    let killed_at = Instant::now();
+    dying.kill();
+    cpu::release();
+
+    watching[0].list_of(&[]);
+    assert!(killed_at.elapsed() >= grace, "{:?}", killed_at.elapsed());
 }

@@ -1,5 +1,5 @@
 //! Drained nodes, stored in the admin settings. A drained node that restarts gets no slots until an
-//! operator enables it again.
+//! operator enables it again. A node that is leaving without such a mark is in an orderly stop.
 
 use crate::cluster::slots::{NodeState, SlotTable, TableChange};
 use crate::model::names::{DataInfoId, NodeId};
@@ -18,6 +18,23 @@ pub fn id(node: NodeId) -> DataInfoId {
 pub fn is_drained(settings: &MetaState, node: NodeId) -> bool {
     let stored = settings.provided(&id(node));
     stored.is_some_and(|stored| stored.value.is_some())
+}
+
+/// Returns the nodes that are in an orderly stop.
+pub fn stopping_nodes(settings: &MetaState, table: &SlotTable) -> impl Iterator<Item = NodeId> {
+    let nodes = table.nodes().iter();
+    let leaving = nodes.filter(|node| node.state == NodeState::Leaving);
+    leaving
+        .map(|node| node.id)
+        .filter(|&node| !is_drained(settings, node))
+}
+
+/// Returns whether a node owns or is handing over a slot, and another node can take it.
+pub fn has_slots_to_hand_over(table: &SlotTable, node: NodeId) -> bool {
+    let mut others = table.nodes().iter().filter(|other| other.id != node);
+    let mut rows = table.rows();
+    others.any(|other| other.roles.data && other.state != NodeState::Leaving)
+        && rows.any(|(_, row)| row.owner == node || row.handoff_from == Some(node))
 }
 
 /// Returns the changes that mark rejoined drained nodes as leaving. The leader proposes them before
@@ -42,8 +59,7 @@ mod tests {
     use crate::meta::MetaCommand;
     use crate::model::names::Incarnation;
 
-    #[test]
-    fn a_drained_node_that_rejoins_is_marked_leaving_once() {
+    fn table_of_two() -> SlotTable {
         let nodes = [1, 2].map(|id| SlotTableNode {
             id: NodeId(id),
             incarnation: Incarnation(id),
@@ -53,7 +69,28 @@ mod tests {
             has_previous_data: false,
         });
         let targets = assigner::assign_initial(&nodes, SlotCount::new(8), 2);
-        let mut table = SlotTable::from_targets(nodes.into(), Vec::new(), &targets);
+        SlotTable::from_targets(nodes.into(), Vec::new(), &targets)
+    }
+
+    #[test]
+    fn a_stopping_node_hands_over_slots_only_while_another_can_take_them() {
+        let (mut table, settings) = (table_of_two(), MetaState::default());
+        let stop = |table: &mut SlotTable, id| {
+            let (node, state) = (NodeId(id), NodeState::Leaving);
+            table.apply(&TableChange::State { node, state }, table.version().next());
+        };
+
+        stop(&mut table, 1);
+        assert!(stopping_nodes(&settings, &table).eq([NodeId(1)]));
+        assert!(has_slots_to_hand_over(&table, NodeId(1)));
+
+        stop(&mut table, 2);
+        assert!(!has_slots_to_hand_over(&table, NodeId(1)));
+    }
+
+    #[test]
+    fn a_drained_node_that_rejoins_is_marked_leaving_once() {
+        let mut table = table_of_two();
         let mut settings = MetaState::default();
         assert_eq!(redrain_changes(&settings, &table), []);
 
@@ -70,6 +107,7 @@ mod tests {
         };
         let version = table.version().next();
         assert!(table.apply(leaves, version));
+        assert_eq!(stopping_nodes(&settings, &table).count(), 0);
         assert_eq!(redrain_changes(&settings, &table), []);
     }
 }

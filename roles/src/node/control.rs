@@ -6,6 +6,7 @@
 
 mod admin_node;
 mod core_requests;
+mod stop;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -27,11 +28,15 @@ use crate::runtime::log;
 use crate::runtime::messages::{ToControl, ToCore};
 use crate::runtime::systemd;
 use crate::runtime::tls::NodeTls;
+use stop::{StopProgress, StopSequence, StopStage};
 
 pub(crate) use admin_node::initial_facts;
 
-/// How long a drain may overrun its configured time before the node stops anyway.
-const DRAIN_OVERRUN_MAX: Duration = Duration::from_secs(2);
+/// How often a stopping node checks on its cluster, whose changes do not wake the main loop.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The time that systemd is asked to allow after the last stage of a stop, for sealing the journals
+/// and handing over Raft leadership.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the control executor.
 pub(crate) struct Control {
@@ -91,7 +96,7 @@ impl Control {
     /// Runs until a signal stops the node, then stops the cores.
     pub(crate) async fn run(self: &Rc<Self>, wakeup: &mut Wakeup, signals: &mut Signals) {
         self.phase.set(NodePhase::Serving);
-        let mut ends_at = None;
+        let mut stop = None;
         let mut drained = 0;
         loop {
             drained += self.receive();
@@ -100,23 +105,29 @@ impl Control {
                 log::reload_config();
                 self.tls.reload();
             }
-            match signals.take() {
-                Some(StopRequest::Graceful) => ends_at = Some(self.begin_drain()),
-                Some(StopRequest::Immediate) => break,
-                None => {}
-            }
-            let member = self.member.get();
-            if ends_at.is_none() && member.is_some_and(|member| member.is_excluded_by_recovery()) {
-                ends_at = Some(self.begin_drain());
-            }
             let now = Clock::monotonic();
-            self.feed_watchdog(now);
-            if drained == self.facts.cores || ends_at.is_some_and(|at| at <= now) {
-                break;
+            let request = signals.take();
+            let member = self.member.get();
+            if request.is_some() || member.is_some_and(|member| member.is_excluded_by_recovery()) {
+                let stop = stop.get_or_insert_with(|| self.begin_stop(now));
+                if request == Some(StopRequest::Immediate) {
+                    stop.hurry(now);
+                    self.enter(stop.stage());
+                }
             }
+            self.feed_watchdog(now);
+            let stage = stop
+                .as_mut()
+                .map(|stop| self.advance_stop(now, stop, drained));
             self.cores.flush();
-            // The wait ends at least once a second, which is enough for the deadlines here.
-            wakeup.wait(|| self.cores.is_idle()).await;
+            match stage {
+                Some(StopStage::Finished) => break,
+                Some(StopStage::HandingOver | StopStage::Leaving) => {
+                    rt::sleep(STOP_POLL_INTERVAL).await;
+                }
+                // The wait ends at least once a second, which is enough for the deadlines here.
+                Some(StopStage::Draining) | None => wakeup.wait(|| self.cores.is_idle()).await,
+            }
         }
         // No reply is delivered after the loop.
         self.cores.cancel_requests();
@@ -182,15 +193,44 @@ impl Control {
         });
     }
 
-    /// Starts to drain the clients and returns the deadline for it.
-    fn begin_drain(&self) -> Instant {
-        tracing::info!(target: "rollcall::control", over_ms = self.drain.as_millis(), "draining");
-        systemd::stopping();
-        self.phase.set(NodePhase::Draining);
-        if let Some(member) = self.member.get() {
-            member.leave();
+    fn begin_stop(&self, now: Instant) -> StopSequence {
+        let stop = StopSequence::new(now, self.drain);
+        systemd::stopping(stop.duration_max() + EXIT_TIMEOUT);
+        self.enter(stop.stage());
+        stop
+    }
+
+    /// Passes the stages that have ended, and returns the current one.
+    fn advance_stop(&self, now: Instant, stop: &mut StopSequence, drained_cores: u16) -> StopStage {
+        // A node that was excluded by a recovery has no cluster to wait for.
+        let member = self.member.get();
+        let member = member.filter(|member| !member.is_excluded_by_recovery());
+        let progress = StopProgress {
+            is_handing_over: stop.stage() == StopStage::HandingOver
+                && member.is_some_and(|member| member.is_handing_over()),
+            has_clients: drained_cores < self.facts.cores,
+            is_member: member.is_some_and(|member| !member.has_left()),
+            has_leader: member.is_some_and(|member| member.leader().is_some()),
+        };
+        while let Some(stage) = stop.advance(now, progress) {
+            self.enter(stage);
         }
-        self.cores.broadcast(|| ToCore::Drain(self.drain));
-        Clock::monotonic() + self.drain + DRAIN_OVERRUN_MAX
+        stop.stage()
+    }
+
+    /// Starts the work of a stage.
+    fn enter(&self, stage: StopStage) {
+        if stage >= StopStage::Draining {
+            self.phase.set(NodePhase::Draining);
+        }
+        match (stage, self.member.get()) {
+            (StopStage::HandingOver, Some(member)) => member.begin_stop(),
+            (StopStage::Draining, _) => {
+                tracing::info!(target: "rollcall::control", over_ms = self.drain.as_millis(), "draining");
+                self.cores.broadcast(|| ToCore::Drain(self.drain));
+            }
+            (StopStage::Leaving, Some(member)) => member.leave(),
+            (StopStage::HandingOver | StopStage::Leaving, None) | (StopStage::Finished, _) => {}
+        }
     }
 }

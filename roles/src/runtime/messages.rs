@@ -42,6 +42,8 @@ pub(crate) struct ClusterTopology {
     pub(crate) table: Arc<SlotTable>,
     /// The id, address and incarnation of each other node.
     pub(crate) peers: Vec<(NodeId, Box<str>, u64)>,
+    /// The nodes that are in an orderly stop, which may include this one.
+    pub(crate) stopping: Vec<NodeId>,
     /// This node's incarnation in the member list.
     pub(crate) incarnation: u64,
     /// The labels of all nodes, including this one.

@@ -17,16 +17,16 @@ pub fn ready(status: &str) {
 
 /// Reports that startup continues, and extends its timeout.
 pub fn still_starting(status: &str, extended_by: Duration) {
-    let micros = u32::try_from(extended_by.as_micros()).unwrap_or(u32::MAX);
-    notify(&[
-        NotifyState::Status(status),
-        NotifyState::ExtendTimeoutUsec(micros),
-    ]);
+    notify(&[NotifyState::Status(status), extend_timeout(extended_by)]);
 }
 
-/// Reports that the node is draining its clients and will stop.
-pub fn stopping() {
-    notify(&[NotifyState::Stopping]);
+/// Reports that the node will stop within this time, which extends a shorter stop timeout.
+pub fn stopping(within: Duration) {
+    notify(&[NotifyState::Stopping, extend_timeout(within)]);
+}
+
+fn extend_timeout(by: Duration) -> NotifyState<'static> {
+    NotifyState::ExtendTimeoutUsec(u32::try_from(by.as_micros()).unwrap_or(u32::MAX))
 }
 
 /// How often to call [`still_alive`]: half the watchdog timeout. `None` without a watchdog.

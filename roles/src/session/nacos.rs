@@ -150,9 +150,11 @@ impl Nacos {
     /// Sets the peer nodes. Returns true if the home nodes of connectionless clients may have
     /// changed.
     pub(crate) fn set_peers(&self, peers: Arc<ClusterTopology>) -> bool {
-        let table = Arc::clone(&peers.table);
-        let previous = self.peers.replace(Some(peers));
-        previous.is_none_or(|previous| previous.table.sessions() != table.sessions())
+        let previous = self.peers.replace(Some(Arc::clone(&peers)));
+        previous.is_none_or(|previous| {
+            previous.table.sessions() != peers.table.sessions()
+                || previous.stopping != peers.stopping
+        })
     }
 
     /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the

@@ -2,6 +2,7 @@
 //! leader it removes dead nodes.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
@@ -12,26 +13,59 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 
-use super::member::ClusterMember;
+use super::member::{ClusterMember, RETRY_INTERVAL};
 use super::messages::{LeaseRenewal, RENEW};
 use crate::meta::database::encode;
 
+/// How long a meta node that has left keeps answering the polls of nodes without the meta role.
+/// They may have no other meta node to learn of its departure from.
+const FOLLOWER_CATCH_UP: Duration = Duration::from_millis(250);
+
 impl ClusterMember {
+    /// Begins an orderly stop: the node hands over its slots, but stays a member.
+    pub(crate) fn begin_stop(self: &Rc<Self>) {
+        tracing::info!(target: "rollcall::cluster::membership", "handing over slots before the stop");
+        self.is_stopping.set(true);
+        self.reconcile_slots();
+    }
+
     /// Leaves the member list gracefully. The node returns only as a new incarnation.
     pub(crate) fn leave(self: &Rc<Self>) {
         if self.is_leaving.replace(true) {
             return;
         }
-        let (id, incarnation) = {
-            let me = self.me.borrow();
-            (me.id, me.incarnation)
-        };
         let member = Rc::clone(self);
         rt::spawn(async move {
-            member
-                .propose(ClusterCommand::NodeLeft { id, incarnation })
-                .await;
+            // A join that is in flight could commit after the departure.
+            while member.is_joining.get() {
+                rt::sleep(RETRY_INTERVAL).await;
+            }
+            member.commit_departure().await;
+            // The second entry changes nothing, but a majority that stores it knows that the first
+            // is committed. Without this node, there may be no leader to announce that.
+            member.commit_departure().await;
+            if member.runs_meta() && member.state().nodes().any(|node| !node.roles.meta) {
+                rt::sleep(FOLLOWER_CATCH_UP).await;
+            }
+            member.has_left.set(true);
         });
+    }
+
+    /// Whether the node has left, and the cluster needs nothing more from it.
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.get()
+    }
+
+    /// Retries until it succeeds. The deadline of the stop ends the process otherwise.
+    async fn commit_departure(&self) {
+        let (id, incarnation) = {
+            let me = self.me();
+            (me.id, me.incarnation)
+        };
+        let departure = ClusterCommand::NodeLeft { id, incarnation };
+        while self.propose(departure.clone()).await.outcome.is_err() {
+            rt::sleep(RETRY_INTERVAL).await;
+        }
     }
 
     /// Does whatever the current state requires. Runs after consensus events and periodically.
@@ -173,13 +207,16 @@ impl ClusterMember {
         }
     }
 
-    /// Marks the node at this address as suspected dead, because its port is closed.
-    pub(super) fn suspect(&self, address: &str) {
-        let state = self.state.borrow();
-        let mut nodes = state.nodes();
-        if let Some(node) = nodes.find(|node| &*node.advertised.links == address) {
-            let (id, incarnation) = (node.id, node.incarnation);
-            self.leases.borrow_mut().suspect(id, incarnation);
+    /// Marks an incarnation as suspected dead, because its port is closed. The leader removes it
+    /// at once.
+    pub(super) fn suspect(self: &Rc<Self>, node: NodeId, incarnation: u64) {
+        {
+            let (state, mut leases) = (self.state(), self.leases.borrow_mut());
+            leases.suspect(node, incarnation);
+            leases.retain_suspects(|node| state.node(node).is_some());
+        }
+        if let Leadership::Leader { term } = self.leadership.get() {
+            self.remove_dead_nodes(term);
         }
     }
 

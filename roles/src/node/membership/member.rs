@@ -47,8 +47,8 @@ use crate::runtime::systemd;
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an admin command is retried after the leader is lost.
 const ADMIN_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause between those retries.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause before a command is proposed again.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The source of consensus events. Clones refer to the same source.
 #[derive(Clone)]
@@ -136,7 +136,11 @@ pub(crate) struct ClusterMember {
     pub(super) is_joining: Cell<bool>,
     pub(super) was_refused: Cell<bool>,
     pub(super) is_importing_settings: Cell<bool>,
+    /// An orderly stop has begun. The node stays a member until it leaves.
+    pub(super) is_stopping: Cell<bool>,
+    /// The node has begun to leave, and neither renews its lease nor joins again.
     pub(super) is_leaving: Cell<bool>,
+    pub(super) has_left: Cell<bool>,
     /// The meta role is being started or stopped.
     pub(super) is_changing_roles: Cell<bool>,
     /// Set while the source of consensus events is about to stop.
@@ -183,7 +187,9 @@ impl ClusterMember {
             is_joining: Cell::default(),
             was_refused: Cell::default(),
             is_importing_settings: Cell::default(),
+            is_stopping: Cell::default(),
             is_leaving: Cell::default(),
+            has_left: Cell::default(),
             is_changing_roles: Cell::default(),
             rejects_proposals: Cell::default(),
             is_removing_nodes: Cell::default(),
@@ -237,7 +243,7 @@ impl ClusterMember {
     }
 
     /// The Raft leader, if one is known.
-    pub(super) fn leader(&self) -> Option<NodeId> {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
         match self.leadership.get() {
             Leadership::NoLeader => None,
             Leadership::Follower(leader) => Some(leader),

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::{TableChange, TableVersion};
+use rollcall_core::cluster::slots::{NodeState, TableChange, TableVersion};
 use rollcall_core::data::OwnerReport;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterCommand;
@@ -32,6 +32,7 @@ pub(super) struct SlotManager {
     sent_to_cores: Cell<TableVersion>,
     is_planning: Cell<bool>,
     is_reporting: Cell<bool>,
+    is_announcing_stop: Cell<bool>,
     /// The cached slot statistics, with the version of their table.
     pub(super) cached_stats: RefCell<(TableVersion, SlotFacts)>,
 }
@@ -46,6 +47,7 @@ impl SlotManager {
             sent_to_cores: Cell::default(),
             is_planning: Cell::default(),
             is_reporting: Cell::default(),
+            is_announcing_stop: Cell::default(),
             cached_stats: RefCell::default(),
         }
     }
@@ -87,9 +89,47 @@ impl ClusterMember {
         self.track_slot_table();
         self.send_table_to_cores();
         self.propose_reports();
+        self.announce_stop();
         if self.is_leader() {
             self.plan();
         }
+    }
+
+    /// Whether a stopping node should wait: the table does not show the stop yet, or the node has
+    /// slots that can move.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        let (state, me) = (self.state(), self.me().id);
+        let can_move = !state.settings().is_rebalancing_paused();
+        let has_slots = |table| drained::has_slots_to_hand_over(table, me);
+        self.must_announce_stop() || can_move && state.slots().is_some_and(has_slots)
+    }
+
+    fn must_announce_stop(&self) -> bool {
+        if !self.is_stopping.get() || self.is_leaving.get() {
+            return false;
+        }
+        let (state, me) = (self.state(), self.me().id);
+        let listed = state.slots().and_then(|table| table.node(me));
+        listed.is_some_and(|listed| listed.state != NodeState::Leaving)
+    }
+
+    /// Marks a stopping node as leaving, so that the leader moves its slots. The mark is not saved
+    /// in the admin settings, so it ends with this incarnation.
+    fn announce_stop(self: &Rc<Self>) {
+        if !self.must_announce_stop() || self.slots.is_announcing_stop.replace(true) {
+            return;
+        }
+        let change = TableChange::State {
+            node: self.me().id,
+            state: NodeState::Leaving,
+        };
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            member.propose(ClusterCommand::Slots(change)).await;
+            // After a failure, the next `reconcile` retries.
+            rt::sleep(limits::TABLE_INTERVAL_MIN).await;
+            member.slots.is_announcing_stop.set(false);
+        });
     }
 
     fn track_slot_table(&self) {
@@ -140,6 +180,7 @@ impl ClusterMember {
             peers: others
                 .map(|node| (node.id, node.advertised.links.clone(), node.incarnation))
                 .collect(),
+            stopping: drained::stopping_nodes(state.settings(), table).collect(),
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
         });

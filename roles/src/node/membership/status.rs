@@ -3,6 +3,7 @@
 use rollcall_core::cluster::slots::assigner::assign;
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::meta::drained;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use super::member::ClusterMember;
@@ -70,10 +71,14 @@ impl ClusterMember {
         facts
     }
 
-    /// The other nodes, as they are listed for clients and operators.
+    /// The other nodes, as they are listed for clients and operators. Stopping nodes are left out,
+    /// because they refuse connections while they drain.
     pub(crate) fn peer_entries(&self) -> Vec<NodeEntry> {
         let (state, me) = (self.state(), self.me());
+        let stopping = |table| drained::stopping_nodes(state.settings(), table);
+        let stopping: Vec<_> = state.slots().into_iter().flat_map(stopping).collect();
         let others = state.nodes().filter(|node| node.id != me.id);
+        let others = others.filter(|node| !stopping.contains(&node.id));
         others.filter_map(|node| self.entry(node)).collect()
     }
 
@@ -102,7 +107,7 @@ impl ClusterMember {
         }
     }
 
-    /// Whether an operator is draining the node.
+    /// Whether the node is stopping, or an operator is draining it.
     pub(super) fn is_decommissioning(&self, node: NodeId) -> bool {
         let state = self.state();
         let listed = state.slots().and_then(|table| table.node(node));

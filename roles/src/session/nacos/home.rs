@@ -17,7 +17,7 @@ use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
 use crate::runtime::messages::{
-    ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
+    ClusterTopology, ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
 };
 use crate::session::gateway::Endpoints;
 
@@ -35,20 +35,21 @@ pub(crate) struct ForwardedResponse {
 }
 
 impl Nacos {
-    /// The home node of an instance, or `None` if it is this node.
+    /// The home node of an instance, or `None` if it is this node. A stopping node is a home only
+    /// if all nodes are stopping.
     pub(super) fn home_of(&self, instance: &Instance) -> Option<NodeId> {
         let peers = self.peers.borrow();
         let peers = peers.as_ref()?;
-        let Instance { ip, port, .. } = instance;
-        let sessions = peers.table.sessions().iter();
-        // Rendezvous hashing: every node computes the same home, and most clients keep theirs when
-        // nodes join or leave.
-        let home = sessions.map(|session| session.node).max_by_key(|node| {
-            let key = format!("{ip}:{port} {}", node.0);
-            (crc32fast::hash(key.as_bytes()), node.0)
-        })?;
-        let is_elsewhere = peers.peers.iter().any(|(other, ..)| *other == home);
-        is_elsewhere.then_some(home)
+        remote_home(peers, instance, |node| !peers.stopping.contains(&node))
+    }
+
+    /// Whether this node publishes a persistent instance. A stopping node keeps its own, so that
+    /// they stay listed until their next home publishes them.
+    pub(super) fn publishes_persistent(&self, instance: &Instance) -> bool {
+        self.peers.borrow().as_ref().is_none_or(|peers| {
+            let is_preferred = |node| !peers.stopping.contains(&node) || !is_peer(peers, node);
+            remote_home(peers, instance, is_preferred).is_none()
+        })
     }
 
     /// The server list for Nacos clients, with this node first. The default port is omitted.
@@ -59,6 +60,7 @@ impl Nacos {
             let others = peers.peers.iter();
             let others =
                 others.filter(|(node, ..)| sessions.iter().any(|session| session.node == *node));
+            let others = others.filter(|(node, ..)| !peers.stopping.contains(node));
             others.map(|(_, address, _)| address.rsplit_once(':').map_or(&**address, |it| it.0))
         });
         let own = local.ip().to_string();
@@ -102,4 +104,26 @@ impl Nacos {
                 .send(ToControl::ForwardedResponse(ticket, reply));
         });
     }
+}
+
+/// Chooses the home of an instance, among the preferred session nodes if there are any. Returns
+/// `None` if it is this node.
+fn remote_home(
+    topology: &ClusterTopology,
+    instance: &Instance,
+    is_preferred: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let Instance { ip, port, .. } = instance;
+    let sessions = topology.table.sessions().iter();
+    // Rendezvous hashing: every node computes the same home, and most clients keep theirs when
+    // nodes join or leave.
+    let home = sessions.map(|session| session.node).max_by_key(|&node| {
+        let key = format!("{ip}:{port} {}", node.0);
+        (is_preferred(node), crc32fast::hash(key.as_bytes()), node.0)
+    })?;
+    is_peer(topology, home).then_some(home)
+}
+
+fn is_peer(topology: &ClusterTopology, node: NodeId) -> bool {
+    topology.peers.iter().any(|(other, ..)| *other == node)
 }

@@ -172,7 +172,7 @@ impl Nacos {
         }
         let value = stored.provided(id).and_then(|it| it.value.as_deref());
         let persistent = value.and_then(|value| PersistentInstance::from_stored(id, value));
-        let persistent = persistent.filter(|it| self.home_of(&it.instance).is_none());
+        let persistent = persistent.filter(|it| self.publishes_persistent(&it.instance));
         let mut instances = self.persistent_instances.instances.borrow_mut();
         let existing = instances.get(id).map(|it| &it.persistent);
         if existing == persistent.as_ref() {
