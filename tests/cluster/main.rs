@@ -33,6 +33,7 @@ mod releases;
 mod restart;
 mod runtime;
 mod rust_client;
+mod slow_raft;
 mod standstill;
 mod start;
 mod strangers;

@@ -33,11 +33,16 @@ pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const META_SYNC_LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of a standalone node's state that its cluster adopts. It is sent in one frame.
 pub const ADOPTED_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
+/// Default time without contact with the Raft leader after which the meta nodes elect another.
+pub const RAFT_ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
+/// Default time that one write of the Raft log may take before the meta node counts as failed. A
+/// write has two fsyncs.
+pub const RAFT_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of queued Raft disk operations. Raft issues one write at a time, and one read for
 /// each other meta node.
 pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
 /// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
-/// alone. The batch must arrive and be written within a heartbeat, or Raft resends it.
+/// alone.
 pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
 /// Size of one chunk of a Raft snapshot sent to another meta node.
 pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;

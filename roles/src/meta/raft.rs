@@ -3,6 +3,8 @@
 //! A standalone node runs none of this. openraft is confined to this folder: other code proposes
 //! commands and receives events through the types of `rollcall_core::meta::consensus`.
 
+mod acknowledgements;
+mod ballot;
 mod bootstrap;
 mod disk;
 mod election;
@@ -10,14 +12,17 @@ mod event_queue;
 mod executor;
 mod file;
 mod generation;
+mod heartbeats;
 mod incoming_snapshot;
 mod log;
 mod network;
 mod node;
+mod patient_runtime;
 mod proposals;
 mod record;
 mod state_machine;
 mod status;
+mod timings;
 mod types;
 mod validation;
 mod voters;
@@ -29,6 +34,7 @@ pub use network::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use node::{RaftNode, RaftStartError};
 pub use proposals::RaftConsensus;
 pub use status::{LatencyTotals, RaftStatus};
+pub use timings::RaftTimings;
 
 #[cfg(test)]
 mod tests;

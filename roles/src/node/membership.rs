@@ -1,6 +1,7 @@
 //! Cluster mode: the node's id, its peer listener and links, and its membership.
 
 mod client_balance;
+mod exits;
 mod follower;
 mod lifecycle;
 mod local_node;
@@ -30,12 +31,13 @@ use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Link
 use rollcall_io::tls::LinkTls;
 
 use crate::config::Config;
-use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions};
+use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 
 pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
 pub(crate) use node_id::NodeIdError;
 
+use exits::ExitWatcher;
 use follower::MetaFollower;
 use member::{ConsensusSource, MemberOptions};
 use service::MembershipService;
@@ -120,6 +122,10 @@ impl ClusterSetup {
                 local: Arc::clone(&local),
                 directory: directory.to_owned(),
                 charter: BootstrapConfig::new(cluster.name(), cluster.listed()),
+                timings: RaftTimings {
+                    election_timeout: config.meta.election_timeout,
+                    write_timeout: config.meta.write_timeout,
+                },
                 address: own.unwrap_or_else(|| cluster.advertised()),
                 others: cluster.others().collect(),
                 cpu: executor::spare_cpu(usize::from(cores), &executor::available_cpus()),
@@ -184,7 +190,7 @@ impl ClusterSetup {
         let peer_service = Rc::new(MembershipService {
             member: OnceCell::new(),
         });
-        let suspects: Box<dyn LinkObserver> = Box::new(FailureListener(Rc::clone(&peer_service)));
+        let suspects: Box<dyn LinkObserver> = Box::new(ExitWatcher::new(Rc::clone(&peer_service)));
         let service = Rc::clone(&peer_service) as Rc<dyn LinkService>;
         let links = Links::start(
             &self.local,
@@ -275,25 +281,6 @@ impl LinkObserver for LinkLog {
         let identity = &link.hello.identity;
         let direction = link.direction.as_str();
         tracing::warn!(target: "rollcall::cluster", peer = &*identity.name, address = %link.address, direction, why, "link down");
-    }
-}
-
-/// Reports to the failure detector which peers connect and which have closed their port.
-struct FailureListener(Rc<MembershipService>);
-
-impl LinkObserver for FailureListener {
-    fn on_up(&self, link: &LinkInfo) {
-        if let Some(member) = self.0.member.get() {
-            member.trust(link.hello.identity.node);
-        }
-    }
-
-    fn on_down(&self, _: &LinkInfo, _: &str) {}
-
-    fn on_peer_exited(&self, address: &str) {
-        if let Some(member) = self.0.member.get() {
-            member.suspect(address);
-        }
     }
 }
 

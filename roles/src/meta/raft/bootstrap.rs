@@ -114,7 +114,8 @@ impl<P: RaftPeers> RaftNode<P> {
             .flatten()
             .map(|id| id.0)
             .filter(|id| *id != self.me);
-        let replies = send_to_all(&self.peers, others, RaftRequest::Introduce, POLL_INTERVAL).await;
+        let timeout = self.timings.election_timeout;
+        let replies = send_to_all(&self.peers, others, RaftRequest::Introduce, timeout).await;
         let mut known = BTreeMap::from([(self.me, self.introduction())]);
         for (id, reply) in replies {
             // Ignore a node whose id differs from the one that was addressed.
@@ -133,9 +134,11 @@ impl<P: RaftPeers> RaftNode<P> {
         let members = ids.iter().zip(addresses);
         let members = members.map(|(id, address)| (id.0, BasicNode::new(address)));
         let members: BTreeMap<_, _> = members.collect();
+        let _pending = self.ballot.begin_vote();
         match self.raft.initialize(members).await {
             Ok(()) => {
-                tracing::info!(target: "rollcall::meta::boot", nodes = ids.len(), "bootstrapping a new cluster")
+                tracing::info!(target: "rollcall::meta::boot", nodes = ids.len(), "bootstrapping a new cluster");
+                self.await_own_vote().await;
             }
             // Another node bootstrapped first and has already contacted this one.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => tracing::info!(

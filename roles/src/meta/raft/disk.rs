@@ -1,19 +1,24 @@
 //! Runs Raft's disk I/O on a separate thread, so that the Raft executor never blocks.
 
+use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_channel::oneshot;
 use rollcall_core::limits;
 
 use super::file::{RaftFile, RaftFileError};
 use super::status::LatencyTotals;
+use super::types::Instant as RaftInstant;
 
-type DiskJob = Box<dyn FnOnce(&RaftFile) + Send>;
+/// Works on the file, and returns the step that delivers its result. A simulated disk delays that step.
+type DiskJob = Box<dyn FnOnce(&RaftFile) -> DiskReply + Send>;
+type DiskReply = Box<dyn FnOnce()>;
 
 /// A command for the disk thread.
 pub(crate) enum RaftDiskCommand {
@@ -28,6 +33,22 @@ pub(crate) struct RaftDisk {
     path: PathBuf,
     commands: SyncSender<RaftDiskCommand>,
     latency: Arc<Mutex<LatencyTotals>>,
+    progress: Rc<DiskProgress>,
+}
+
+/// Whether the disk keeps up with its jobs.
+#[derive(Debug)]
+struct DiskProgress {
+    /// Has one more reference for each job that a caller waits for.
+    waiting: Rc<()>,
+    /// When a job last completed, or was submitted to an idle disk.
+    advanced_at: Cell<RaftInstant>,
+}
+
+impl DiskProgress {
+    fn is_idle(&self) -> bool {
+        Rc::strong_count(&self.waiting) == 1
+    }
 }
 
 impl RaftDisk {
@@ -41,7 +62,7 @@ impl RaftDisk {
                 match command {
                     RaftDiskCommand::Run(work) => {
                         let started_at = Instant::now();
-                        work(&file);
+                        work(&file)();
                         let mut times = latency.lock().unwrap_or_else(PoisonError::into_inner);
                         times.add(started_at.elapsed());
                     }
@@ -64,6 +85,10 @@ impl RaftDisk {
             path,
             commands,
             latency,
+            progress: Rc::new(DiskProgress {
+                waiting: Rc::default(),
+                advanced_at: Cell::new(RaftInstant::now()),
+            }),
         };
         (disk, receiver)
     }
@@ -75,15 +100,34 @@ impl RaftDisk {
         work: impl FnOnce(&RaftFile) -> Result<R, RaftFileError> + Send + 'static,
     ) -> Result<R, RaftFileError> {
         let (done, result) = oneshot::channel();
-        let work: DiskJob = Box::new(move |file| drop(done.send(work(file))));
+        let work: DiskJob = Box::new(move |file| {
+            let outcome = work(file);
+            Box::new(move || drop(done.send(outcome)))
+        });
         match self.commands.try_send(RaftDiskCommand::Run(work)) {
-            Ok(()) => result.await.unwrap_or_else(|_| Err(self.closed())),
+            Ok(()) => {
+                if self.progress.is_idle() {
+                    self.progress.advanced_at.set(RaftInstant::now());
+                }
+                let _waiting = Rc::clone(&self.progress.waiting);
+                let result = result.await;
+                self.progress.advanced_at.set(RaftInstant::now());
+                result.unwrap_or_else(|_| Err(self.closed()))
+            }
             Err(TrySendError::Full(_)) => Err(RaftFileError {
                 path: self.path.clone(),
                 what: "the disk is too slow: its queue is full".to_owned(),
             }),
             Err(TrySendError::Disconnected(_)) => Err(self.closed()),
         }
+    }
+
+    /// How long jobs have been waiting without any of them completing.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        if self.progress.is_idle() {
+            return Duration::ZERO;
+        }
+        self.progress.advanced_at.get().elapsed()
     }
 
     /// The latency of the jobs so far.

@@ -27,6 +27,7 @@ use super::network::{RaftPeers, Unreachable};
 use super::node::{JOIN_TIMEOUT, RaftNode};
 use super::proposals::RaftConsensus;
 use super::status::RaftStatus;
+use super::timings::RaftTimings;
 
 /// The link topic of all requests between meta nodes.
 const RAFT: LinkTopic = LinkTopic(1);
@@ -42,6 +43,7 @@ pub(crate) struct RaftOptions {
     /// The directory of the Raft file.
     pub(crate) directory: PathBuf,
     pub(crate) charter: BootstrapConfig,
+    pub(crate) timings: RaftTimings,
     /// This node's address in the list of meta nodes.
     pub(crate) address: String,
     /// The addresses of the other meta nodes.
@@ -211,7 +213,14 @@ impl RaftThread {
             address: options.address.clone(),
             links: self.links.clone(),
         };
-        let node = RaftNode::start(&options.directory, me, options.charter.clone(), peers).await;
+        let node = RaftNode::start(
+            &options.directory,
+            me,
+            options.charter.clone(),
+            options.timings,
+            peers,
+        )
+        .await;
         let node = node.map_err(|error| error.to_string())?;
         if let Some((founding, generation)) = node.founding() {
             // Set before any link opens, because peers refuse a node of an earlier generation.

@@ -4,14 +4,15 @@ use std::cell::Cell;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
+use std::time::Duration;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, ErrorSubject, ErrorVerb, LogState, RaftLogReader, StorageIOError};
 use rollcall_core::limits;
 
 use super::disk::RaftDisk;
-use super::file::RaftFileError;
-use super::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
+use super::file::{RaftFile, RaftFileError};
+use super::types::{Instant, LogEntry, LogId, StorageError, TypeConfig, Vote};
 
 /// The Raft log of one node.
 #[derive(Clone, Debug)]
@@ -20,6 +21,7 @@ pub(crate) struct RaftLog {
     /// Saved with the next entries. Nothing waits for it, because the leader resends a lost commit
     /// index.
     committed: Rc<Cell<Option<LogId>>>,
+    last_write_duration: Rc<Cell<Duration>>,
 }
 
 impl RaftLog {
@@ -28,7 +30,23 @@ impl RaftLog {
         Self {
             disk,
             committed: Rc::default(),
+            last_write_duration: Rc::default(),
         }
+    }
+
+    /// How long the latest write of a vote or of entries took.
+    pub(crate) fn last_write_duration(&self) -> Duration {
+        self.last_write_duration.get()
+    }
+
+    async fn write(
+        &self,
+        work: impl FnOnce(&RaftFile) -> Result<(), RaftFileError> + Send + 'static,
+    ) -> Result<(), RaftFileError> {
+        let started_at = Instant::now();
+        let written = self.disk.run(work).await;
+        self.last_write_duration.set(started_at.elapsed());
+        written
     }
 
     /// The id of the last entry, even if it was purged.
@@ -114,7 +132,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
-        let saved = self.disk.run(move |file| file.save_vote(&vote)).await;
+        let saved = self.write(move |file| file.save_vote(&vote)).await;
         saved.map_err(storage_error(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
@@ -145,8 +163,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let entries: Vec<_> = entries.into_iter().collect();
         let committed = self.committed.get();
         let written = self
-            .disk
-            .run(move |file| file.append(&entries, committed))
+            .write(move |file| file.append(&entries, committed))
             .await;
         written.map_err(storage_error(ErrorSubject::Logs, ErrorVerb::Write))?;
         callback.log_io_completed(Ok(()));

@@ -22,7 +22,9 @@ use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::types::{LogId, RaftSnapshotMeta, Runtime, Snapshot, TypeConfig, Vote};
+use super::acknowledgements::Acknowledgements;
+use super::timings::{RPC_TIMEOUT_MAX, RaftTimings};
+use super::types::{Instant, LogId, RaftSnapshotMeta, Runtime, Snapshot, TypeConfig, Vote};
 use super::validation::{decode_reply, variant_of};
 use crate::meta::database::encode;
 
@@ -174,14 +176,32 @@ pub(crate) async fn send_to_all<P: RaftPeers>(
 }
 
 /// Creates the client for each other meta node.
-pub(crate) struct RaftClientFactory<P>(pub(crate) Rc<P>);
+pub(crate) struct RaftClientFactory<P> {
+    peers: Rc<P>,
+    timings: RaftTimings,
+    /// Shared by all clients.
+    pub(super) acknowledgements: Rc<Acknowledgements>,
+}
+
+impl<P> RaftClientFactory<P> {
+    pub(super) fn new(peers: Rc<P>, timings: RaftTimings) -> Self {
+        Self {
+            peers,
+            timings,
+            acknowledgements: Rc::default(),
+        }
+    }
+}
 
 impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for RaftClientFactory<P> {
     type Network = RaftClient<P>;
 
     async fn new_client(&mut self, target: u64, _: &BasicNode) -> RaftClient<P> {
         RaftClient {
-            peers: Rc::clone(&self.0),
+            peers: Rc::clone(&self.peers),
+            acknowledgements: Rc::clone(&self.acknowledgements),
+            timeout_min: self.timings.election_timeout,
+            entries_timeout: self.timings.election_timeout,
             to: target,
             matched: None,
         }
@@ -191,6 +211,11 @@ impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for RaftClientFactory<P> {
 /// The client for one other meta node.
 pub(crate) struct RaftClient<P> {
     peers: Rc<P>,
+    acknowledgements: Rc<Acknowledgements>,
+    /// The timeout of an append without entries.
+    timeout_min: Duration,
+    /// The timeout of an append with entries. It follows the node's response time, which includes a write.
+    entries_timeout: Duration,
     to: u64,
     /// The last entry that the node acknowledged to this client.
     matched: Option<LogId>,
@@ -202,9 +227,9 @@ impl<P: RaftPeers> RaftClient<P> {
     async fn request<E: std::error::Error>(
         &self,
         request: &RaftRequest,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> Result<RaftResponse, RpcFailure<E>> {
-        let answer = send_request(&*self.peers, self.to, request, option.hard_ttl()).await;
+        let answer = send_request(&*self.peers, self.to, request, timeout).await;
         answer.map_err(|error| RPCError::Unreachable(Away::new(&error)))
     }
 
@@ -212,15 +237,41 @@ impl<P: RaftPeers> RaftClient<P> {
         RPCError::RemoteError(RemoteError::new(self.to, error))
     }
 
+    /// Sends an append, adapts the timeout to its duration, and records an acknowledgement.
+    async fn send_append(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<RaftResponse, RpcFailure<RaftError<u64>>> {
+        let (vote, has_entries, sent_at) =
+            (request.vote, !request.entries.is_empty(), Instant::now());
+        let timeout = if has_entries {
+            self.entries_timeout
+        } else {
+            self.timeout_min
+        };
+        let response = self.request(&RaftRequest::Append(request), timeout).await;
+        if has_entries {
+            self.entries_timeout = (3 * sent_at.elapsed())
+                .min(RPC_TIMEOUT_MAX)
+                .max(self.timeout_min);
+        }
+        if let Ok(RaftResponse::Append(Ok(
+            AppendEntriesResponse::Success | AppendEntriesResponse::Conflict,
+        ))) = response
+        {
+            self.acknowledgements.record(self.to, vote, sent_at);
+        }
+        response
+    }
+
     /// Sends all chunks of a snapshot, and starts over if the recipient asks for that.
     async fn send_snapshot(
         &self,
         vote: Vote,
         snapshot: &Snapshot,
-        option: &RPCOption,
     ) -> Result<SnapshotResponse<u64>, RpcFailure<Fatal<u64>>> {
         for _ in 0..SNAPSHOT_TRIES {
-            if let Some(response) = self.send_chunks(vote, snapshot, option).await? {
+            if let Some(response) = self.send_chunks(vote, snapshot).await? {
                 return Ok(response);
             }
         }
@@ -231,7 +282,6 @@ impl<P: RaftPeers> RaftClient<P> {
         &self,
         vote: Vote,
         snapshot: &Snapshot,
-        option: &RPCOption,
     ) -> Result<Option<SnapshotResponse<u64>>, RpcFailure<Fatal<u64>>> {
         let (data, mut offset) = (&*snapshot.snapshot, 0);
         loop {
@@ -244,7 +294,7 @@ impl<P: RaftPeers> RaftClient<P> {
                 bytes: data[offset..end].to_vec(),
             };
             match self
-                .request(&RaftRequest::SnapshotChunk(chunk), option)
+                .request(&RaftRequest::SnapshotChunk(chunk), RPC_TIMEOUT_MAX)
                 .await?
             {
                 RaftResponse::SnapshotChunk(ChunkResponse::Next) if end < data.len() => {
@@ -263,7 +313,7 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcFailure<RaftError<u64>>> {
         let previous = request.prev_log_id;
         let last = request
@@ -271,7 +321,7 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
             .last()
             .map(|entry| entry.log_id)
             .or(previous);
-        match self.request(&RaftRequest::Append(request), &option).await? {
+        match self.send_append(request).await? {
             RaftResponse::Append(Ok(AppendEntriesResponse::Success)) => {
                 self.matched = self.matched.max(last);
                 Ok(AppendEntriesResponse::Success)
@@ -290,9 +340,12 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
     async fn vote(
         &mut self,
         request: VoteRequest<u64>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcFailure<RaftError<u64>>> {
-        match self.request(&RaftRequest::Vote(request), &option).await? {
+        match self
+            .request(&RaftRequest::Vote(request), RPC_TIMEOUT_MAX)
+            .await?
+        {
             RaftResponse::Vote(answer) => answer.map_err(|error| self.remote(error)),
             _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),
         }
@@ -303,10 +356,10 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + 'static,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
         let mut cancel = pin!(cancel);
-        let mut sent = pin!(self.send_snapshot(vote, &snapshot, &option));
+        let mut sent = pin!(self.send_snapshot(vote, &snapshot));
         let sent = poll_fn(|cx| match cancel.as_mut().poll(cx) {
             Poll::Ready(closed) => Poll::Ready(Err(closed)),
             Poll::Pending => sent.as_mut().poll(cx).map(Ok),

@@ -6,7 +6,7 @@
 //! keep leading, even after a restart.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::poll_fn;
 use std::path::Path;
@@ -14,13 +14,14 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesResponse;
 use openraft::{AsyncRuntime, BasicNode, Config, RaftMetrics, ServerState, SnapshotPolicy};
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 
+use super::acknowledgements::Acknowledgements;
+use super::ballot::Ballot;
 use super::disk::RaftDisk;
 use super::event_queue::ConsensusEventQueue;
 use super::file::RaftFile;
@@ -31,24 +32,13 @@ use super::network::{
     send_request,
 };
 use super::state_machine::ClusterStateMachine;
-use super::types::{Instant, LogId, Runtime, TypeConfig};
+use super::timings::RaftTimings;
+use super::types::{Instant, LogId, Runtime, TypeConfig, Vote};
 use super::validation::Recipient;
 use crate::meta::database::{decode, encode};
 
-/// The interval of the leader's heartbeats.
-pub(super) const HEARTBEAT: Duration = Duration::from_millis(150);
-/// For this long after contact with a leader, a node neither votes for another node nor campaigns.
-pub(super) const ELECTION_MAX: Duration = Duration::from_millis(700);
-/// The lower bound of the random election timeout. The excess over it, up to 200 ms, is the extra
-/// delay before a campaign.
-pub(super) const ELECTION_MIN: Duration = Duration::from_millis(500);
-/// A leader without a majority's acknowledgement for this long stops leading, because the others
-/// may elect a new one after [`ELECTION_MAX`].
-const LEADER_LEASE: Duration = Duration::from_millis(600);
 /// How long a membership change may take, including a snapshot for the new member.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout for one snapshot chunk.
-const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commands between two snapshots. As many are kept in the log for lagging nodes.
 const SNAPSHOT_EVERY: u64 = 4_096;
 
@@ -64,6 +54,7 @@ pub struct RaftStartError(String);
 pub struct RaftNode<P> {
     pub(super) me: u64,
     pub(super) charter: BootstrapConfig,
+    pub(super) timings: RaftTimings,
     pub(super) raft: Raft,
     pub(super) disk: RaftDisk,
     pub(super) log: RaftLog,
@@ -72,8 +63,16 @@ pub struct RaftNode<P> {
     incoming_snapshot: RefCell<IncomingSnapshot>,
     /// The last contact with a leader, or the start of this node.
     pub(super) leader_contact_at: Cell<Instant>,
-    /// The start of the last election that this node knows of.
-    pub(super) election_started_at: Cell<Option<Instant>>,
+    /// The vote of the latest leader that contacted this node. It may not be written yet.
+    pub(super) leader_vote: Cell<Vote>,
+    /// When this node last granted a pre-vote.
+    pub(super) pre_voted_at: Cell<Option<Instant>>,
+    pub(super) ballot: Ballot,
+    pub(super) acknowledgements: Rc<Acknowledgements>,
+    /// When this node, as leader, last sent each member a heartbeat without openraft.
+    pub(super) heartbeat_sent_at: RefCell<BTreeMap<u64, Instant>>,
+    /// The node sends no heartbeats, so that another can be elected.
+    pub(super) is_stepping_down: Cell<bool>,
     /// openraft's latest metrics, and the earliest time at which they can have been taken.
     pub(super) metrics: RefCell<(RaftNodeMetrics, Instant)>,
     /// The end of the log at startup. A restarted leader must apply up to here before its state
@@ -88,16 +87,15 @@ pub struct RaftNode<P> {
     pub(super) is_stopped: Cell<bool>,
 }
 
-fn config() -> Config {
+fn config(timings: RaftTimings) -> Config {
     let milliseconds = |time: Duration| {
         u64::try_from(time.as_millis()).expect("the duration in milliseconds fits in u64")
     };
     Config {
         cluster_name: "rollcall".to_owned(),
-        heartbeat_interval: milliseconds(HEARTBEAT),
-        election_timeout_min: milliseconds(ELECTION_MIN),
-        election_timeout_max: milliseconds(ELECTION_MAX),
-        install_snapshot_timeout: milliseconds(SNAPSHOT_CHUNK_TIMEOUT),
+        heartbeat_interval: milliseconds(timings.heartbeat()),
+        election_timeout_min: milliseconds(timings.election_duration()),
+        election_timeout_max: milliseconds(timings.election_timeout),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         // Above the snapshot policy, so that the log kept after a snapshot can be sent as entries.
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
@@ -114,6 +112,7 @@ impl<P: RaftPeers> RaftNode<P> {
         directory: &Path,
         me: NodeId,
         charter: BootstrapConfig,
+        timings: RaftTimings,
         peers: P,
     ) -> Result<Rc<Self>, RaftStartError> {
         let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
@@ -124,7 +123,7 @@ impl<P: RaftPeers> RaftNode<P> {
         })?;
         let file = opened.map_err(|error| failed(&error))?;
         let disk = RaftDisk::start(file).map_err(|error| failed(&error))?;
-        Self::start_on(disk, me, charter, peers).await
+        Self::start_on(disk, me, charter, timings, peers).await
     }
 
     /// Starts from an open Raft file.
@@ -132,6 +131,7 @@ impl<P: RaftPeers> RaftNode<P> {
         disk: RaftDisk,
         me: NodeId,
         charter: BootstrapConfig,
+        timings: RaftTimings,
         peers: P,
     ) -> Result<Rc<Self>, RaftStartError> {
         let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
@@ -139,13 +139,22 @@ impl<P: RaftPeers> RaftNode<P> {
         let replica = ClusterStateMachine::load(disk.clone(), Rc::clone(&events)).await;
         let replica = replica.map_err(|error| failed(&error))?;
         let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
-        let network = RaftClientFactory(Rc::clone(&peers));
-        let raft = Raft::new(me.0, Arc::new(config()), network, log.clone(), replica).await;
+        let network = RaftClientFactory::new(Rc::clone(&peers), timings);
+        let acknowledgements = Rc::clone(&network.acknowledgements);
+        let raft = Raft::new(
+            me.0,
+            Arc::new(config(timings)),
+            network,
+            log.clone(),
+            replica,
+        )
+        .await;
         let raft = raft.map_err(|error| failed(&error))?;
         let metrics = raft.metrics().borrow().clone();
         let node = Rc::new(Self {
             me: me.0,
             charter,
+            timings,
             raft,
             disk,
             log,
@@ -153,7 +162,12 @@ impl<P: RaftPeers> RaftNode<P> {
             events,
             incoming_snapshot: RefCell::default(),
             leader_contact_at: Cell::new(Instant::now()),
-            election_started_at: Cell::default(),
+            leader_vote: Cell::default(),
+            pre_voted_at: Cell::default(),
+            ballot: Ballot::default(),
+            acknowledgements,
+            heartbeat_sent_at: RefCell::default(),
+            is_stepping_down: Cell::new(false),
             metrics: RefCell::new((metrics, Instant::now())),
             last_log_at_start,
             proposals: Cell::new(0),
@@ -203,18 +217,8 @@ impl<P: RaftPeers> RaftNode<P> {
         let request = decode(request).filter(|request| self.recipient().accepts(request));
         let reply = match request.ok_or(InvalidRaftMessage)? {
             RaftRequest::Introduce => RaftResponse::Introduce(self.introduction()),
-            RaftRequest::Append(request) => {
-                // Record the contact on arrival, because the write may be slow, and again after it.
-                if request.vote >= self.raft.metrics().borrow().vote {
-                    self.leader_contact_at.set(Instant::now());
-                }
-                let answer = self.raft.append_entries(request).await;
-                if !matches!(answer, Err(_) | Ok(AppendEntriesResponse::HigherVote(_))) {
-                    self.leader_contact_at.set(Instant::now());
-                }
-                RaftResponse::Append(answer)
-            }
-            RaftRequest::Vote(request) => RaftResponse::Vote(self.raft.vote(request).await),
+            RaftRequest::Append(request) => RaftResponse::Append(self.on_append(request).await),
+            RaftRequest::Vote(request) => RaftResponse::Vote(self.on_vote(request).await),
             RaftRequest::PreVote(last) => RaftResponse::PreVote(self.on_pre_vote(last).await),
             RaftRequest::SnapshotChunk(chunk) => {
                 let arrived =
@@ -257,13 +261,17 @@ impl<P: RaftPeers> RaftNode<P> {
         let Some(best) = self.most_advanced() else {
             return;
         };
+        let timeout = self.timings.election_timeout;
+        self.is_stepping_down.set(true);
         self.raft.runtime_config().heartbeat(false);
-        let _ = send_request(&*self.peers, best, &RaftRequest::TakeOver, ELECTION_MAX).await;
+        let _ = send_request(&*self.peers, best, &RaftRequest::TakeOver, timeout).await;
         let mut metrics = self.raft.metrics();
         let led = metrics.wait_for(|metrics| metrics.current_leader != Some(self.me));
-        let _ = Runtime::timeout(3 * ELECTION_MAX, led).await;
+        // The candidate and then this node write their votes.
+        let _ = Runtime::timeout(3 * timeout + 2 * self.write_duration(), led).await;
         // If no other node could be elected, this node keeps leading until it exits.
         self.raft.runtime_config().heartbeat(true);
+        self.is_stepping_down.set(false);
     }
 
     /// The voter with the most replicated log, if this node leads.
@@ -287,7 +295,7 @@ impl<P: RaftPeers> RaftNode<P> {
             return;
         };
         let mut checked_at = Instant::now();
-        let mut valid_for = HEARTBEAT;
+        let mut valid_for = Duration::ZERO;
         loop {
             let changed = Runtime::timeout(valid_for, metrics.changed()).await;
             let Some(node) = node.upgrade().filter(|node| !node.is_stopped.get()) else {
@@ -303,6 +311,9 @@ impl<P: RaftPeers> RaftNode<P> {
             checked_at = Instant::now();
             node.on_metrics();
             valid_for = node.leadership_valid_for();
+            if let Some(next_heartbeat) = node.send_overdue_heartbeats() {
+                valid_for = valid_for.min(next_heartbeat);
+            }
             if matches!(changed, Ok(Err(_))) {
                 return;
             }
@@ -315,6 +326,9 @@ impl<P: RaftPeers> RaftNode<P> {
         let has_changed = self.events.borrow_mut().set_leadership(leadership);
         if has_changed {
             self.log_leadership(leadership);
+        }
+        if self.has_lease() {
+            self.ballot.end_election();
         }
         self.finish_change(leadership);
         self.propose_cluster_id(leadership);
@@ -370,35 +384,39 @@ impl<P: RaftPeers> RaftNode<P> {
 
     /// How long the current view of the leadership stays valid without further messages.
     fn leadership_valid_for(&self) -> Duration {
-        let (metrics, sampled_at) = &*self.metrics.borrow();
-        let rest = match metrics.millis_since_quorum_ack {
-            Some(age) => {
-                LEADER_LEASE.checked_sub(Duration::from_millis(age) + sampled_at.elapsed())
-            }
-            None => ELECTION_MAX.checked_sub(self.leader_contact_at.get().elapsed()),
+        let timings = self.timings;
+        let rest = match self.quorum_acknowledgement_age() {
+            Some(age) => timings.leader_lease().checked_sub(age),
+            None => timings
+                .election_timeout
+                .checked_sub(self.leader_contact_at.get().elapsed()),
         };
         // After expiry, poll: openraft does not signal that the same leader is back in contact.
-        rest.filter(|rest| !rest.is_zero()).unwrap_or(HEARTBEAT)
+        rest.filter(|rest| !rest.is_zero())
+            .unwrap_or(timings.heartbeat())
     }
 
     fn current_leadership(&self) -> Leadership {
-        let (metrics, sampled_at) = &*self.metrics.borrow();
+        let (metrics, _) = &*self.metrics.borrow();
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
-            let leader = metrics.current_leader.filter(|leader| *leader != self.me);
-            let has_contact = self.leader_contact_at.get().elapsed() < ELECTION_MAX;
+            // Follow a new leader before its vote is written, or it would miss this node's lease renewals.
+            let contacted_by = self.leader_vote.get();
+            let leader = if contacted_by > metrics.vote && metrics.running_state.is_ok() {
+                Some(contacted_by.leader_id.node_id)
+            } else {
+                metrics.current_leader
+            };
             return leader
-                .filter(|_| has_contact)
+                .filter(|leader| *leader != self.me && self.has_leader_contact())
                 .map_or(Leadership::NoLeader, |leader| {
                     Leadership::Follower(NodeId(leader))
                 });
         }
-        let acknowledged = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-        let has_contact = acknowledged.is_some_and(|age| age + sampled_at.elapsed() < LEADER_LEASE);
         let term = metrics.current_term;
         let is_caught_up = metrics.last_applied.is_some_and(|applied| {
             applied.leader_id.term == term && Some(applied) >= self.last_log_at_start
         });
-        if has_contact && is_caught_up {
+        if self.has_lease() && is_caught_up {
             Leadership::Leader { term }
         } else {
             Leadership::NoLeader

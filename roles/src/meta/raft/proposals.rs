@@ -1,5 +1,6 @@
 //! Routes a proposal from any meta node to the leader, and the result back.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,11 +14,13 @@ use rollcall_core::meta::consensus::{
 use rollcall_core::model::names::NodeId;
 
 use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
-use super::node::{HEARTBEAT, RaftNode};
+use super::node::RaftNode;
 use super::types::{Instant, Runtime};
 
-/// After this time the outcome of a proposal is reported as unknown.
+/// After this time the outcome of a proposal is reported as unknown, unless the leader is unchanged.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many such periods a proposal may take under one leader. Proposals are written one at a time, so they queue on a slow disk.
+const PROPOSAL_PERIODS_MAX: u32 = 3;
 
 /// The `Consensus` implementation of a meta node.
 pub struct RaftConsensus<P>(pub Rc<RaftNode<P>>);
@@ -57,18 +60,32 @@ impl<P: RaftPeers> RaftNode<P> {
         if !matches!(self.leadership(), Leadership::Leader { .. }) {
             return Err(Declined::NotLeader(self.metrics.borrow().0.current_leader));
         }
-        let written = Runtime::timeout(PROPOSAL_TIMEOUT, self.raft.client_write(command));
+        let written = self.wait_for_commit(self.raft.client_write(command));
         match written.await {
-            Ok(Ok(written)) => {
+            Some(Ok(written)) => {
                 let outcome = written.data.expect("a command has an outcome");
                 Ok((written.log_id.index, outcome))
             }
             // Returned only if the entry was not written, or another leader truncated it.
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 Err(Declined::NotLeader(to.leader_id))
             }
             _ => Err(Declined::Unknown),
         }
+    }
+
+    /// Waits for the result of a proposal. `None` after the timeout.
+    async fn wait_for_commit<T>(&self, result: impl Future<Output = T>) -> Option<T> {
+        let (mut result, leadership) = (pin!(result), self.leadership());
+        for _ in 0..PROPOSAL_PERIODS_MAX {
+            if let Ok(result) = Runtime::timeout(PROPOSAL_TIMEOUT, result.as_mut()).await {
+                return Some(result);
+            }
+            if self.leadership() != leadership {
+                break;
+            }
+        }
+        None
     }
 
     /// Commits a command through the leader, retrying while there is none.
@@ -85,8 +102,10 @@ impl<P: RaftPeers> RaftNode<P> {
                 Leadership::Leader { .. } => self.commit_as_leader(command.clone()).await,
                 Leadership::Follower(NodeId(leader)) => {
                     let request = RaftRequest::Propose(command.clone());
-                    match send_request(&*self.peers, leader, &request, PROPOSAL_TIMEOUT).await {
-                        Ok(RaftResponse::Propose(committed)) => committed,
+                    let timeout = PROPOSAL_PERIODS_MAX * PROPOSAL_TIMEOUT;
+                    let response = send_request(&*self.peers, leader, &request, timeout);
+                    match self.wait_for_commit(response).await {
+                        Some(Ok(RaftResponse::Propose(committed))) => committed,
                         _ => return Err(NotCommitted::Unknown),
                     }
                 }
@@ -98,7 +117,10 @@ impl<P: RaftPeers> RaftNode<P> {
                 Err(_) if Instant::now() >= deadline => return Err(NotCommitted::NoLeader),
                 Err(_) => {}
             }
-            let pause = HEARTBEAT.min(deadline.saturating_duration_since(Instant::now()));
+            let pause = self
+                .timings
+                .heartbeat()
+                .min(deadline.saturating_duration_since(Instant::now()));
             let _ = Runtime::timeout(pause, metrics.changed()).await;
         }
     }

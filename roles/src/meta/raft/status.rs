@@ -61,10 +61,9 @@ impl RaftStatus {
 impl<P: RaftPeers> RaftNode<P> {
     /// The current status of this node.
     pub fn status(&self) -> RaftStatus {
-        let (metrics, sampled_at) = &*self.metrics.borrow();
-        let acknowledged = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+        let (metrics, _) = &*self.metrics.borrow();
         let last_contact_age = if metrics.state.is_leader() {
-            acknowledged.map(|age| age + sampled_at.elapsed())
+            self.quorum_acknowledgement_age()
         } else {
             Some(self.leader_contact_at.get().elapsed())
         };

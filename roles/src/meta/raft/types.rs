@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
         Node = BasicNode,
         Entry = Entry<TypeConfig>,
         SnapshotData = Bytes,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = super::patient_runtime::PatientRuntime,
 );
 
 /// A time on Raft's clock.

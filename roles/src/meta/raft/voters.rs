@@ -9,7 +9,7 @@ use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
 
 use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_request};
-use super::node::{HEARTBEAT, JOIN_TIMEOUT, RaftNode};
+use super::node::{JOIN_TIMEOUT, RaftNode};
 use super::types::{Instant, Runtime};
 
 impl<P: RaftPeers> RaftNode<P> {
@@ -51,7 +51,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 Leadership::NoLeader => Err(Declined::NotLeader(None)),
             };
             if removed.is_err() {
-                Runtime::sleep(HEARTBEAT).await;
+                Runtime::sleep(self.timings.heartbeat()).await;
             }
         }
         if removed.is_err() {

@@ -11,6 +11,7 @@ pub(super) mod executor;
 mod faults;
 mod invariants;
 mod network;
+mod slowness;
 mod storage;
 mod world;
 

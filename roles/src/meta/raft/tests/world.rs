@@ -20,7 +20,7 @@ use rollcall_io::executor::{WakeHandle, rt, run_control};
 use rollcall_io::raft_runtime::ExecutorRuntime;
 use tempfile::TempDir;
 
-use super::super::{RaftConsensus, RaftNode, RaftPeers, Unreachable};
+use super::super::{RaftConsensus, RaftNode, RaftPeers, RaftTimings, Unreachable};
 
 /// The timeout of every wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -127,7 +127,14 @@ impl World {
         };
         let peer = TestRaftPeers(id, Rc::clone(self));
         let charter = self.charter.borrow().clone();
-        let node = RaftNode::start(disk.path(), NodeId(id), charter, peer).await;
+        let node = RaftNode::start(
+            disk.path(),
+            NodeId(id),
+            charter,
+            RaftTimings::default(),
+            peer,
+        )
+        .await;
         let node = node.expect("a sound file");
         self.nodes.borrow_mut().insert(id, Rc::clone(&node));
         self.machines

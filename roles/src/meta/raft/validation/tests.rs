@@ -14,6 +14,7 @@ use rollcall_io::executor::{WakeHandle, run_control};
 
 use super::super::network::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
 use super::super::node::RaftNode;
+use super::super::timings::RaftTimings;
 use super::super::types::{LogEntry, RaftSnapshotMeta};
 use super::*;
 use crate::meta::database::encode;
@@ -152,7 +153,13 @@ fn a_follower_drops_impossible_requests_and_keeps_replicating() {
     run(async {
         let directory = tempfile::tempdir().expect("a directory");
         let charter = BootstrapConfig::new("prod", [""; 0]);
-        let node = RaftNode::start(directory.path(), NodeId(ME), charter, Scripted::default());
+        let node = RaftNode::start(
+            directory.path(),
+            NodeId(ME),
+            charter,
+            RaftTimings::default(),
+            Scripted::default(),
+        );
         let node = node.await.expect("a new file");
         let send = async |request| {
             let reply = node.serve(&encode(&RaftRequest::Append(request))).await;
@@ -190,7 +197,7 @@ fn a_leader_drops_impossible_responses() {
     use AppendEntriesResponse::{Conflict, HigherVote, PartialSuccess, Success};
     run(async {
         let peer = Rc::new(Scripted::default());
-        let mut client = RaftClientFactory(Rc::clone(&peer))
+        let mut client = RaftClientFactory::new(Rc::clone(&peer), RaftTimings::default())
             .new_client(ME, &BasicNode::default())
             .await;
         let at = |index| Some(id(TERM, index));

@@ -50,14 +50,25 @@ impl SimRaftDisk {
         command.flatten().inspect(|_| self.is_busy.set(true))
     }
 
-    /// Runs a command after its delay, unless the power fails first.
-    pub(super) async fn execute(&self, command: RaftDiskCommand, executor: &Rc<Executor>) {
+    /// Runs a command after its delay, unless the power fails first. Each of its fsyncs delays the result.
+    pub(super) async fn execute(
+        &self,
+        command: RaftDiskCommand,
+        sync_duration: Duration,
+        executor: &Rc<Executor>,
+    ) {
         let delay = self.stall.get() + executor.time(WRITE_MICROS);
         Rc::clone(executor).sleep(delay).await;
         match command {
             RaftDiskCommand::Run(work) => {
-                if let Some(file) = &*self.file.borrow() {
-                    work(file);
+                let syncs_before = self.storage.syncs();
+                let reply = self.file.borrow().as_ref().map(work);
+                let syncing = sync_duration * (self.storage.syncs() - syncs_before);
+                if !syncing.is_zero() {
+                    Rc::clone(executor).sleep(syncing).await;
+                }
+                if let Some(reply) = reply {
+                    reply();
                 }
             }
             RaftDiskCommand::Close(closed) => {

@@ -21,12 +21,16 @@ enum RaftSimFault {
     /// The storage fails after this many calls, and the node runs on until it is restarted.
     DiskFails(u64, usize),
     DiskStalls(u64),
+    /// Each fsync takes up to 500 ms.
+    SyncsAreSlow(u64),
     DiskIsLost(u64),
     Freezes(u64),
     IsPartitioned(u64),
     /// Messages from the first node to the second are dropped.
     OneWayCut(u64, u64),
     NetworkIsBad,
+    /// A round trip takes up to 300 ms.
+    LinksAreSlow,
     Stops(u64),
     /// The node takes a snapshot and purges its log.
     PurgesLog(u64),
@@ -49,7 +53,7 @@ impl World {
     fn random_fault(&self) -> RaftSimFault {
         let below = |end| self.executor.below(end);
         let position = || 1 + below(3) as u64;
-        match below(11) {
+        match below(13) {
             0 => RaftSimFault::PowerFails(position()),
             1 => RaftSimFault::PowerFailsInWrite(position(), below(60)),
             2 => RaftSimFault::DiskFails(position(), below(60)),
@@ -63,6 +67,8 @@ impl World {
             }
             8 => RaftSimFault::NetworkIsBad,
             9 => RaftSimFault::Stops(position()),
+            10 => RaftSimFault::SyncsAreSlow(position()),
+            11 => RaftSimFault::LinksAreSlow,
             _ => RaftSimFault::PurgesLog(position()),
         }
     }
@@ -98,6 +104,8 @@ impl World {
                 lasts().await;
                 drive.stall.take();
             }
+            RaftSimFault::SyncsAreSlow(position) => self.slow_syncs(id(position), time).await,
+            RaftSimFault::LinksAreSlow => self.slow_links(time).await,
             RaftSimFault::DiskIsLost(position) if self.may_lose_a_disk() => {
                 self.wipe(position);
                 lasts().await;
@@ -143,6 +151,19 @@ impl World {
                 .purge_log(applied.map_or(0, |applied| applied.index))
                 .await;
         });
+    }
+
+    async fn slow_syncs(&self, id: u64, time: Duration) {
+        let duration = self.executor.time(100_000..500_000);
+        self.sync_durations.borrow_mut().insert(id, duration);
+        Runtime::sleep(time).await;
+        self.sync_durations.borrow_mut().remove(&id);
+    }
+
+    async fn slow_links(&self, time: Duration) {
+        self.network.micros.replace(100_000..150_000);
+        Runtime::sleep(time).await;
+        self.network.micros.replace(HEALTHY_LATENCY_MICROS);
     }
 
     async fn degrade_network(&self, time: Duration) {

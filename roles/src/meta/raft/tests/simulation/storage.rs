@@ -22,6 +22,8 @@ struct SimStorageContent {
     changes: Vec<UnsyncedChange>,
     /// The number of calls until the storage fails, if a failure is scheduled.
     calls_left: Option<usize>,
+    /// The number of syncs so far.
+    syncs: u32,
     /// A planted bug: the bytes that survive instead, without the last sync.
     outdated: Option<Vec<u8>>,
 }
@@ -55,6 +57,11 @@ impl SimStorage {
     /// Fails all calls after this many more.
     pub(super) fn fail_after(&self, calls: usize) {
         self.content().calls_left = Some(calls);
+    }
+
+    /// The number of syncs so far.
+    pub(super) fn syncs(&self) -> u32 {
+        self.content().syncs
     }
 
     /// Whether the storage has failed.
@@ -130,6 +137,7 @@ impl StorageBackend for SimStorage {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut content = self.call()?;
+        content.syncs += 1;
         let SimStorageContent {
             synced,
             changes,

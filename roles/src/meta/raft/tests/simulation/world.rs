@@ -15,7 +15,8 @@ use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
 use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, NotCommitted, ProposalId};
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
-use super::super::super::{RaftConsensus, RaftNode, Unreachable};
+use super::super::super::network::RaftRequest;
+use super::super::super::{RaftConsensus, RaftNode, RaftTimings, Unreachable};
 use super::super::runtime::Runtime;
 use super::super::world::{RecordedState, address};
 use super::disk::SimRaftDisk;
@@ -34,6 +35,10 @@ pub(super) const NODE_COUNT: u64 = 3;
 pub(super) struct World {
     pub(super) executor: Rc<Executor>,
     pub(super) network: Network,
+    /// The timings of the nodes that start next.
+    pub(super) timings: Cell<RaftTimings>,
+    /// The duration of an fsync at each node. Zero for a node that is not listed.
+    pub(super) sync_durations: RefCell<BTreeMap<u64, Duration>>,
     /// A planted bug: see [`SimStorage::fake_syncs`].
     fakes_syncs: bool,
     /// The id of the node at each position. It changes when the disk is lost.
@@ -59,6 +64,8 @@ impl World {
         Rc::new(Self {
             executor: Executor::new(seed),
             network: Network::default(),
+            timings: Cell::default(),
+            sync_durations: RefCell::default(),
             fakes_syncs,
             node_ids: RefCell::new(
                 (1..=NODE_COUNT)
@@ -85,7 +92,14 @@ impl World {
             if let Some(disk_command) = process.disk.next() {
                 let (world, id, drive) = (Rc::clone(self), *id, Rc::clone(&process.disk));
                 self.executor.spawn_at(WORLD, async move {
-                    drive.execute(disk_command, &world.executor).await;
+                    let sync_duration = world.sync_durations.borrow().get(&id).copied();
+                    drive
+                        .execute(
+                            disk_command,
+                            sync_duration.unwrap_or_default(),
+                            &world.executor,
+                        )
+                        .await;
                     if drive.has_lost_power() {
                         world.lose_power(id);
                     }
@@ -135,7 +149,15 @@ impl World {
         self.executor.spawn_at(id, async move {
             let charter = BootstrapConfig::new("prod", (1..=NODE_COUNT).map(address));
             let peer = SimRaftPeers(id, Rc::clone(&world));
-            let node = match RaftNode::start_on(disk, NodeId(id), charter, peer).await {
+            let node = match RaftNode::start_on(
+                disk,
+                NodeId(id),
+                charter,
+                world.timings.get(),
+                peer,
+            )
+            .await
+            {
                 Ok(node) => node,
                 Err(why) => return world.note(format_args!("{id} does not start: {why}")),
             };
@@ -222,7 +244,9 @@ impl World {
         let (done, answer) = Runtime::oneshot();
         let world = Rc::clone(self);
         self.at_node(to, |node| async move {
-            let answer = node.serve(&request).await.expect("a message of ours");
+            let Ok(answer) = node.serve(&request).await else {
+                return assert!(has_entries_of_successor(&request), "an invalid request");
+            };
             let (incoming, outgoing) = (decode(&request), decode(&answer));
             let (incoming, outgoing) = (incoming.expect("a request"), outgoing.expect("a reply"));
             world
@@ -278,4 +302,13 @@ impl World {
             Runtime::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+/// openraft may retry an append after its leader was deposed, and then reads what the next leader wrote. The recipient drops that request.
+fn has_entries_of_successor(request: &[u8]) -> bool {
+    let Some(RaftRequest::Append(append)) = decode(request) else {
+        return false;
+    };
+    let last = append.entries.last();
+    last.is_some_and(|entry| entry.log_id.leader_id > append.vote.leader_id)
 }

@@ -1,0 +1,141 @@
+//! With the default configuration, Raft elects a leader and commits over slow links and on slow disks.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rollcall_tests::{Cluster, Options, Rollcall, cpu, eventually, http};
+
+/// Half of a round trip of 300 ms.
+const LINK_DELAY: Duration = Duration::from_millis(150);
+
+/// Makes each `fdatasync` take 500 ms while the file `SLOW_DISK_FLAG` exists.
+const SLOW_DISK_LIBRARY: &str = r#"
+#include <stdlib.h>
+#include <unistd.h>
+
+int fdatasync(int fd) {
+    if (access(getenv("SLOW_DISK_FLAG"), F_OK) == 0) {
+        usleep(500000);
+    }
+    return 0;
+}
+"#;
+
+fn build_slow_disk_library(folder: &Path) -> PathBuf {
+    let (source, library) = (folder.join("slow.c"), folder.join("slow.so"));
+    std::fs::write(&source, SLOW_DISK_LIBRARY).expect("a source file");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-o"]);
+    let status = compiler.args([&library, &source]).status();
+    assert!(status.expect("the C compiler of the build").success());
+    library
+}
+
+/// Starts a relay to a peer port and returns its address. It delays all bytes while `is_slow` is set.
+fn start_relay(to: SocketAddr, is_slow: &Arc<AtomicBool>) -> String {
+    let listener = TcpListener::bind((to.ip(), 0)).expect("a free port");
+    let (address, is_slow) = (
+        listener.local_addr().expect("a bound socket"),
+        Arc::clone(is_slow),
+    );
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            if let Ok(server) = TcpStream::connect(to) {
+                forward(&client, &server, Arc::clone(&is_slow));
+                forward(&server, &client, Arc::clone(&is_slow));
+            }
+        }
+    });
+    address.to_string()
+}
+
+fn forward(from: &TcpStream, to: &TcpStream, is_slow: Arc<AtomicBool>) {
+    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor"));
+    let _ = to.set_nodelay(true);
+    let (sender, receiver) = mpsc::sync_channel(1_024);
+    thread::spawn(move || {
+        let mut chunk = vec![0; 64 << 10];
+        while let Ok(length @ 1..) = from.read(&mut chunk) {
+            let due = Instant::now() + LINK_DELAY * u32::from(is_slow.load(Ordering::SeqCst));
+            if sender.send((due, chunk[..length].to_vec())).is_err() {
+                break;
+            }
+        }
+    });
+    thread::spawn(move || {
+        for (due, bytes) in receiver {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            if to.write_all(&bytes).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+fn start_nodes(options: impl Fn(usize) -> Options) -> Vec<Rollcall> {
+    thread::scope(|scope| {
+        let starting = [0, 1, 2]
+            .map(options)
+            .map(|it| scope.spawn(move || Rollcall::with(it)));
+        starting.map(|node| node.join().expect("it starts")).into()
+    })
+}
+
+/// Kills the leader. The others must elect a new one and commit an operator's change.
+fn fail_over_and_commit(mut nodes: Vec<Rollcall>, slow_down: impl FnOnce()) {
+    let leads = |node: &Rollcall| node.metric("rollcall_raft_leads") == 1;
+    eventually("a node leads", || nodes.iter().any(leads));
+    let leader = nodes.iter().position(leads).unwrap_or_default();
+    slow_down();
+    drop(nodes.remove(leader));
+    cpu::release();
+
+    eventually("the change is committed", || {
+        http::get(nodes[0].addresses.meta, "/stopPushDataSwitch/open").status == 200
+    });
+    eventually("the other node has the change", || {
+        http::get(nodes[1].addresses.meta, "/digest/pushSwitch")
+            .body
+            .contains("closed")
+    });
+}
+
+#[test]
+fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
+    let (cluster, is_slow) = (Cluster::new(), Arc::<AtomicBool>::default());
+    let peers = cluster.peer_addresses.iter();
+    let relays: Vec<_> = peers.map(|to| start_relay(*to, &is_slow)).collect();
+    let nodes = start_nodes(|index| {
+        let options = cluster.options(index).set("cluster.meta", relays.join(","));
+        options.set("cluster.advertise", &relays[index])
+    });
+
+    fail_over_and_commit(nodes, || is_slow.store(true, Ordering::SeqCst));
+}
+
+#[test]
+fn a_leader_is_elected_and_commits_with_fsyncs_of_500_ms() {
+    let (cluster, folder) = (
+        Cluster::new(),
+        tempfile::tempdir().expect("a temporary folder"),
+    );
+    let (library, flag) = (
+        build_slow_disk_library(folder.path()),
+        folder.path().join("slow"),
+    );
+    let nodes = start_nodes(|index| {
+        let options = cluster
+            .options(index)
+            .variable("LD_PRELOAD", library.display());
+        options.variable("SLOW_DISK_FLAG", flag.display())
+    });
+
+    fail_over_and_commit(nodes, || std::fs::write(&flag, "").expect("a flag file"));
+}
