@@ -20,7 +20,7 @@ const HASHER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
 /// The strings of one publisher, in their published order, including duplicates and nulls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Boxes {
-    // Fields are compared in this order, so most unequal values are told apart without reading
+    // Fields are compared in this order, so most unequal values are detected without reading
     // their bytes, which are unlikely to be cached.
     count: u32,
     hash: u32,

@@ -36,5 +36,5 @@ impl StoreBuilder<TypeConfig, RaftLog, ClusterStateMachine, TempDir> for Stores 
 
 #[test]
 fn the_store_passes_openrafts_suite() {
-    Suite::test_all(Stores).expect("a store that keeps what it is told");
+    Suite::test_all(Stores).expect("the store passes the suite");
 }

@@ -446,7 +446,7 @@ impl Mutated {
         }
         let is_reported = !found.damages.is_empty() || found.tail != Tail::Whole;
         let is_cut = written.bytes.starts_with(&self.bytes);
-        assert!(is_reported || is_cut, "nothing is told of the damage");
+        assert!(is_reported || is_cut, "the damage is not reported");
     }
 }
 
