@@ -11,8 +11,11 @@ mod data;
 mod frontends;
 mod link;
 mod logging;
+mod membership;
 mod network;
+mod raft;
 mod session;
+mod state_transfer;
 
 pub use admin::*;
 pub use client::*;
@@ -22,8 +25,11 @@ pub use data::*;
 pub use frontends::*;
 pub use link::*;
 pub use logging::*;
+pub use membership::*;
 pub use network::*;
+pub use raft::*;
 pub use session::*;
+pub use state_transfer::*;
 
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);

@@ -1,59 +1,7 @@
-//! Limits for membership, Raft, slots and replication.
+//! Limits for slots and replication.
 
 use std::time::Duration;
 
-use super::link::LINK_FRAME_BYTES_MAX;
-
-/// Maximum number of nodes in a cluster.
-pub const NODES_MAX: usize = 1_024;
-/// Maximum number of ended incarnations that the cluster remembers. The oldest is forgotten first,
-/// long after its last message has arrived or been lost.
-pub const ENDED_INCARNATIONS_MAX: usize = 4_096;
-/// Interval at which a node renews its lease with the leader.
-pub const LEASE_RENEW_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between client counts for balancing the session nodes.
-pub const CLIENT_COUNT_INTERVAL: Duration = Duration::from_secs(2);
-/// Clients that must move to another node are disconnected gradually over this period.
-pub const CLIENT_REBALANCE_WINDOW: Duration = Duration::from_secs(10);
-/// A node that has not renewed its lease for this long is considered down.
-pub const LEASE_TTL: Duration = Duration::from_millis(1_500);
-/// If the leader's lease check runs more than this late, all leases are extended by the delay.
-pub const LEASE_CHECK_DELAY_MAX: Duration = Duration::from_millis(200);
-/// Maximum number of commands retained for nodes that follow the meta nodes. A node that is further
-/// behind receives a snapshot.
-pub const META_BACKLOG_COMMANDS_MAX: usize = 1_024;
-/// Maximum total size of those commands, so that they fit in one frame.
-pub const META_BACKLOG_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
-/// Maximum number of nodes that long-poll one meta node for new commands.
-pub const META_FOLLOWERS_MAX: usize = NODES_MAX;
-/// Timeout of that long poll. The node then polls again.
-pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a starting node waits for the cluster's admin settings before it logs that it is still
-/// waiting.
-pub const META_SYNC_LOG_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum size of a standalone node's state that its cluster adopts. It is sent in one frame.
-pub const ADOPTED_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
-/// Default time without contact with the Raft leader after which the meta nodes elect another.
-pub const RAFT_ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
-/// Default time that one write of the Raft log may take before the meta node counts as failed. A
-/// write has two fsyncs.
-pub const RAFT_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of queued Raft disk operations. Raft issues one write at a time, and one read for
-/// each other meta node.
-pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
-/// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
-/// alone.
-pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
-/// Size of one chunk of a Raft snapshot sent to another meta node.
-pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// Maximum size of a Raft snapshot received from another meta node: twice the stored values, plus
-/// the tables.
-pub const RAFT_SNAPSHOT_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of unanswered proposals per node.
-pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1_024;
-/// Maximum number of consensus events queued for a consumer that is not polling. Beyond it, the
-/// consumer receives a snapshot instead.
-pub const CONSENSUS_EVENTS_MAX: usize = 4_096;
 /// Number of slots in a cluster; a power of two. Enough to spread evenly over hundreds of cores,
 /// and few enough for the slot table to fit in one message.
 pub const SLOTS: u16 = 1 << 14;
@@ -115,5 +63,3 @@ pub const SLOT_SNAPSHOT_PART_ENTRIES: usize = 256;
 pub const SLOT_SNAPSHOT_PART_BYTES: usize = 256 << 10;
 /// Maximum number of data cores per node.
 pub const CORES_MAX: usize = 256;
-/// Maximum number of meta nodes in the configured list.
-pub const META_NODES_MAX: usize = 9;

@@ -1,0 +1,27 @@
+//! Limits for Raft.
+
+use std::time::Duration;
+
+/// Default time without contact with the Raft leader after which the meta nodes elect another.
+pub const RAFT_ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
+/// Default time that one write of the Raft log may take before the meta node counts as failed. A
+/// write has two fsyncs.
+pub const RAFT_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of queued Raft disk operations. Raft issues one write at a time, and one read for
+/// each other meta node.
+pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
+/// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
+/// alone.
+pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
+/// Size of one chunk of a Raft snapshot sent to another meta node.
+pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
+/// Maximum size of a Raft snapshot received from another meta node: twice the stored values, plus
+/// the tables.
+pub const RAFT_SNAPSHOT_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of unanswered proposals per node.
+pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1_024;
+/// Maximum number of consensus events queued for a consumer that is not polling. Beyond it, the
+/// consumer receives a snapshot instead.
+pub const CONSENSUS_EVENTS_MAX: usize = 4_096;
+/// Maximum number of meta nodes in the configured list.
+pub const META_NODES_MAX: usize = 9;
