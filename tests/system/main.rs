@@ -9,6 +9,8 @@ mod crashes;
 mod disk;
 mod dns;
 mod door;
+mod isolation;
+mod meta_disk;
 mod package;
 mod readme;
 mod rpc;

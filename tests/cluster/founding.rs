@@ -1,0 +1,1 @@
+//! The settings, data and identity that a cluster is founded with.

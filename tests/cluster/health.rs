@@ -1,0 +1,1 @@
+//! Readiness and status of nodes that run but cannot serve.

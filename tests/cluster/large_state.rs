@@ -1,0 +1,1 @@
+//! Cluster state that is larger than one frame.

@@ -1,0 +1,1 @@
+//! The last node of a cluster keeps serving after the others have died.

@@ -1,0 +1,1 @@
+//! Meta nodes that change their address or are replaced.

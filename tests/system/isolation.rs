@@ -1,0 +1,1 @@
+//! A node that is cut off from its cluster sends its clients away.

@@ -1,0 +1,1 @@
+//! A meta node whose disk is full or frozen.
