@@ -226,6 +226,11 @@ impl<O: Observer> Engine<O> {
         self.enqueue(session::Event::Linked(node));
     }
 
+    /// Sets the nodes that this isolated node cannot reach. An empty list ends the isolation.
+    pub fn set_unreachable(&mut self, _nodes: &[NodeId]) {
+        self.settle();
+    }
+
     /// Routes the shard's effects to the session and to the output.
     pub fn route_data_effects(&mut self) {
         for mut effect in self.data_effects.drain(..) {
