@@ -7,9 +7,13 @@
 //! side uses the same link if it has not dialed one itself.
 
 mod acceptor;
+mod checks;
+mod cluster_id;
+mod cut;
 mod dial;
 mod inbox;
 mod link;
+mod liveness;
 mod local;
 mod peer_messages;
 mod pending;
@@ -26,24 +30,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer};
+use rollcall_core::cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer, Roles};
 use rollcall_core::cluster::peer_message::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
-use crate::clock::{Clock, CoreClock};
+use crate::clock::Clock;
 use crate::executor::rt;
 
 use dial::Dialer;
-use inbox::LinkInbox;
+use inbox::{AcceptedLink, LinkInbox, LinkMail};
 use link::{LinkEnd, NodeLink};
 
 pub use acceptor::PeerListener;
 pub use link::{LinkRequestError, SendError};
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
-pub use probe::PeerPort;
+pub use probe::{PeerPort, refuses_connections};
 pub use table::{Direction, LinkCounts, LinkInfo, LinkTable};
 
 /// A future reply, or `None` if the request cannot be served.
@@ -114,11 +118,11 @@ pub(crate) struct LinksState {
     purpose: LinkPurpose,
     service: Rc<dyn LinkService>,
     observers: Vec<Box<dyn LinkObserver>>,
-    inbox: LinkInbox,
+    inbox: Arc<LinkInbox>,
     up: RefCell<BTreeMap<NodeId, Vec<Rc<NodeLink>>>>,
     dialers: RefCell<BTreeMap<Box<str>, Rc<Dialer>>>,
-    /// This executor's time, which stops during a stall.
-    now: Rc<Cell<Instant>>,
+    /// When the next check is due. Any time after that is a stall of this executor.
+    check_due: Cell<Instant>,
 }
 
 impl Links {
@@ -129,26 +133,26 @@ impl Links {
         service: Rc<dyn LinkService>,
         observers: Vec<Box<dyn LinkObserver>>,
     ) -> io::Result<Self> {
-        let inbox = LinkInbox::new(limits::LINK_HANDOFFS_MAX)?;
+        let inbox = Arc::new(LinkInbox::new(limits::LINK_HANDOFFS_MAX)?);
         let links = Self(Rc::new(LinksState {
-            inbox: inbox.clone(),
+            inbox: Arc::clone(&inbox),
             local: Arc::clone(local),
             purpose,
             service,
             observers,
             up: RefCell::default(),
             dialers: RefCell::default(),
-            now: Rc::new(Cell::new(Clock::monotonic())),
+            check_due: Cell::new(Clock::monotonic()),
         }));
-        local.set_inbox(purpose, inbox.clone());
-        rt::spawn(links.clone().receive_accepted(inbox));
-        rt::spawn(links.clone().check_periodically());
+        local.set_inbox(purpose, inbox);
+        rt::spawn(links.clone().receive_mail());
+        rt::spawn(checks::run(links.clone()));
         Ok(links)
     }
 
     /// Also routes the accepted links of another purpose to this executor.
     pub fn accept_also(&self, purpose: LinkPurpose) {
-        self.0.local.set_inbox(purpose, self.0.inbox.clone());
+        self.0.local.set_inbox(purpose, Arc::clone(&self.0.inbox));
     }
 
     /// Maintains a link to the node at `address` (`host:port`), and redials when it is lost.
@@ -211,24 +215,41 @@ impl Links {
         body: &[u8],
         timeout: Duration,
     ) -> Result<Vec<u8>, LinkRequestError> {
-        let link = self.link_to(node).ok_or(SendError::NotConnected)?;
+        let link = self.usable_link(node).ok_or(SendError::NotConnected)?;
         link.request(topic, body, timeout).await
     }
 
     /// Queues a message that has no reply.
     pub fn notify(&self, node: NodeId, topic: LinkTopic, body: &[u8]) -> Result<(), SendError> {
-        let link = self.link_to(node).ok_or(SendError::NotConnected)?;
+        let link = self.usable_link(node).ok_or(SendError::NotConnected)?;
         link.notify(topic, body)
     }
 
-    /// The nodes to which a link is up.
+    /// The nodes for which [`Self::is_up`] holds.
     pub fn nodes(&self) -> Vec<NodeId> {
-        self.0.up.borrow().keys().copied().collect()
+        let up = self.0.up.borrow();
+        up.keys().copied().filter(|&it| self.is_up(it)).collect()
     }
 
-    /// Whether a link to `node` is up.
+    /// Whether there is a link on which requests and notices can be sent to `node`.
     pub fn is_up(&self, node: NodeId) -> bool {
-        self.0.up.borrow().contains_key(&node)
+        self.usable_link(node).is_some()
+    }
+
+    /// The protocol version of the link that requests and notices to `node` use.
+    pub fn protocol(&self, node: NodeId) -> Option<u8> {
+        Some(self.usable_link(node)?.peer().protocol)
+    }
+
+    /// The roles that `node` had at the handshake of that link.
+    pub fn roles(&self, node: NodeId) -> Option<Roles> {
+        Some(self.usable_link(node)?.peer().hello.identity.roles)
+    }
+
+    /// The cluster id of the authenticated node at a dialed address, if the latest attempt failed
+    /// because that id differs from this node's.
+    pub fn foreign_cluster_at(&self, address: &str) -> Option<u64> {
+        self.0.dialers.borrow().get(address)?.foreign_cluster()
     }
 
     /// The node at an address that this executor dials. `None` while the link is down.
@@ -236,18 +257,44 @@ impl Links {
         self.0.dialers.borrow().get(address)?.node()
     }
 
-    /// The newest link to `node`, preferring outbound links.
+    /// The link for requests and notices to `node`.
+    ///
+    /// A member answers a node that is in no cluster yet, but asks it nothing, because that node may
+    /// be founding another cluster. Raft is exempt: its log is how a voter joins.
+    fn usable_link(&self, node: NodeId) -> Option<Rc<NodeLink>> {
+        self.newest_link(node, |link| {
+            link.verify_cluster();
+            self.0.purpose == LinkPurpose::RAFT || !link.cluster_ids().is_peer_outside()
+        })
+    }
+
     fn link_to(&self, node: NodeId) -> Option<Rc<NodeLink>> {
+        self.newest_link(node, |_| true)
+    }
+
+    /// The newest eligible link to `node`, preferring outbound links.
+    fn newest_link(
+        &self,
+        node: NodeId,
+        is_eligible: impl Fn(&NodeLink) -> bool,
+    ) -> Option<Rc<NodeLink>> {
         let up = self.0.up.borrow();
-        let to = up.get(&node)?;
-        let ours = to.iter().rev().find(|link| link.is_dialled());
-        ours.or_else(|| to.last()).map(Rc::clone)
+        let mut eligible = up.get(&node)?.iter().rev().filter(|link| is_eligible(link));
+        let ours = eligible.clone().find(|link| link.is_dialled());
+        ours.or_else(|| eligible.next()).map(Rc::clone)
+    }
+
+    /// All links. Those to one node are in the order in which they came up.
+    fn all(&self) -> Vec<Rc<NodeLink>> {
+        let up = self.0.up.borrow();
+        up.values().flatten().map(Rc::clone).collect()
     }
 
     /// Registers a link and runs it until it ends.
     async fn run_link(&self, link: Rc<NodeLink>) -> LinkEnd {
         let node = link.peer().hello.identity.node;
         self.0.insert_link(node, &link);
+        checks::apply_decisions(&link);
         let facts = link.info().expect("a link has its info until it ends");
         self.0.observers.iter().for_each(|each| each.on_up(&facts));
         // A node that reaches us is probably reachable, so redial at once.
@@ -266,35 +313,25 @@ impl Links {
         end
     }
 
-    async fn receive_accepted(self, inbox: LinkInbox) {
+    async fn receive_mail(self) {
         loop {
-            for accepted in inbox.next().await {
-                let local = &self.0.local;
-                let from = accepted.from;
-                match NodeLink::accepted(accepted, &self.0) {
-                    Ok(link) => {
-                        let links = self.clone();
-                        rt::spawn(async move { drop(links.run_link(link).await) });
-                    }
-                    Err(failed) => local.report_failed_handshake(from, &failed),
+            for mail in self.0.inbox.next().await {
+                match mail {
+                    LinkMail::Accepted(accepted) => self.on_accepted(*accepted),
+                    LinkMail::Recheck => self.all().iter().for_each(checks::apply_decisions),
                 }
             }
         }
     }
 
-    /// Periodically sends heartbeats, and closes links whose peer is silent or does not read.
-    async fn check_periodically(self) {
-        let mut clock = CoreClock::default();
-        // Tick once here, so that a stall before the first check is detected too.
-        self.0.now.set(clock.tick().now.monotonic);
-        loop {
-            rt::sleep_aligned(limits::LINK_CHECK_INTERVAL).await;
-            let now = clock.tick().now.monotonic;
-            self.0.now.set(now);
-            let up = self.0.up.borrow();
-            let links: Vec<_> = up.values().flatten().map(Rc::clone).collect();
-            drop(up);
-            links.iter().for_each(|link| link.check(now));
+    fn on_accepted(&self, accepted: AcceptedLink) {
+        let from = accepted.from;
+        match NodeLink::accepted(accepted, &self.0) {
+            Ok(link) => {
+                let links = self.clone();
+                rt::spawn(async move { drop(links.run_link(link).await) });
+            }
+            Err(failed) => self.0.local.report_failed_handshake(from, &failed),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Network, PacketFaults, Rollcall, eventually, http};
 
@@ -17,7 +18,31 @@ struct Site {
     _cluster: Cluster,
 }
 
+/// The log message of a node that has found a path cut, without waiting for a timeout.
+const PATH_CUT: &str = "the direct path to a peer is cut; switching to a relay";
+
 impl Site {
+    /// Only the first node has the meta role, so the other two share nothing but data links.
+    fn with_one_meta_node() -> Self {
+        let network = Network::of(3);
+        let cluster = Cluster::on(&network);
+        let start = |index| {
+            let options = cluster.options(index);
+            let options = options.set("cluster.meta", cluster.peer_addresses[0]);
+            Rollcall::with(match index {
+                0 => options,
+                _ => options.set("node.roles", "session,data"),
+            })
+        };
+        let nodes: Vec<_> = (0..3).map(start).collect();
+        wait_until_settled(&nodes);
+        Self {
+            nodes,
+            network,
+            _cluster: cluster,
+        }
+    }
+
     fn new() -> Self {
         let network = Network::of(3);
         let cluster = Cluster::on(&network);
@@ -167,6 +192,58 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
         }
         wait_until_settled(&site.nodes);
         all_change("with the wire of", version + 1);
+    }
+}
+
+/// Cuts these directions between nodes 1 and 2, and asserts that both switch to a relay before any
+/// link times out.
+fn a_cut_is_found_by_probing(site: &Site, cuts: &[(usize, usize)]) {
+    let mut changing = publisher(&site.nodes[1], "first");
+    let mut watching = subscribers(&site.nodes);
+    assert_all_receive(&mut watching, &["first"]);
+
+    cuts.iter()
+        .for_each(|&(from, to)| site.network.cut(from, to));
+    changing.publish_all(&services(), "first", 2, "relayed");
+
+    assert_all_receive(&mut watching, &["relayed"]);
+    for node in &site.nodes[1..] {
+        eventually("the cut is found", || !node.logged(PATH_CUT).is_empty());
+        eventually("the third node relays", || {
+            relays(node).contains(&"n0".to_owned())
+        });
+    }
+    assert!(site.nodes[0].logged(PATH_CUT).is_empty());
+}
+
+#[test]
+fn a_cut_between_meta_nodes_is_found_by_probing() {
+    a_cut_is_found_by_probing(&Site::new(), &[(1, 2), (2, 1)]);
+}
+
+#[test]
+fn a_one_way_cut_between_nodes_that_share_only_data_links_is_found_by_probing() {
+    a_cut_is_found_by_probing(&Site::with_one_meta_node(), &[(1, 2)]);
+}
+
+#[test]
+fn a_paused_node_on_a_slow_network_is_not_taken_for_a_cut() {
+    let site = Site::new();
+    site.network.set_faults(PacketFaults {
+        delay_max: Duration::from_millis(150),
+        ..PacketFaults::default()
+    });
+
+    freeze(site.nodes[2].pid());
+    for node in &site.nodes[..2] {
+        eventually("a link times out", || !node.logged("link down").is_empty());
+    }
+    signal(site.nodes[2].pid(), "CONT");
+    site.network.set_faults(PacketFaults::default());
+    wait_until_settled(&site.nodes);
+
+    for node in &site.nodes {
+        assert!(node.logged(PATH_CUT).is_empty() && relays(node).is_empty());
     }
 }
 

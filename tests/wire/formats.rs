@@ -1,16 +1,18 @@
 //! Pins the formats of peer messages and the Raft log. Two builds share a cluster during an
 //! upgrade, and each build reads what the previous one wrote.
 //!
-//! `tests/golden/nodes` has one file per protocol version, with the layout of every type. To change
-//! a layout, raise the supported protocol version, make the build support both versions, and record
-//! the new one: `ROLLCALL_RECORD=1 cargo test -p rollcall-tests --test wire formats`.
+//! `tests/golden/nodes` has one file per protocol version, with the layout of every type that the
+//! version added. A released file never changes. To add a message, raise the supported protocol
+//! version and record it: `ROLLCALL_RECORD=1 cargo test --workspace --test wire formats`.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use bincode::Options;
 use rollcall_core::cluster::exchange::{self, Denial, OwnerLimit, ToData, ToSession};
-use rollcall_core::cluster::link::{Advertised, DialTarget, Hello, ProtocolRange, Roles};
+use rollcall_core::cluster::link::{
+    Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles,
+};
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
@@ -100,28 +102,37 @@ fn snapshot() -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// The layouts that a protocol version added.
+fn added_in(protocol: u8) -> Json {
+    match protocol {
+        1 => json!({ "links": links(), "commands": commands(), "snapshot": snapshot() }),
+        2 => json!({ "links": Layouts::new().with::<LinkNotice>().listed() }),
+        _ => panic!("list the types of protocol {protocol} here"),
+    }
+}
+
 #[test]
 fn formats_of_a_protocol_never_change() {
-    let ProtocolRange { highest, .. } = ProtocolRange::SUPPORTED;
-    let file = golden::folder()
-        .join("nodes")
-        .join(format!("{highest}.json"));
-    let ours = json!({ "links": links(), "commands": commands(), "snapshot": snapshot() });
-    if std::env::var_os("ROLLCALL_RECORD").is_some() {
-        let text = serde_json::to_string_pretty(&ours).unwrap();
-        fs::write(&file, text + "\n").unwrap();
-    }
+    let ProtocolRange { lowest, highest } = ProtocolRange::SUPPORTED;
+    for protocol in lowest..=highest {
+        let file = golden::folder().join(format!("nodes/{protocol}.json"));
+        let ours = added_in(protocol);
+        if protocol == highest && std::env::var_os("ROLLCALL_RECORD").is_some() {
+            let text = serde_json::to_string_pretty(&ours).unwrap();
+            fs::write(&file, text + "\n").unwrap();
+        }
 
-    let recorded = fs::read_to_string(&file);
-    let recorded = recorded.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-    let recorded: Json = serde_json::from_str(&recorded).unwrap();
+        let recorded = fs::read_to_string(&file);
+        let recorded = recorded.unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+        let recorded: Json = serde_json::from_str(&recorded).unwrap();
 
-    for part in ["links", "commands", "snapshot"] {
-        assert_eq!(
-            ours[part],
-            recorded[part],
-            "nodes that speak protocol {highest} would not understand this build: {part} differ from {}",
-            file.display()
-        );
+        for part in ["links", "commands", "snapshot"] {
+            assert_eq!(
+                ours[part],
+                recorded[part],
+                "nodes that speak protocol {protocol} would not understand this build: {part} differ from {}",
+                file.display()
+            );
+        }
     }
 }

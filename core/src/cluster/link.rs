@@ -7,8 +7,10 @@ mod backoff;
 mod frame;
 mod handshake;
 mod hello;
+mod notice;
 mod refusal;
 mod secret;
+mod silence;
 
 pub use backoff::Backoff;
 pub use frame::{HEADER_BYTES, LinkFrame, LinkFrameError, LinkFrameKind, LinkTopic, decode};
@@ -16,5 +18,7 @@ pub use handshake::{Handshake, HandshakeError, HandshakeProgress, Nonce, Peer};
 pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };
+pub use notice::LinkNotice;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
 pub use secret::{InvalidSecretLength, Secret};
+pub use silence::{PeerSilence, SilenceTimer};

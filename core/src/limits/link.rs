@@ -17,6 +17,21 @@ pub const LINK_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of nodes asked to relay to an unreachable node before it is dialed again.
 pub const LINK_RELAY_ATTEMPTS_MAX: usize = 2;
+/// Silence after which the path to a node is probed. A heartbeat is due at every link check.
+pub const LINK_HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1_200);
+/// Number of direct connection attempts in a probe of a path. Tolerates one lost SYN.
+pub const LINK_PROBE_CONNECTS: usize = 2;
+/// Time that a probe waits after each direct connection attempt. The sum exceeds the longest
+/// supported round trip.
+pub const LINK_PROBE_CONNECT_INTERVAL: Duration = Duration::from_millis(180);
+/// Maximum number of nodes asked to relay in one probe of a path.
+pub const LINK_PROBE_RELAYS_MAX: usize = 4;
+/// Time that a probe waits for a relay before it also asks the next.
+pub const LINK_PROBE_RELAY_INTERVAL: Duration = Duration::from_millis(80);
+/// Time within which a port must refuse a connection to count as closed.
+pub const LINK_REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval at which a peer on protocol 1 is asked for its cluster id until it has one.
+pub const LINK_CLUSTER_ID_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which a node that is reached through a relay is dialed directly.
 pub const LINK_RELAYED_RETRY: Duration = Duration::from_secs(5);
 /// Interval at which an address is dialed again while its link leads to a node that does not

@@ -8,11 +8,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::cluster::link::{
-    DialTarget, Handshake, HandshakeError, LinkPurpose, LinkRefusal, LinkRefusalReason, Peer,
-    TlsMismatch,
+    DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
+    NodeIdentity, Peer, TlsMismatch,
 };
 use rollcall_core::limits;
 
+use super::dial::PeerRoute;
 use super::inbox::AcceptedLink;
 use super::local::LinkEndpoint;
 use super::pending::{PendingHandshake, PendingHandshakes};
@@ -187,8 +188,7 @@ fn admit(local: &LinkEndpoint, socket: &PeerSocket, peer: Peer, unread: Vec<u8>,
         unread,
         from,
     };
-    if let Err(back) = local.hand_over(accepted) {
-        let (accepted, reason) = *back;
+    if let Err((accepted, reason)) = local.hand_over(Box::new(accepted)) {
         let why = format!("link purpose {}: {reason}", accepted.peer.hello.purpose);
         local.report_refusal(from, reason, &why);
         accepted.socket.refuse(reason);
@@ -204,12 +204,44 @@ pub(super) async fn dial_handshake(
     purpose: LinkPurpose,
     is_plaintext: bool,
 ) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
+    dial_with(local, socket, is_plaintext, || local.hello(target, purpose)).await
+}
+
+/// Returns the node at the other end of a connection, and closes it. The handshake is that of a
+/// relay request, which every node accepts and which replaces no link. Without a `cluster_id`, a
+/// node of another cluster with the same name and secret answers too.
+pub(super) async fn identity_handshake(
+    local: &LinkEndpoint,
+    route: &PeerRoute,
+    is_tls: bool,
+    cluster_id: Option<u64>,
+) -> Result<NodeIdentity, HandshakeFailure> {
+    let hello = || {
+        let anyone = DialTarget::Address(route.address.to_string().into());
+        let mut hello = local.hello(anyone, LinkPurpose::RELAY);
+        hello.identity.cluster_id = cluster_id;
+        hello
+    };
+    let outcome = dial_with(local, &route.socket, !is_tls, hello);
+    let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
+    route.socket.end();
+    let (peer, _) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
+    Ok(peer.hello.identity)
+}
+
+/// The hello is made after the TLS handshake, because it carries the current time.
+async fn dial_with(
+    local: &LinkEndpoint,
+    socket: &PeerSocket,
+    is_plaintext: bool,
+    hello: impl FnOnce() -> Hello,
+) -> Result<(Peer, Vec<u8>), HandshakeFailure> {
     let mut unread = Vec::new();
     if let Some(tls) = local.tls().filter(|_| !is_plaintext) {
         tls_handshake(socket, tls.dial(), &mut unread).await?;
     }
     let mut first = Vec::new();
-    let handshake = local.dial(target, purpose, &mut first);
+    let handshake = local.dial(hello(), &mut first);
     let peer = drive_handshake(socket, handshake, first, &mut unread).await?;
     Ok((peer, unread))
 }

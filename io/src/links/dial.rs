@@ -14,15 +14,16 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{
-    Backoff, DialTarget, HandshakeError, LinkPurpose, LinkRefusal, LinkRefusalReason, NodeIdentity,
+    Backoff, DialTarget, HandshakeError, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
-use super::acceptor::{HandshakeFailure, dial_handshake};
+use super::acceptor::{HandshakeFailure, dial_handshake, identity_handshake};
 use super::link::{LinkEnd, NodeLink};
 use super::local::LinkEndpoint;
-use super::{Links, relay};
+use super::table::{Direction, LinkInfo};
+use super::{Links, cluster_id, relay};
 use crate::clock::Clock;
 use crate::executor::rt;
 use crate::host::random;
@@ -42,6 +43,8 @@ pub(super) struct Dialer {
     direct: RefCell<Option<PeerRoute>>,
     /// The peer did not accept TLS, and TLS is optional.
     is_plaintext: Cell<bool>,
+    /// The id of the other cluster, if that is why the latest attempt failed.
+    foreign_cluster: Cell<Option<u64>>,
     pause: Pause,
     /// The last failure logged since the node was reached, so that a long outage produces one line.
     last_logged: RefCell<String>,
@@ -111,6 +114,7 @@ impl Dialer {
             link: RefCell::default(),
             direct: RefCell::default(),
             is_plaintext: Cell::default(),
+            foreign_cluster: Cell::default(),
             pause: Pause::default(),
             last_logged: RefCell::default(),
         }
@@ -136,6 +140,10 @@ impl Dialer {
         Some(link.as_ref()?.peer().hello.identity.node)
     }
 
+    pub(super) fn foreign_cluster(&self) -> Option<u64> {
+        self.foreign_cluster.get()
+    }
+
     pub(super) async fn run(self: Rc<Self>, links: Links) {
         let mut backoff = Backoff::default();
         let mut is_lost = false;
@@ -151,7 +159,12 @@ impl Dialer {
             };
             match established {
                 Ok(link) => {
+                    if !self.is_active.get() {
+                        // The address was released during the handshake.
+                        return link.end(LinkEnd::Released);
+                    }
                     self.last_logged.take();
+                    self.foreign_cluster.take();
                     if self.alias_of.get().is_some() {
                         rt::spawn(Rc::clone(&self).check_address(links.clone(), Rc::clone(&link)));
                     }
@@ -169,6 +182,7 @@ impl Dialer {
                 }
                 Err(failure) => {
                     let is_about_tls = failure.is_about_tls();
+                    self.find_foreign_cluster(&links.0.local, &failure).await;
                     self.log_failure(&links, failure);
                     let is_tls_optional = links.0.local.tls().is_some_and(|tls| !tls.is_required);
                     if is_about_tls && is_tls_optional && !self.is_plaintext.replace(true) {
@@ -183,13 +197,26 @@ impl Dialer {
         }
     }
 
+    async fn find_foreign_cluster(&self, local: &LinkEndpoint, failure: &DialError) {
+        let (is_tls, previous) = (!self.is_plaintext.get(), self.foreign_cluster.get());
+        let found = cluster_id::find_foreign(local, &self.address, is_tls, failure, previous);
+        self.foreign_cluster.set(found.await);
+    }
+
     fn log_failure(&self, links: &Links, failure: DialError) {
         let local = &links.0.local;
         let why = match &failure {
             DialError::NoRoute(why) | DialError::Network(why) | DialError::Closed(why) => {
                 why.clone()
             }
-            DialError::Refused(failed) => failed.to_string(),
+            DialError::Refused(failed) => {
+                match (self.foreign_cluster.get(), local.identity().cluster_id) {
+                    (Some(theirs), Some(ours)) => {
+                        HandshakeError::from(LinkRefusal::ClusterId { theirs, ours }).to_string()
+                    }
+                    _ => failed.to_string(),
+                }
+            }
         };
         if let DialError::Refused(failed) = &failure {
             local.count(failed);
@@ -209,8 +236,8 @@ impl Dialer {
         self.last_logged.replace(why);
     }
 
-    /// Connects directly, or else through a relay. Tries the relay first if other links to the node
-    /// are already relayed.
+    /// Connects directly, or else through a relay. Tries the relay first if the direct path is
+    /// known to be cut.
     async fn establish(self: &Rc<Self>, links: &Links) -> Result<Rc<NodeLink>, DialError> {
         let target = match self.alias_of.get() {
             Some(node) => DialTarget::Node {
@@ -219,7 +246,7 @@ impl Dialer {
             },
             None => self.target.clone(),
         };
-        if links.0.local.link_table().is_relayed(&target)
+        if links.0.local.relay_to(&target).is_some()
             && let Some(link) = self.establish_relayed(links, &target).await
         {
             return Ok(link);
@@ -366,20 +393,24 @@ pub(super) async fn connect_to_any(name: &str) -> Option<PeerRoute> {
     None
 }
 
-/// Returns the node that listens at `address`. The handshake is that of a relay request, which
-/// every node accepts and which replaces no link.
+/// The socket addresses at which the peer of a link should accept direct connections.
+pub(super) async fn peer_addresses(link: &LinkInfo) -> Vec<SocketAddr> {
+    if link.direction == Direction::Out && link.relay.is_none() {
+        return vec![link.address];
+    }
+    let advertised = &link.hello.identity.advertised.links;
+    resolve(advertised).await.unwrap_or_default()
+}
+
+/// Returns the node of this cluster that listens at `address`.
 pub(super) async fn identify(
     local: &LinkEndpoint,
     address: SocketAddr,
     is_tls: bool,
 ) -> Result<NodeIdentity, DialError> {
-    let socket = connect(address).await?.socket;
-    let anyone = DialTarget::Address(address.to_string().into());
-    let outcome = dial_handshake(local, &socket, anyone, LinkPurpose::RELAY, !is_tls);
-    let outcome = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, outcome).await;
-    socket.end();
-    let (peer, _) = outcome.unwrap_or(Err(HandshakeFailure::TimedOut))?;
-    Ok(peer.hello.identity)
+    let route = connect(address).await?;
+    let cluster_id = local.identity().cluster_id;
+    Ok(identity_handshake(local, &route, is_tls, cluster_id).await?)
 }
 
 fn classify_connect_error(error: std::io::Error) -> DialError {

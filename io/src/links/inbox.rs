@@ -1,4 +1,5 @@
-//! Accepted links in transit from the listener's executor to the executor for their purpose.
+//! What other executors send to the executor for a purpose: accepted links, and requests to check
+//! its links.
 
 use std::net::SocketAddr;
 
@@ -17,5 +18,13 @@ pub(super) struct AcceptedLink {
     pub(super) from: SocketAddr,
 }
 
-/// The accepted links waiting for one executor.
-pub(super) type LinkInbox = Mailbox<AcceptedLink>;
+/// A message for the executor of a purpose.
+#[derive(Debug)]
+pub(super) enum LinkMail {
+    Accepted(Box<AcceptedLink>),
+    /// This node's cluster id has changed, or a path is cut.
+    Recheck,
+}
+
+/// The messages waiting for one executor.
+pub(super) type LinkInbox = Mailbox<LinkMail>;

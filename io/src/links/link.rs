@@ -5,30 +5,31 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::cluster::link::{
-    HEADER_BYTES, HandshakeError, LinkFrame, LinkFrameError, LinkFrameKind, LinkPurpose,
+    HEADER_BYTES, HandshakeError, LinkFrame, LinkFrameError, LinkFrameKind, LinkNotice,
     LinkRefusalReason, LinkTopic, Peer, decode,
 };
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 
+use super::cluster_id::ClusterIds;
 use super::dial::PeerRoute;
 use super::inbox::AcceptedLink;
+use super::liveness::Liveness;
+use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo, LinkRejected, LinkTableEntry};
 use super::{LinkService, LinksState};
+use crate::clock::Clock;
 use crate::executor::rt;
 use crate::peer_socket::PeerSocket;
 
 /// The reader yields to other tasks after this many bytes.
 const READ_PER_TURN_BYTES: usize = 256 << 10;
-
-/// The heartbeat timeout for a peer that does no long-running work.
-const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
 
 /// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,38 +104,15 @@ pub(super) enum LinkEnd {
     /// A message was dropped, so the stream must start over.
     #[error("closed because a message could not be queued")]
     Reset,
-}
-
-/// The limits of a link, which depend on its purpose.
-#[derive(Clone, Copy)]
-struct LinkLimits {
-    /// How long the peer may be silent.
-    silence: Duration,
-    /// The largest frame that the peer may send.
-    frame_bytes: usize,
-}
-
-impl LinkLimits {
-    fn of(purpose: LinkPurpose) -> Self {
-        match purpose.data_core() {
-            Some(_) => Self {
-                silence: limits::LINK_STALL_TIMEOUT,
-                frame_bytes: limits::LINK_STREAM_FRAME_BYTES_MAX,
-            },
-            None => Self {
-                silence: SILENCE_MAX,
-                frame_bytes: limits::LINK_FRAME_BYTES_MAX,
-            },
-        }
-    }
-}
-
-impl LinkLimits {
-    /// Whether to send a heartbeat after sending nothing for `quiet`. Checks run a second apart or
-    /// slightly less, and each may need to send one.
-    fn is_heartbeat_due(self, quiet: Duration) -> bool {
-        quiet >= self.silence / 4
-    }
+    /// The peer is reachable through a relay, but not directly.
+    #[error("the direct path is cut")]
+    Cut,
+    /// The peer and this node are in different clusters.
+    #[error("the peer belongs to another cluster")]
+    ForeignCluster,
+    /// Only another handshake can show the peer's cluster id.
+    #[error("closed to check the peer's cluster id")]
+    Unverified,
 }
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
@@ -158,7 +136,6 @@ pub(super) struct NodeLink {
     queue: RefCell<Vec<u8>>,
     /// Bytes that the writer has taken from the queue but not yet written.
     in_flight: Cell<usize>,
-    full_since: Cell<Option<Instant>>,
     writer: RefCell<Option<Waker>>,
     waiting: RefCell<BTreeMap<u64, ReplySender>>,
     next_number: Cell<u64>,
@@ -166,10 +143,11 @@ pub(super) struct NodeLink {
     /// below.
     answering: Cell<usize>,
     reader: RefCell<Option<Waker>>,
-    now: Rc<Cell<Instant>>,
-    received_at: Cell<Instant>,
-    sent_at: Cell<Instant>,
-    limits: LinkLimits,
+    local: Arc<LinkEndpoint>,
+    liveness: Liveness,
+    cluster_ids: ClusterIds,
+    /// The largest frame that the peer may send.
+    frame_bytes_max: usize,
     end: RefCell<Option<LinkEnd>>,
 }
 
@@ -203,7 +181,12 @@ impl NodeLink {
         unread: Vec<u8>,
         links: &LinksState,
     ) -> Result<Rc<Self>, HandshakeError> {
-        Self::new(route, peer, unread, Direction::Out, links)
+        let is_relayed = route.relay.is_some();
+        let link = Self::new(route, peer, unread, Direction::Out, links)?;
+        if is_relayed {
+            link.announce(&LinkNotice::Relayed);
+        }
+        Ok(link)
     }
 
     fn new(
@@ -241,9 +224,15 @@ impl NodeLink {
             socket.refuse(reason);
             failed
         })?;
-        let now = Rc::clone(&links.now);
         Ok(Rc::new(Self {
             number: entry.number(),
+            local: Arc::clone(&links.local),
+            liveness: Liveness::new(links.purpose, peer.protocol, Clock::monotonic()),
+            cluster_ids: ClusterIds::new(&peer.hello.identity),
+            frame_bytes_max: match links.purpose.data_core() {
+                Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
+                None => limits::LINK_FRAME_BYTES_MAX,
+            },
             peer: Rc::new(peer),
             direction,
             entry: RefCell::new(Some(entry)),
@@ -254,22 +243,29 @@ impl NodeLink {
             decoder: RefCell::default(),
             queue: RefCell::default(),
             in_flight: Cell::default(),
-            full_since: Cell::default(),
             writer: RefCell::default(),
             waiting: RefCell::default(),
             next_number: Cell::new(1),
             answering: Cell::default(),
             reader: RefCell::default(),
-            received_at: Cell::new(now.get()),
-            sent_at: Cell::new(now.get()),
-            now,
-            limits: LinkLimits::of(links.purpose),
             end: RefCell::default(),
         }))
     }
 
     pub(super) fn peer(&self) -> &Rc<Peer> {
         &self.peer
+    }
+
+    pub(super) fn local(&self) -> &Arc<LinkEndpoint> {
+        &self.local
+    }
+
+    pub(super) fn liveness(&self) -> &Liveness {
+        &self.liveness
+    }
+
+    pub(super) fn cluster_ids(&self) -> &ClusterIds {
+        &self.cluster_ids
     }
 
     pub(super) fn is_dialled(&self) -> bool {
@@ -315,31 +311,61 @@ impl NodeLink {
         self.end.borrow().is_some()
     }
 
-    /// Closes the link if the peer is silent or does not read, and otherwise sends a heartbeat if
-    /// one is due.
-    pub(super) fn check(&self, now: Instant) {
-        if self.reader.borrow().is_some() {
-            // Reading is paused on this side, so the silence is not the peer's.
-            self.received_at.set(now);
-        }
-        let full = self.full_since.get();
-        let silence = now.since(self.received_at.get());
-        if silence >= self.limits.silence || silence >= SILENCE_MAX && self.is_bypassed() {
-            self.end(LinkEnd::Silent(silence));
-        } else if full.is_some_and(|since| now.since(since) >= limits::LINK_QUEUE_FULL_TIMEOUT) {
-            self.end(LinkEnd::Full);
-        } else if self.in_flight.get() == 0
-            && self.limits.is_heartbeat_due(now.since(self.sent_at.get()))
-        {
-            // If the queue is full, its contents serve as the heartbeat.
+    /// Sends a heartbeat, unless data that is being written serves as one.
+    pub(super) fn send_heartbeat(&self) {
+        if self.in_flight.get() == 0 {
             let _ = self.send(LinkFrameKind::Heartbeat, LinkTopic::default(), 0, &[]);
         }
     }
 
     /// Whether this link is direct although the peer is currently reached through a relay.
-    fn is_bypassed(&self) -> bool {
-        let entry = self.entry.borrow();
-        entry.as_ref().is_some_and(LinkTableEntry::is_bypassed)
+    pub(super) fn is_bypassed(&self) -> bool {
+        self.has_entry(LinkTableEntry::is_bypassed)
+    }
+
+    pub(super) fn is_direct(&self) -> bool {
+        self.has_entry(LinkTableEntry::is_direct)
+    }
+
+    pub(super) fn is_cut(&self) -> bool {
+        self.has_entry(LinkTableEntry::is_cut)
+    }
+
+    fn has_entry(&self, predicate: impl FnOnce(&LinkTableEntry) -> bool) -> bool {
+        self.entry.borrow().as_ref().is_some_and(predicate)
+    }
+
+    /// If this node's cluster id has changed, announces it and compares it with the peer's. It runs
+    /// before anything is sent or handled.
+    pub(super) fn verify_cluster(&self) {
+        if let Some(id) = self.cluster_ids.refresh(&self.local) {
+            self.close_if_foreign();
+            self.announce(&LinkNotice::ClusterId(id));
+        }
+    }
+
+    pub(super) fn on_peer_cluster(&self, id: u64) {
+        self.cluster_ids.set_theirs(id);
+        self.close_if_foreign();
+    }
+
+    fn close_if_foreign(&self) {
+        if let Some(refusal) = self.cluster_ids.conflict()
+            && let Some(info) = self.info().filter(|_| !self.has_ended())
+        {
+            self.local
+                .report_failed_handshake(info.address, &refusal.into());
+            self.end(LinkEnd::ForeignCluster);
+        }
+    }
+
+    /// Sends a notice about the link, if its protocol has them. No later frame may arrive without it.
+    fn announce(&self, notice: &LinkNotice) {
+        if self.peer.protocol >= LinkNotice::PROTOCOL
+            && self.notify(LinkNotice::TOPIC, &notice.encode()).is_err()
+        {
+            self.end(LinkEnd::Reset);
+        }
     }
 
     /// Wakes the writer, because the service has stream data.
@@ -388,6 +414,7 @@ impl NodeLink {
         body: &[u8],
     ) -> Result<(), SendError> {
         let bytes = body.len();
+        self.verify_cluster();
         if self.has_ended() {
             return Err(SendError::NotConnected);
         }
@@ -397,8 +424,7 @@ impl NodeLink {
         let mut queue = self.queue.borrow_mut();
         let queued = queue.len() + self.in_flight.get();
         if queued + HEADER_BYTES + bytes > limits::LINK_QUEUE_BYTES_MAX {
-            let since = self.full_since.get().unwrap_or(self.now.get());
-            self.full_since.set(Some(since));
+            self.liveness.on_queue_full(Clock::monotonic());
             return Err(SendError::Full);
         }
         let frame = LinkFrame {
@@ -438,6 +464,7 @@ impl NodeLink {
 
     async fn next_batch(&self, batch: &mut Vec<u8>) -> bool {
         poll_fn(|context| {
+            self.verify_cluster();
             if self.has_ended() {
                 return Poll::Ready(false);
             }
@@ -450,7 +477,6 @@ impl NodeLink {
                 return Poll::Pending;
             }
             self.in_flight.set(batch.len());
-            self.sent_at.set(self.now.get());
             Poll::Ready(true)
         })
         .await
@@ -481,7 +507,7 @@ impl NodeLink {
             entry.set_queue_bytes(queued);
         }
         if queued < limits::LINK_QUEUE_BYTES_MAX / 2 {
-            self.full_since.set(None);
+            self.liveness.on_queue_drained();
         }
     }
 
@@ -513,22 +539,26 @@ impl NodeLink {
     }
 
     fn on_received(&self, bytes: usize) {
-        self.received_at.set(self.now.get());
+        let now = Clock::monotonic();
+        self.liveness.on_received(now);
         if let Some(entry) = &*self.entry.borrow() {
-            entry.count_received(bytes);
+            entry.count_received(bytes, now);
         }
     }
 
     /// Handles all complete frames, and returns their total length.
     async fn handle_frames(self: &Rc<Self>, bytes: &[u8]) -> Result<usize, LinkEnd> {
         let mut used = 0;
-        let max = self.limits.frame_bytes;
+        let max = self.frame_bytes_max;
         while let Some((frame, length)) =
             decode(&bytes[used..], max).map_err(LinkEnd::InvalidFrame)?
         {
             used += length;
-            self.on_frame(frame)?;
-            self.wait_for_room().await;
+            self.verify_cluster();
+            if !self.has_ended() {
+                self.on_frame(frame)?;
+                self.wait_for_room().await;
+            }
             if self.has_ended() {
                 return Err(LinkEnd::Closed);
             }
@@ -543,6 +573,10 @@ impl NodeLink {
             LinkFrameKind::Request => self.on_request(frame.topic, number, frame.body.to_vec()),
             LinkFrameKind::Reply => self.on_reply(number, Ok(frame.body.to_vec())),
             LinkFrameKind::Unserved => self.on_reply(number, Err(LinkRequestError::Unserved)),
+            LinkFrameKind::Notice if frame.topic == LinkNotice::TOPIC => {
+                let malformed = LinkEnd::InvalidFrame(LinkFrameError::Body(LinkFrameKind::Notice));
+                self.on_link_notice(&LinkNotice::decode(frame.body).ok_or(malformed)?);
+            }
             LinkFrameKind::Notice => {
                 self.service
                     .on_notice(&self.peer, frame.topic, frame.body.to_vec())
@@ -565,6 +599,18 @@ impl NodeLink {
             kind => return Err(LinkEnd::InvalidFrame(LinkFrameError::Unexpected(kind))),
         }
         Ok(())
+    }
+
+    fn on_link_notice(&self, notice: &LinkNotice) {
+        match notice {
+            LinkNotice::ClusterId(id) => self.on_peer_cluster(*id),
+            LinkNotice::Relayed => {
+                let entry = self.entry.borrow();
+                entry.iter().for_each(LinkTableEntry::mark_relayed);
+            }
+            // It is only sent on a probe connection.
+            LinkNotice::PathCut { .. } => {}
+        }
     }
 
     fn on_reply(&self, number: u64, reply: Result<Vec<u8>, LinkRequestError>) {
@@ -599,8 +645,10 @@ impl NodeLink {
             let is_below_limit = self.answering.get() < limits::LINK_INBOUND_REQUESTS_MAX;
             if is_below_limit && self.service.has_room() || self.has_ended() {
                 self.reader.take();
+                self.liveness.resume(Clock::monotonic);
                 return Poll::Ready(());
             }
+            self.liveness.pause();
             self.reader.replace(Some(context.waker().clone()));
             Poll::Pending
         })
@@ -623,19 +671,5 @@ impl Drop for PendingRequestGuard<'_> {
 fn wake(waker: &RefCell<Option<Waker>>) {
     if let Some(waker) = waker.take() {
         waker.wake();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn checks_slightly_under_a_second_apart_each_send_a_heartbeat() {
-        let allowance = LinkLimits::of(LinkPurpose::PRESENCE);
-        let a_little_less = limits::LINK_CHECK_INTERVAL - Duration::from_millis(20);
-
-        assert!(allowance.is_heartbeat_due(a_little_less));
-        assert!(!allowance.is_heartbeat_due(a_little_less / 2));
     }
 }

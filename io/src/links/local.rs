@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rollcall_core::cluster::link::{
@@ -12,7 +12,8 @@ use rollcall_core::cluster::link::{
     NodeIdentity, Peer, Roles, Secret,
 };
 
-use super::inbox::{AcceptedLink, LinkInbox};
+use super::cut::RecentCuts;
+use super::inbox::{AcceptedLink, LinkInbox, LinkMail};
 use super::table::LinkTable;
 use crate::clock::Clock;
 use crate::host::random_bytes;
@@ -22,10 +23,12 @@ use crate::tls::LinkTls;
 /// This node's side of all its links.
 pub struct LinkEndpoint {
     identity: Mutex<NodeIdentity>,
+    cluster_changes: AtomicU64,
+    recent_cuts: Mutex<RecentCuts>,
     secret: Option<Secret>,
     tls: Option<LinkTls>,
     link_table: Arc<LinkTable>,
-    inboxes: Mutex<BTreeMap<LinkPurpose, LinkInbox>>,
+    inboxes: Mutex<BTreeMap<LinkPurpose, Arc<LinkInbox>>>,
     refusal_log: Mutex<KeyedLogLimiter<(IpAddr, LinkRefusalReason)>>,
     is_superseded: AtomicBool,
 }
@@ -34,7 +37,9 @@ impl LinkEndpoint {
     /// Creates the state for a node, with its cluster secret and TLS settings.
     pub fn new(identity: NodeIdentity, secret: Option<Secret>, tls: Option<LinkTls>) -> Arc<Self> {
         Arc::new(Self {
+            cluster_changes: AtomicU64::new(identity.cluster_id.is_some().into()),
             identity: Mutex::new(identity),
+            recent_cuts: Mutex::default(),
             secret,
             tls,
             link_table: Arc::default(),
@@ -49,11 +54,16 @@ impl LinkEndpoint {
         lock(&self.identity).clone()
     }
 
-    /// Sets the cluster that future handshakes name, after it was founded or recovered.
+    /// Sets this node's cluster, after it was founded, joined or recovered. From then on, no link
+    /// to a node of another cluster carries anything.
     pub fn set_cluster(&self, cluster_id: u64, generation: u64) {
         let mut identity = lock(&self.identity);
-        identity.cluster_id = Some(cluster_id);
         identity.generation = generation;
+        if identity.cluster_id.replace(cluster_id) != Some(cluster_id) {
+            self.cluster_changes.fetch_add(1, Ordering::Release);
+            drop(identity);
+            self.recheck_links();
+        }
     }
 
     /// Sets the incarnation for future handshakes, after this running node was declared dead.
@@ -81,32 +91,55 @@ impl LinkEndpoint {
         self.tls.as_ref()
     }
 
+    /// How often the cluster id has been set to another value. Links read it without a lock.
+    pub(super) fn cluster_changes(&self) -> u64 {
+        self.cluster_changes.load(Ordering::Acquire)
+    }
+
+    pub(super) fn recent_cuts(&self) -> MutexGuard<'_, RecentCuts> {
+        lock(&self.recent_cuts)
+    }
+
+    /// The name of the relay through which `target` is reached. If there is one, there is no direct
+    /// route, even if a direct link still appears to be up.
+    pub(super) fn relay_to(&self, target: &DialTarget) -> Option<Box<str>> {
+        let recent = self.recent_cuts().relay_to(target, Clock::monotonic());
+        recent.or_else(|| self.link_table.relay_to(target))
+    }
+
+    /// Makes all executors check their links at once.
+    pub(super) fn recheck_links(&self) {
+        let mut inboxes: Vec<_> = lock(&self.inboxes).values().cloned().collect();
+        // A data core serves many purposes with one inbox.
+        inboxes.sort_by_key(Arc::as_ptr);
+        inboxes.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        for inbox in inboxes {
+            // If the inbox is full, the periodic check does the same.
+            let _ = inbox.put(LinkMail::Recheck);
+        }
+    }
+
     /// Routes accepted links of `purpose` to `inbox`.
-    pub(super) fn set_inbox(&self, purpose: LinkPurpose, inbox: LinkInbox) {
+    pub(super) fn set_inbox(&self, purpose: LinkPurpose, inbox: Arc<LinkInbox>) {
         lock(&self.inboxes).insert(purpose, inbox);
     }
 
     /// Hands a link to the executor for its purpose, or returns it with the reason for refusing it.
     pub(super) fn hand_over(
         &self,
-        accepted: AcceptedLink,
-    ) -> Result<(), Box<(AcceptedLink, LinkRefusalReason)>> {
+        accepted: Box<AcceptedLink>,
+    ) -> Result<(), (Box<AcceptedLink>, LinkRefusalReason)> {
         let inboxes = lock(&self.inboxes);
-        match inboxes.get(&accepted.peer.hello.purpose) {
-            Some(inbox) => inbox
-                .put(accepted)
-                .map_err(|back| Box::new((back, LinkRefusalReason::Full))),
-            None => Err(Box::new((accepted, LinkRefusalReason::Unserved))),
+        let Some(inbox) = inboxes.get(&accepted.peer.hello.purpose) else {
+            return Err((accepted, LinkRefusalReason::Unserved));
+        };
+        match inbox.put(LinkMail::Accepted(accepted)) {
+            Err(LinkMail::Accepted(back)) => Err((back, LinkRefusalReason::Full)),
+            Ok(()) | Err(LinkMail::Recheck) => Ok(()),
         }
     }
 
-    pub(super) fn dial(
-        &self,
-        target: DialTarget,
-        purpose: LinkPurpose,
-        out: &mut Vec<u8>,
-    ) -> Handshake {
-        let hello = self.hello(target, purpose);
+    pub(super) fn dial(&self, hello: Hello, out: &mut Vec<u8>) -> Handshake {
         Handshake::dial(hello, self.secret.clone(), random_bytes(), out)
     }
 
@@ -115,7 +148,7 @@ impl LinkEndpoint {
         Handshake::accept(hello, self.secret.clone(), random_bytes())
     }
 
-    fn hello(&self, target: DialTarget, purpose: LinkPurpose) -> Hello {
+    pub(super) fn hello(&self, target: DialTarget, purpose: LinkPurpose) -> Hello {
         Hello {
             identity: self.identity(),
             target,

@@ -13,17 +13,19 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer};
+use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
 use rollcall_core::cluster::peer_message::{
     MalformedPeerFrame, PeerDecoder, PeerEncoder, PeerMessage,
 };
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, NodeId};
 
 use super::{
     Direction, LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, NullLinkService,
     ReplyFuture,
 };
+use crate::clock::Clock;
 use crate::executor::WakeHandle;
 
 /// An event from another node.
@@ -39,8 +41,16 @@ pub enum PeerArrival {
 pub struct PeerMessenger {
     links: Links,
     queues: Rc<PeerQueues>,
-    /// The address and incarnation of each peer.
-    peers: BTreeMap<NodeId, (Box<str>, u64)>,
+    peers: BTreeMap<NodeId, ListedPeer>,
+}
+
+/// A node to which the core maintains a link.
+#[derive(Debug)]
+struct ListedPeer {
+    address: Box<str>,
+    incarnation: u64,
+    /// When it was listed with this address and incarnation.
+    since: Instant,
 }
 
 /// The outgoing and incoming queues.
@@ -104,26 +114,58 @@ impl PeerMessenger {
 
     /// Maintains links to exactly these nodes, each given with its address and incarnation.
     pub fn set_peers(&mut self, nodes: impl IntoIterator<Item = (NodeId, Box<str>, u64)>) {
-        let peers = nodes.into_iter();
-        let peers: BTreeMap<_, _> = peers
-            .map(|(id, at, peer_incarnation)| (id, (at, peer_incarnation)))
-            .collect();
-        for (node, current) in &self.peers {
-            if peers.get(node) != Some(current) {
-                self.queues.outboxes.borrow_mut().remove(node);
-                self.links.release(&current.0);
-            }
+        let now = Clock::monotonic();
+        let mut peers = BTreeMap::new();
+        for (node, address, incarnation) in nodes {
+            let is_same = |it: &ListedPeer| it.address == address && it.incarnation == incarnation;
+            let kept = self.peers.get(&node).is_some_and(is_same);
+            let kept = kept.then(|| self.peers.remove(&node)).flatten();
+            let listed = ListedPeer {
+                address,
+                incarnation,
+                since: now,
+            };
+            peers.insert(node, kept.unwrap_or(listed));
+        }
+        for (node, outdated) in &self.peers {
+            self.queues.outboxes.borrow_mut().remove(node);
+            self.links.release(&outdated.address);
         }
         let mut inbox = self.queues.inbox.borrow_mut();
         inbox
             .newest
             .retain(|(node, ..), _| peers.contains_key(node));
-        for (&node, (address, peer_incarnation)) in &peers {
-            let incarnation = Some(*peer_incarnation);
+        for (&node, peer) in &peers {
+            let incarnation = Some(peer.incarnation);
             self.links
-                .maintain_to(address, DialTarget::Node { node, incarnation });
+                .maintain_to(&peer.address, DialTarget::Node { node, incarnation });
         }
         self.peers = peers;
+    }
+
+    /// The silence on each link to or from a listed peer, except links that a newer one replaced.
+    pub fn silences(&self) -> Vec<PeerSilence> {
+        let now = Clock::monotonic().min(self.links.0.check_due.get());
+        let mut newest = BTreeMap::new();
+        for link in self.links.all() {
+            let hello = &link.peer().hello;
+            let node = hello.identity.node;
+            // A node that rejoins keeps the links that it dialed in its previous incarnation. They
+            // differ from those of an exited process only in that they still carry heartbeats.
+            let is_listed = self.peers.get(&node).is_some_and(|peer| {
+                peer.incarnation == hello.identity.incarnation
+                    || link.liveness().received_at() > peer.since
+            });
+            if is_listed && !link.has_ended() {
+                let silence = PeerSilence {
+                    node,
+                    is_outbound: link.is_dialled(),
+                    silent_for: link.liveness().silence(now),
+                };
+                newest.insert((node, silence.is_outbound, hello.purpose), silence);
+            }
+        }
+        newest.into_values().collect()
     }
 
     /// Queues a message. Without a link it is dropped, and the caller is notified when the next

@@ -9,10 +9,24 @@ use std::net::SocketAddr;
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
-use super::dial::{DialError, identify, resolve};
+use super::dial::{DialError, connect, identify, resolve};
 use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
+
+/// Whether every socket address of `host:port` actively refuses a connection, within a second.
+pub async fn refuses_connections(address: &str) -> bool {
+    let all_refuse = async {
+        let addresses = resolve(address).await.unwrap_or_default();
+        for &address in &addresses {
+            if !matches!(connect(address).await, Err(DialError::Closed(_))) {
+                return false;
+            }
+        }
+        !addresses.is_empty()
+    };
+    rt::timeout(limits::LINK_REFUSAL_TIMEOUT, all_refuse).await == Some(true)
+}
 
 /// A socket address at which a peer has completed a handshake.
 #[derive(Clone, Copy, Debug)]

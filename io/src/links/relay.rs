@@ -8,54 +8,65 @@
 //! handshake through it, so it cannot alter what they state there. It connects only to nodes of its
 //! cluster.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{
-    DialTarget, LinkFrame, LinkFrameKind, LinkPurpose, Peer, decode,
+    DialTarget, LinkFrame, LinkFrameKind, LinkNotice, LinkPurpose, Peer, decode,
 };
 use rollcall_core::limits;
 
 use super::acceptor::dial_handshake;
+use super::cut;
 use super::dial::{PeerRoute, connect_to_any};
 use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
 use crate::executor::rt;
+use crate::host::random;
 use crate::peer_socket::PeerSocket;
+
+/// Allows time for the relay's own connection attempt and for the handshake.
+pub(super) const ATTEMPT_TIMEOUT: Duration =
+    limits::LINK_CONNECT_TIMEOUT.saturating_add(limits::LINK_HANDSHAKE_TIMEOUT);
 
 /// Asks reachable nodes to relay a connection to an unreachable one.
 pub(super) async fn find_route(local: &LinkEndpoint, target: &DialTarget) -> Option<PeerRoute> {
-    for relay in relays(local, target) {
-        // Allow time for the relay's own connection attempt and for the handshake.
-        let timeout = limits::LINK_CONNECT_TIMEOUT + limits::LINK_HANDSHAKE_TIMEOUT;
-        if let Some(Some(route)) = rt::timeout(timeout, request_relay(local, &relay, target)).await
-        {
+    let relays = candidates(local, target);
+    for relay in relays.iter().take(limits::LINK_RELAY_ATTEMPTS_MAX) {
+        let request = request_relay(local, relay, target);
+        if let Some(Some(route)) = rt::timeout(ATTEMPT_TIMEOUT, request).await {
             return Some(route);
         }
     }
     None
 }
 
-/// The relay candidates: a limited number of directly linked nodes, oldest link first.
-fn relays(local: &LinkEndpoint, target: &DialTarget) -> Vec<LinkInfo> {
-    let mut relays: Vec<LinkInfo> = Vec::new();
-    for link in local.link_table().links() {
-        let identity = &link.hello.identity;
-        let mut chosen = relays.iter().map(|relay| &relay.hello.identity);
-        let is_known = chosen.any(|relay| relay.node == identity.node);
-        if link.relay.is_none() && !is_known && !target.matches(identity) {
-            relays.push(link);
-        }
-        if relays.len() == limits::LINK_RELAY_ATTEMPTS_MAX {
-            break;
-        }
-    }
-    relays
+/// A direct link to each node that might relay to `target`. A relay that is known to work comes
+/// first. Then meta nodes, which are linked to all nodes, alternate with the others. Both start at
+/// a random node, so that repeated attempts find any node that works.
+pub(super) fn candidates(local: &LinkEndpoint, target: &DialTarget) -> Vec<LinkInfo> {
+    let links = local.link_table().direct_links().into_iter();
+    let others = links.filter(|link| !target.matches(&link.hello.identity));
+    let by_node: BTreeMap<_, _> = others.map(|it| (it.hello.identity.node, it)).collect();
+    let is_meta = |link: &LinkInfo| link.hello.identity.roles.meta;
+    let (metas, others): (Vec<_>, Vec<_>) = by_node.into_values().partition(is_meta);
+    let mut ranked: Vec<_> = rotated(metas).chain(rotated(others)).collect();
+    let known = local.relay_to(target);
+    ranked.sort_by_key(|(rank, link)| (known.as_ref() != Some(&link.hello.identity.name), *rank));
+    ranked.into_iter().map(|(_, link)| link).collect()
+}
+
+/// Numbers the links, starting at a random one.
+fn rotated(mut links: Vec<LinkInfo>) -> impl Iterator<Item = (usize, LinkInfo)> {
+    let first = (random() as usize).checked_rem(links.len());
+    links.rotate_left(first.unwrap_or_default());
+    links.into_iter().enumerate()
 }
 
 /// Opens a connection to the target through the node of `link`.
-async fn request_relay(
+pub(super) async fn request_relay(
     local: &LinkEndpoint,
     link: &LinkInfo,
     target: &DialTarget,
@@ -106,7 +117,7 @@ pub(super) async fn serve(
         queue_bytes: 0,
     });
     if let Ok(_entry) = entry
-        && let Some(far) = connect_to_target(local, &near, &mut unread).await
+        && let Some(far) = on_first_frame(local, &near, &peer, &mut unread).await
     {
         let kind = LinkFrame::bare(peer.protocol, LinkFrameKind::Reply);
         let mut reply = Vec::new();
@@ -122,17 +133,26 @@ pub(super) async fn serve(
     near.end();
 }
 
-async fn connect_to_target(
+/// Handles a relay request, or the notice that ends the probe of a cut path. Returns the connection
+/// to the requested node.
+async fn on_first_frame(
     local: &LinkEndpoint,
     near: &PeerSocket,
+    peer: &Peer,
     unread: &mut Vec<u8>,
 ) -> Option<PeerSocket> {
     let request = rt::timeout(limits::LINK_HANDSHAKE_TIMEOUT, receive(near, unread));
     let (kind, body) = request.await??;
+    if kind == LinkFrameKind::Notice
+        && let Some(LinkNotice::PathCut { relay }) = LinkNotice::decode(&body)
+    {
+        cut::on_path_cut(local, &peer.hello.identity, relay);
+    }
     let target = DialTarget::decode(&body).filter(|_| kind == LinkFrameKind::Request)?;
-    let links = local.link_table().links();
-    let mut direct_links = links.iter().filter(|link| link.relay.is_none());
-    let direct = direct_links.find(|link| target.matches(&link.hello.identity))?;
+    let links = local.link_table().direct_links();
+    let direct = links
+        .iter()
+        .find(|link| target.matches(&link.hello.identity))?;
     let route = connect_to_any(&direct.hello.identity.advertised.links).await?;
     Some(route.socket)
 }
@@ -148,6 +168,18 @@ async fn forward(from: Rc<PeerSocket>, to: Rc<PeerSocket>, first: Vec<u8>) {
     }
     from.end();
     to.end();
+}
+
+/// Sends a notice on a connection that is not a link.
+pub(super) async fn notify(socket: &PeerSocket, peer: &Peer, notice: &LinkNotice) -> Option<()> {
+    let frame = LinkFrame {
+        topic: LinkNotice::TOPIC,
+        body: &notice.encode(),
+        ..LinkFrame::bare(peer.protocol, LinkFrameKind::Notice)
+    };
+    let mut bytes = Vec::new();
+    frame.encode(&mut bytes);
+    send(socket, &bytes).await
 }
 
 /// Writes all of `bytes`. Returns `None` if the peer has disconnected.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -98,6 +98,12 @@ struct LinkRecord {
     info: LinkInfo,
     since: Instant,
     queue_bytes: AtomicUsize,
+    /// When something was last received, as an [`Instant`].
+    received_at: AtomicU64,
+    /// Either side dialed it through a relay.
+    is_relayed: AtomicBool,
+    /// Its path is cut, and its executor is about to close it.
+    is_cut: AtomicBool,
 }
 
 impl LinkTable {
@@ -107,19 +113,40 @@ impl LinkTable {
         links.up.values().map(|record| record.info()).collect()
     }
 
-    /// Whether the node is reached through a relay. If so, there is no direct route, even if a
-    /// direct link still appears to be up.
-    pub(super) fn is_relayed(&self, target: &DialTarget) -> bool {
+    /// The links that lead to their peer without a relay.
+    pub(super) fn direct_links(&self) -> Vec<LinkInfo> {
         let links = self.lock();
-        let mut info = links.up.values().map(|record| &record.info);
-        info.any(|info| info.relay.is_some() && target.matches(&info.hello.identity))
+        let direct = links.up.values().filter(|record| record.is_direct());
+        direct.map(|record| record.info()).collect()
+    }
+
+    /// The relay through which this node has dialed `target`, if there is one.
+    pub(super) fn relay_to(&self, target: &DialTarget) -> Option<Box<str>> {
+        let links = self.lock();
+        let info = links.up.values().map(|record| &record.info);
+        info.filter(|info| target.matches(&info.hello.identity))
+            .find_map(|info| info.relay.clone())
     }
 
     /// Whether any executor has a link to `node`.
     pub(super) fn has_link_to(&self, node: NodeId) -> bool {
+        self.lock().to(node).next().is_some()
+    }
+
+    /// Whether there are direct links to `node`, and the heartbeat is overdue on all of them.
+    pub(super) fn is_silent(&self, node: NodeId, now: Instant) -> bool {
         let links = self.lock();
-        let mut records = links.up.values();
-        records.any(|record| record.info.hello.identity.node == node)
+        let direct = links.to(node).filter(|record| record.is_direct());
+        let received_at = direct.map(|record| record.received_at.load(Ordering::Relaxed));
+        let last = received_at.max().map(Instant);
+        last.is_some_and(|last| now.since(last) >= limits::LINK_HEARTBEAT_OVERDUE)
+    }
+
+    /// Marks the direct links to `node`, so that their executors close them.
+    pub(super) fn mark_cut(&self, node: NodeId) {
+        let links = self.lock();
+        let direct = links.to(node).filter(|record| record.is_direct());
+        direct.for_each(|record| record.is_cut.store(true, Ordering::Relaxed));
     }
 
     /// A snapshot of the counters.
@@ -162,9 +189,13 @@ impl LinkTable {
         }
         let number = links.next;
         links.next += 1;
+        let now = Clock::monotonic();
         let record = Arc::new(LinkRecord {
+            is_relayed: AtomicBool::new(info.relay.is_some()),
+            is_cut: AtomicBool::default(),
             info: LinkInfo { number, ..info },
-            since: Clock::monotonic(),
+            since: now,
+            received_at: AtomicU64::new(now.0),
             queue_bytes: AtomicUsize::new(0),
         });
         links.up.insert(number, Arc::clone(&record));
@@ -199,7 +230,22 @@ fn count(counts: &[AtomicU64; LinkRefusalReason::ALL.len()], reason: LinkRefusal
     counts[index].fetch_add(1, Ordering::Relaxed);
 }
 
+impl ActiveLinks {
+    /// The links to `node`. A connection that it opened to a relay or as a probe is not one.
+    fn to(&self, node: NodeId) -> impl Iterator<Item = &Arc<LinkRecord>> {
+        self.up.values().filter(move |record| {
+            record.info.hello.identity.node == node && record.info.purpose != LinkPurpose::RELAY
+        })
+    }
+}
+
 impl LinkRecord {
+    fn is_direct(&self) -> bool {
+        self.info.purpose != LinkPurpose::RELAY
+            && !self.is_relayed.load(Ordering::Relaxed)
+            && !self.is_cut.load(Ordering::Relaxed)
+    }
+
     fn info(&self) -> LinkInfo {
         LinkInfo {
             age: Clock::monotonic().since(self.since),
@@ -241,7 +287,19 @@ impl LinkTableEntry {
             node: info.hello.identity.node,
             incarnation: None,
         };
-        info.relay.is_none() && self.table.is_relayed(&node)
+        self.is_direct() && self.table.relay_to(&node).is_some()
+    }
+
+    pub(super) fn is_direct(&self) -> bool {
+        self.record.is_direct()
+    }
+
+    pub(super) fn is_cut(&self) -> bool {
+        self.record.is_cut.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_relayed(&self) {
+        self.record.is_relayed.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn set_queue_bytes(&self, bytes: usize) {
@@ -253,7 +311,8 @@ impl LinkTableEntry {
         sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn count_received(&self, bytes: usize) {
+    pub(super) fn count_received(&self, bytes: usize, now: Instant) {
+        self.record.received_at.store(now.0, Ordering::Relaxed);
         let received = &self.table.received_bytes;
         received.fetch_add(bytes as u64, Ordering::Relaxed);
     }

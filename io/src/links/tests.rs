@@ -17,6 +17,8 @@ use crate::executor::{self, WakeHandle};
 use crate::listener;
 use crate::tls::LinkTls;
 
+mod cluster_id;
+mod relays;
 mod tls;
 
 const ECHO: LinkTopic = LinkTopic(1);
@@ -87,16 +89,25 @@ impl TestLinkNode {
     }
 
     fn with_tls(id: u64, text: &[u8], tls: Option<LinkTls>) -> Self {
+        Self::listen(LinkPurpose::RAFT, |address| {
+            LinkEndpoint::new(identity(id, address), secret(text), tls)
+        })
+    }
+
+    fn custom(id: u64, purpose: LinkPurpose, change: impl FnOnce(&mut NodeIdentity)) -> Self {
+        Self::listen(purpose, |address| {
+            let mut identity = identity(id, address);
+            change(&mut identity);
+            LinkEndpoint::new(identity, secret(SECRET), None)
+        })
+    }
+
+    fn listen(purpose: LinkPurpose, local: impl FnOnce(SocketAddr) -> Arc<LinkEndpoint>) -> Self {
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
-        let local = LinkEndpoint::new(identity(id, bound.address), secret(text), tls);
+        let local = local(bound.address);
         let service = Rc::new(Echo::default());
-        let links = Links::start(
-            &local,
-            LinkPurpose::RAFT,
-            Rc::clone(&service) as _,
-            Vec::new(),
-        );
+        let links = Links::start(&local, purpose, Rc::clone(&service) as _, Vec::new());
         PeerListener::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
@@ -199,6 +210,15 @@ fn silent_address() -> (Socket, SocketAddr, Vec<Socket>) {
         waiting
     };
     (listener, address, (0..2).map(|_| connect()).collect())
+}
+
+/// An address that refuses connections, because its socket is bound but does not listen.
+fn refusing_address() -> (Socket, SocketAddr) {
+    let closed = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    closed.bind(&any_port.into()).expect("a free port");
+    let address = closed.local_addr().expect("a bound socket").as_socket();
+    (closed, address.expect("an IP address"))
 }
 
 #[test]
@@ -459,12 +479,7 @@ fn a_peer_has_exited_only_if_its_port_refuses_and_no_link_is_left() {
         let unlinked = TestLinkNode::start(3);
         linked.connect_to(&one);
         one.reaches(2).await;
-        // A socket that is bound but does not listen refuses connections.
-        let closed = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
-        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        closed.bind(&any_port.into()).expect("a free port");
-        let refusing = closed.local_addr().expect("a bound socket");
-        let refusing = refusing.as_socket().expect("an IP address");
+        let (_bound, refusing) = refusing_address();
         let port = |node, address| PeerPort {
             node: NodeId(node),
             address,

@@ -64,7 +64,7 @@ impl ProtocolRange {
     /// The versions that this build supports.
     pub const SUPPORTED: Self = Self {
         lowest: 1,
-        highest: 1,
+        highest: 2,
     };
 
     /// Returns the highest version that both ranges contain.
@@ -278,14 +278,14 @@ impl Hello {
     }
 }
 
-fn serialized(value: &impl Serialize) -> Vec<u8> {
+pub(super) fn serialized(value: &impl Serialize) -> Vec<u8> {
     let bytes = options().with_no_limit().serialize(value);
     bytes.expect("plain data without a size limit always serializes")
 }
 
 /// Limits decoding to the hello size, so that a string's length is checked before memory is
 /// allocated.
-fn options() -> impl Options {
+pub(super) fn options() -> impl Options {
     bincode::DefaultOptions::new().with_limit(LINK_HELLO_BYTES_MAX as u64)
 }
 

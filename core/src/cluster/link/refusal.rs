@@ -38,7 +38,7 @@ pub enum LinkRefusal {
     Secret(SecretMismatch),
     /// The peer's cluster has the same name, but was bootstrapped separately.
     #[error(
-        "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
+        "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: restart the nodes of the cluster that you give up, each meta node with an empty data directory"
     )]
     ClusterId {
         /// The peer's cluster id.

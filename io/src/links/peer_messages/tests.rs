@@ -185,6 +185,29 @@ fn messages_of_a_core_arrive_in_order_at_one_remote_core() {
 }
 
 #[test]
+fn silences_cover_both_directions_and_the_links_of_a_peer_that_has_rejoined() {
+    run(|| async {
+        let (mut one, mut other) = (TestDataNode::start(1, 1), TestDataNode::start(2, 1));
+        let directions = |node: &TestDataNode| -> Vec<_> {
+            let silences = node.cores[0].silences();
+            silences.iter().map(|link| link.is_outbound).collect()
+        };
+        other.connect_to(&one);
+        until(|| one.cores[0].links.is_up(NodeId(2))).await;
+        assert!(directions(&one).is_empty(), "the peer is not listed");
+        one.connect_to(&other);
+        until(|| directions(&one) == [false, true]).await;
+
+        other.local.set_incarnation(u64::MAX);
+        one.connect_to(&other);
+
+        assert!(directions(&one).is_empty(), "the peer may have restarted");
+        until(|| directions(&one) == [false, true]).await;
+        assert_eq!(other.local.link_table().counts().reconnects, 0);
+    });
+}
+
+#[test]
 fn both_sides_report_the_link_that_follows_a_reset() {
     run(|| async {
         let (one, other) = pair((1, 1));

@@ -131,8 +131,23 @@ fn two_nodes_of_a_cluster_know_each_other_afterwards() {
     let (seen, seen_by) = (seen.expect("a peer"), seen_by.expect("a peer"));
     assert_eq!(seen.hello.identity, hello(2).identity);
     assert_eq!(seen_by.hello, hello(1));
-    assert_eq!((seen.protocol, seen.clock_ahead_ms), (1, None));
+    assert_eq!((seen.protocol, seen.clock_ahead_ms), (2, None));
     assert_eq!(seen.hello.purpose, LinkPurpose::RAFT);
+}
+
+#[test]
+fn a_link_to_a_node_that_supports_only_protocol_1_runs_at_1() {
+    let mut older = hello(2);
+    older.identity.protocols.highest = 1;
+
+    for pair in [
+        Pair::new(hello(1), older.clone()),
+        Pair::new(older, hello(1)),
+    ] {
+        for side in pair.outcomes() {
+            assert_eq!(side.expect("no refusal").expect("a peer").protocol, 1);
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,65 @@
+//! The periodic checks of one executor's links: heartbeats, timeouts, and the decisions that other
+//! executors have made about them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+
+use super::link::{LinkEnd, NodeLink};
+use super::liveness::SILENCE_MAX;
+use super::{Links, cluster_id, cut};
+use crate::clock::Clock;
+use crate::executor::rt;
+
+/// Deadlines that are closer together than this share a check.
+const CHECK_DELAY_MIN: Duration = Duration::from_millis(20);
+
+/// Checks the links whenever a heartbeat or a deadline is due. Heartbeats are aligned to the wall
+/// clock, so that those of all peers arrive together.
+pub(super) async fn run(links: Links) {
+    let period_ms = u64::try_from(limits::LINK_CHECK_INTERVAL.as_millis()).unwrap_or(u64::MAX);
+    let mut checked = Clock::now();
+    let mut next_deadline = limits::LINK_CHECK_INTERVAL;
+    loop {
+        let next_heartbeat = Duration::from_millis(period_ms - checked.wall_ms % period_ms);
+        let due = checked.monotonic + next_heartbeat.min(next_deadline.max(CHECK_DELAY_MIN));
+        links.0.check_due.set(due);
+        rt::sleep(due.since(Clock::monotonic())).await;
+        let now = Clock::now();
+        let is_heartbeat_due = now.wall_ms / period_ms != checked.wall_ms / period_ms;
+        checked = now;
+        next_deadline = limits::LINK_CHECK_INTERVAL;
+        // A timeout must not expire merely because this executor was not running.
+        let stall = now.monotonic.since(due);
+        for link in links.all() {
+            link.liveness().excuse(stall, now.monotonic);
+            apply_decisions(&link);
+            check_liveness(&link, now.monotonic);
+            next_deadline = next_deadline.min(link.liveness().next_deadline(now.monotonic));
+            if is_heartbeat_due {
+                link.send_heartbeat();
+            }
+        }
+    }
+}
+
+/// Applies what any executor may have decided: this node's cluster id, or that a path is cut.
+pub(super) fn apply_decisions(link: &Rc<NodeLink>) {
+    cluster_id::verify(link);
+    if link.is_cut() {
+        link.end(LinkEnd::Cut);
+    }
+}
+
+fn check_liveness(link: &NodeLink, now: Instant) {
+    let silence = link.liveness().silence(now);
+    if let Some(failure) = link.liveness().failure(now) {
+        link.end(failure);
+    } else if silence >= SILENCE_MAX && link.is_bypassed() {
+        link.end(LinkEnd::Silent(silence));
+    } else if silence >= limits::LINK_HEARTBEAT_OVERDUE {
+        cut::suspect(link, now);
+    }
+}

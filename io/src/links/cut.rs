@@ -1,0 +1,187 @@
+//! Detects that the direct path to a node is cut, long before its links time out.
+//!
+//! Silence alone proves nothing, because the peer may be busy or paused, and closing a link costs a
+//! resync. So an overdue heartbeat only starts a probe. The path is cut if all of these hold:
+//!
+//! - Every direct link to the node is silent, on all executors.
+//! - The node's kernel does not answer a direct connection attempt.
+//! - The node completes a handshake through a relay, which takes several round trips.
+//!
+//! Both nodes then close their direct links, and dial through that relay.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_core::cluster::link::{DialTarget, LinkNotice, LinkPurpose, NodeIdentity};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::NodeId;
+
+use super::acceptor::{dial_handshake, identity_handshake};
+use super::dial::{DialError, connect, peer_addresses};
+use super::link::NodeLink;
+use super::local::LinkEndpoint;
+use super::relay;
+use super::table::LinkInfo;
+use crate::clock::Clock;
+use crate::executor::rt;
+
+/// The recent probes and cuts of a node, shared by its executors. Old entries are dropped when one
+/// is added.
+#[derive(Debug, Default)]
+pub(super) struct RecentCuts {
+    probed_at: BTreeMap<NodeId, Instant>,
+    cuts: BTreeMap<NodeId, Cut>,
+}
+
+#[derive(Debug)]
+struct Cut {
+    peer: NodeIdentity,
+    relay: Box<str>,
+    at: Instant,
+}
+
+impl Cut {
+    fn is_recent(&self, now: Instant) -> bool {
+        now.since(self.at) < limits::LINK_CONNECT_TIMEOUT
+    }
+}
+
+impl RecentCuts {
+    /// The relay that works, if the path to `target` has just been found cut.
+    pub(super) fn relay_to(&self, target: &DialTarget, now: Instant) -> Option<Box<str>> {
+        let mut cuts = self.cuts.values();
+        let cut = cuts.find(|cut| cut.is_recent(now) && target.matches(&cut.peer))?;
+        Some(cut.relay.clone())
+    }
+
+    /// Records a probe of `node`. Returns false if one has just begun.
+    fn begin_probe(&mut self, node: NodeId, now: Instant) -> bool {
+        let probed_at = &mut self.probed_at;
+        probed_at.retain(|_, at| now.since(*at) < limits::LINK_CHECK_INTERVAL);
+        let is_due = !probed_at.contains_key(&node);
+        probed_at.entry(node).or_insert(now);
+        is_due
+    }
+
+    fn insert(&mut self, cut: Cut) {
+        self.cuts.retain(|_, other| other.is_recent(cut.at));
+        self.cuts.insert(cut.peer.node, cut);
+    }
+}
+
+/// Probes the path to the peer of a link whose heartbeat is overdue.
+pub(super) fn suspect(link: &NodeLink, now: Instant) {
+    let (local, node) = (link.local(), link.peer().hello.identity.node);
+    if link.is_direct()
+        && local.link_table().is_silent(node, now)
+        && local.recent_cuts().begin_probe(node, now)
+        && let Some(link) = link.info()
+    {
+        let probe = PathProbe {
+            local: Arc::clone(local),
+            link,
+            is_answered: Cell::default(),
+        };
+        rt::spawn(Rc::new(probe).run());
+    }
+}
+
+/// Closes the direct links of all executors to `peer`, and makes their dialers ask `relay` first.
+pub(super) fn on_path_cut(local: &LinkEndpoint, peer: &NodeIdentity, relay: Box<str>) {
+    tracing::warn!(
+        target: "rollcall_io::links::dial",
+        peer = &*peer.name,
+        relay = &*relay,
+        "the direct path to a peer is cut; switching to a relay"
+    );
+    local.recent_cuts().insert(Cut {
+        peer: peer.clone(),
+        relay,
+        at: Clock::monotonic(),
+    });
+    local.link_table().mark_cut(peer.node);
+    local.recheck_links();
+}
+
+/// Races direct connections to a silent node against relayed ones. Each attempt runs to its end,
+/// because a node logs a connection that closes during the handshake.
+struct PathProbe {
+    local: Arc<LinkEndpoint>,
+    link: LinkInfo,
+    /// The peer's host has accepted or refused a direct connection.
+    is_answered: Cell<bool>,
+}
+
+impl PathProbe {
+    async fn run(self: Rc<Self>) {
+        let addresses = peer_addresses(&self.link).await;
+        if addresses.is_empty() {
+            return;
+        }
+        for _ in 0..limits::LINK_PROBE_CONNECTS {
+            for &address in &addresses {
+                rt::spawn(Rc::clone(&self).try_direct(address));
+            }
+            rt::sleep(limits::LINK_PROBE_CONNECT_INTERVAL).await;
+            if !self.is_suspected() {
+                return;
+            }
+        }
+        let relays = relay::candidates(&self.local, &self.target());
+        for relay in relays.into_iter().take(limits::LINK_PROBE_RELAYS_MAX) {
+            let probe = Rc::clone(&self);
+            rt::spawn(async move {
+                rt::timeout(relay::ATTEMPT_TIMEOUT, probe.try_relay(&relay)).await;
+            });
+            rt::sleep(limits::LINK_PROBE_RELAY_INTERVAL).await;
+            if !self.is_suspected() {
+                return;
+            }
+        }
+    }
+
+    fn target(&self) -> DialTarget {
+        DialTarget::Node {
+            node: self.link.hello.identity.node,
+            incarnation: None,
+        }
+    }
+
+    fn is_suspected(&self) -> bool {
+        let (table, node) = (self.local.link_table(), self.link.hello.identity.node);
+        !self.is_answered.get() && table.is_silent(node, Clock::monotonic())
+    }
+
+    async fn try_direct(self: Rc<Self>, address: SocketAddr) {
+        match connect(address).await {
+            Ok(route) => {
+                self.is_answered.set(true);
+                let _ = identity_handshake(&self.local, &route, self.link.is_tls, None).await;
+            }
+            Err(DialError::Closed(_)) => self.is_answered.set(true),
+            Err(_) => {}
+        }
+    }
+
+    async fn try_relay(&self, relay: &LinkInfo) -> Option<()> {
+        let (local, target) = (&*self.local, self.target());
+        let socket = relay::request_relay(local, relay, &target).await?.socket;
+        let is_plaintext = !self.link.is_tls;
+        let handshake = dial_handshake(local, &socket, target, LinkPurpose::RELAY, is_plaintext);
+        let (peer, _) = handshake.await.ok()?;
+        if self.is_suspected() {
+            let relay = relay.hello.identity.name.clone();
+            on_path_cut(local, &peer.hello.identity, relay.clone());
+            // If only one direction is cut, the peer would notice it a heartbeat later.
+            if peer.protocol >= LinkNotice::PROTOCOL {
+                relay::notify(&socket, &peer, &LinkNotice::PathCut { relay }).await;
+            }
+        }
+        socket.end();
+        Some(())
+    }
+}

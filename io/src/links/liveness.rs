@@ -1,0 +1,169 @@
+//! Decides when a link's peer has been silent, or has not read, for too long.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use rollcall_core::cluster::link::{LinkPurpose, SilenceTimer};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+
+use super::link::LinkEnd;
+
+/// The heartbeat timeout for a peer that does no long-running work.
+pub(super) const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
+
+/// On protocol 1, a data core may skip the heartbeat at two of three checks.
+const SKIPPED_HEARTBEATS: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(2);
+
+/// The timers of one link.
+pub(super) struct Liveness {
+    timer: Cell<SilenceTimer>,
+    /// Reading is paused on this side, so the silence is not the peer's.
+    is_paused: Cell<bool>,
+    full_since: Cell<Option<Instant>>,
+    timeout: Duration,
+    /// How much longer than a check interval a healthy peer may be silent.
+    allowance: Duration,
+}
+
+impl Liveness {
+    pub(super) fn new(purpose: LinkPurpose, protocol: u8, now: Instant) -> Self {
+        let (timeout, allowance) = match (purpose.data_core(), protocol) {
+            (Some(_), 1) => (limits::LINK_STALL_TIMEOUT, SKIPPED_HEARTBEATS),
+            (Some(_), _) => (limits::LINK_STALL_TIMEOUT, Duration::ZERO),
+            (None, _) => (SILENCE_MAX, Duration::ZERO),
+        };
+        Self {
+            timer: Cell::new(SilenceTimer::new(now)),
+            is_paused: Cell::default(),
+            full_since: Cell::default(),
+            timeout,
+            allowance,
+        }
+    }
+
+    pub(super) fn on_received(&self, now: Instant) {
+        self.timer.set(SilenceTimer::new(now));
+    }
+
+    pub(super) fn received_at(&self) -> Instant {
+        self.timer.get().received_at()
+    }
+
+    pub(super) fn pause(&self) {
+        self.is_paused.set(true);
+    }
+
+    /// Ends a pause in reading, if there is one.
+    pub(super) fn resume(&self, now: impl FnOnce() -> Instant) {
+        if self.is_paused.replace(false) {
+            self.on_received(now());
+        }
+    }
+
+    pub(super) fn on_queue_full(&self, now: Instant) {
+        self.full_since.set(self.full_since.get().or(Some(now)));
+    }
+
+    pub(super) fn on_queue_drained(&self) {
+        self.full_since.set(None);
+    }
+
+    /// Excludes a stall of this executor that ended at `now`.
+    pub(super) fn excuse(&self, stall: Duration, now: Instant) {
+        self.timer.set(self.timer.get().excusing(stall, now));
+        let full_since = self.full_since.get();
+        self.full_since.set(full_since.map(|since| since + stall));
+    }
+
+    /// The peer's silence. On a healthy link of any protocol it stays within a check interval.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        self.full_silence(now).saturating_sub(self.allowance)
+    }
+
+    /// Why the link must be closed, if it must.
+    pub(super) fn failure(&self, now: Instant) -> Option<LinkEnd> {
+        let silence = self.full_silence(now);
+        if silence >= self.timeout {
+            return Some(LinkEnd::Silent(silence));
+        }
+        let full_for = now.since(self.full_since.get()?);
+        (full_for >= limits::LINK_QUEUE_FULL_TIMEOUT).then_some(LinkEnd::Full)
+    }
+
+    /// The time until further silence makes the heartbeat overdue, or else closes the link.
+    pub(super) fn next_deadline(&self, now: Instant) -> Duration {
+        let silence = self.full_silence(now);
+        let overdue = limits::LINK_HEARTBEAT_OVERDUE + self.allowance;
+        let deadline = if silence < overdue {
+            overdue
+        } else {
+            self.timeout
+        };
+        deadline.saturating_sub(silence)
+    }
+
+    fn full_silence(&self, now: Instant) -> Duration {
+        if self.is_paused.get() {
+            return Duration::ZERO;
+        }
+        self.timer.get().silence(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::model::names::CoreId;
+
+    use super::*;
+
+    fn at(millis: u64) -> Instant {
+        Instant(0) + Duration::from_millis(millis)
+    }
+
+    fn data_link(protocol: u8) -> Liveness {
+        Liveness::new(LinkPurpose::data(CoreId(0)), protocol, at(0))
+    }
+
+    #[test]
+    fn the_rarer_heartbeats_of_protocol_1_are_not_silence() {
+        assert_eq!(data_link(1).silence(at(3_000)), Duration::from_secs(1));
+        assert_eq!(data_link(2).silence(at(3_000)), Duration::from_secs(3));
+        for link in [data_link(1), data_link(2)] {
+            assert_eq!(link.failure(at(9_999)), None);
+            assert!(matches!(link.failure(at(10_000)), Some(LinkEnd::Silent(_))));
+        }
+    }
+
+    #[test]
+    fn a_pause_in_reading_is_not_silence() {
+        let link = data_link(2);
+
+        link.pause();
+        assert_eq!(link.silence(at(60_000)), Duration::ZERO);
+        link.resume(|| at(60_000));
+        link.resume(|| at(61_000));
+
+        assert_eq!(link.silence(at(62_000)), Duration::from_secs(2));
+    }
+
+    #[test]
+    fn the_next_deadline_is_the_overdue_heartbeat_and_then_the_timeout() {
+        let link = Liveness::new(LinkPurpose::PRESENCE, 2, at(0));
+
+        assert_eq!(link.next_deadline(at(1_000)), Duration::from_millis(200));
+        assert_eq!(link.next_deadline(at(2_500)), Duration::from_millis(500));
+    }
+
+    #[test]
+    fn a_stall_delays_the_timeout_of_a_full_queue() {
+        let link = data_link(2);
+        link.on_queue_full(at(0));
+        link.on_queue_full(at(500));
+
+        link.excuse(Duration::from_secs(60), at(61_000));
+
+        assert_eq!(link.failure(at(64_999)), None);
+        assert_eq!(link.failure(at(65_000)), Some(LinkEnd::Full));
+    }
+}
