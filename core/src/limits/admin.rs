@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::codec::NAME_BYTES_MAX;
+
 /// How long a client's signature is valid after its timestamp. Clients sign for a five-minute
 /// window, may use the signature late in that window, and have clock skew.
 pub const SIGNATURE_TTL_MS: u64 = 10 * 60_000;
@@ -43,11 +45,26 @@ pub const QUERIES_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum number of admin queries queued at one core, which answers one per turn. Beyond it the
 /// oldest are dropped, since their callers have given up.
 pub const QUERIES_QUEUED_MAX: usize = 2 * QUERIES_IN_FLIGHT_MAX;
-/// Maximum number of values that operators may store for configurators.
+/// Maximum number of stored values. The ids of removed values count too, and the oldest of them
+/// makes room for a new value.
 pub const PROVIDED_VALUES_MAX: usize = 10_000;
 /// Maximum total size of the stored values.
 pub const PROVIDED_BYTES_MAX: usize = 64 << 20;
+/// Maximum length of the id of a stored value, with all three parts. It holds the id of the largest
+/// persistent instance.
+pub const PROVIDED_ID_BYTES_MAX: usize = 10 << 10;
 /// Maximum number of addresses in one list of the blacklist.
 pub const BLACKLIST_ADDRESSES_MAX: usize = 10_000;
 /// Maximum number of disabled clients, by address alone or by application and address.
 pub const CLIENTS_OFF_MAX: usize = 100_000;
+/// Maximum number of disabled clients in one command of an import or a restore.
+pub const CLIENTS_OFF_BATCH_MAX: usize = 128;
+/// Maximum encoded size of one stored value, address or disabled client, apart from its texts.
+pub const SETTING_OVERHEAD_BYTES: usize = 80;
+/// Maximum encoded size of the admin settings, which follows from the limits of their parts. The
+/// last term covers the switches, which are stored beyond those limits.
+pub const SETTINGS_BYTES_MAX: usize = PROVIDED_BYTES_MAX
+    + PROVIDED_VALUES_MAX * (PROVIDED_ID_BYTES_MAX + SETTING_OVERHEAD_BYTES)
+    + CLIENTS_OFF_MAX * (NAME_BYTES_MAX + SETTING_OVERHEAD_BYTES)
+    + 2 * BLACKLIST_ADDRESSES_MAX * SETTING_OVERHEAD_BYTES
+    + (4 << 10);

@@ -15,9 +15,8 @@ pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
 pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
 /// Size of one chunk of a Raft snapshot sent to another meta node.
 pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// Maximum size of a Raft snapshot received from another meta node: twice the stored values, plus
-/// the tables.
-pub const RAFT_SNAPSHOT_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of a Raft snapshot received from another meta node.
+pub const RAFT_SNAPSHOT_BYTES_MAX: usize = super::state_transfer::STATE_TRANSFER_BYTES_MAX;
 /// Maximum number of unanswered proposals per node.
 pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum number of consensus events queued for a consumer that is not polling. Beyond it, the

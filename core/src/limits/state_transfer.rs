@@ -2,17 +2,45 @@
 
 use std::time::Duration;
 
-use super::link::LINK_FRAME_BYTES_MAX;
+use super::admin::SETTINGS_BYTES_MAX;
+use super::link::{LINK_FRAME_BYTES_MAX, LINK_HELLO_BYTES_MAX};
 use super::membership::NODES_MAX;
 
 /// Maximum number of commands retained for nodes that follow the meta nodes. A node that is further
 /// behind receives a snapshot.
 pub const META_BACKLOG_COMMANDS_MAX: usize = 1_024;
-/// Maximum total size of those commands, so that they fit in one frame.
-pub const META_BACKLOG_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
+/// Maximum total size of those commands.
+pub const META_BACKLOG_BYTES_MAX: usize = 16 << 20;
+/// Replaces both limits while a node is catching up, so that the commands that follow a snapshot
+/// are still there when its transfer ends.
+pub const META_CATCH_UP_BYTES_MAX: usize = 128 << 20;
+/// A meta node frees its encoded snapshot and the longer backlog when no node has used them for this
+/// long. It outlasts the redial of a lost link.
+pub const META_CATCH_UP_IDLE: Duration = Duration::from_secs(15);
 /// Maximum number of nodes that long-poll one meta node for new commands.
 pub const META_FOLLOWERS_MAX: usize = NODES_MAX;
 /// Timeout of that long poll. The node then polls again.
 pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of a standalone node's state that its cluster adopts. It is sent in one frame.
 pub const ADOPTED_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
+/// A meta node that has not answered a poll in this time no longer counts as a witness of a leader.
+pub const META_POLL_SILENCE_MAX: Duration = Duration::from_millis(2_500);
+/// Maximum encoded size of a cluster state within the limits: the admin settings, the nodes, and the
+/// slot table, whose rows take less than 256 bytes.
+pub const CLUSTER_STATE_BYTES_MAX: usize =
+    SETTINGS_BYTES_MAX + NODES_MAX * LINK_HELLO_BYTES_MAX + (8 << 20);
+/// Maximum size of a state that a node accepts from another. It leaves room for a state in which an
+/// earlier release has stored longer ids.
+pub const STATE_TRANSFER_BYTES_MAX: usize = 2 << 30;
+/// Size of the first piece that a node requests, and of all pieces on the slowest links.
+pub const STATE_PIECE_BYTES_MIN: usize = 8 << 10;
+/// Maximum size of a piece, or of a batch of commands.
+pub const STATE_PIECE_BYTES_MAX: usize = 1 << 20;
+/// Pieces shrink if one takes this much longer than the fastest, because other messages on the link
+/// wait behind it.
+pub const STATE_PIECE_DELAY_MAX: Duration = Duration::from_millis(100);
+/// Pieces also shrink if one takes this long in all, which is more than the round trip of any
+/// supported link.
+pub const STATE_PIECE_DURATION_MAX: Duration = Duration::from_millis(500);
+/// Timeout of a request for changes or for a piece.
+pub const STATE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,9 @@
 //! The admin settings as a deterministic state machine: each command returns its effect on
 //! sessions.
 
+mod admission;
+mod import;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
@@ -15,6 +18,8 @@ use super::{
 use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
+
+pub use admission::OversizedSetting;
 
 /// All admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,11 +170,17 @@ impl MetaState {
     /// Returns whether exactly this entry is disabled.
     pub fn is_off(&self, off: &OffApp) -> bool {
         let ip = off.client.ip.to_canonical();
-        let stored = match &off.app {
-            None => self.off.get(&ip),
-            Some(app) => self.apps_off.get(&ip).and_then(|apps| apps.get(app)),
-        };
+        let stored = self.stored_off(off);
         stored.is_some_and(|stored| stored.client == OffClient { ip, ..off.client })
+    }
+
+    /// The entry for the same address and application, whichever registrations it disables.
+    fn stored_off(&self, off: &OffApp) -> Option<&OffSince> {
+        let ip = off.client.ip.to_canonical();
+        match &off.app {
+            None => self.off.get(&ip),
+            Some(app) => self.apps_off.get(&ip)?.get(app),
+        }
     }
 
     /// Iterates over the disabled applications, in address order.

@@ -13,6 +13,7 @@ use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
+use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
@@ -284,6 +285,9 @@ pub enum ProposalError {
     /// The meta state refused the command.
     #[error("{0}")]
     Refused(MetaRefusal),
+    /// The command was not proposed, because a part of it is too large.
+    #[error("{0}")]
+    Oversized(OversizedSetting),
     /// The command could not be persisted, for the given reason, and was not applied.
     #[error("{0}")]
     NotStored(String),

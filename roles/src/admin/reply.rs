@@ -227,6 +227,9 @@ pub(super) fn split_refusal<T>(
     match result {
         Ok(applied) => Ok(Ok(applied)),
         Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid {
+            why: why.to_string(),
+        }),
         Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
         Err(ProposalError::NotCommitted(why)) => Err(ApiError::Unavailable {
             why: why.to_string(),

@@ -199,7 +199,7 @@ impl AdminServer {
             Endpoint::Slot => api::cluster::slot(&**node, call),
             Endpoint::Load => api::load::show(&**node, call).await,
             Endpoint::Busiest => Ok(api::busiest::show(&**node, call).await),
-            Endpoint::Backup => Ok(api::backup::show(&**node)),
+            Endpoint::Backup => api::backup::show(&**node).await,
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
             Endpoint::Root => Ok(console::redirect(console::ROOT)),

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rollcall_core::auth::AdminRole;
+use rollcall_core::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -202,8 +203,8 @@ impl AdminClient {
         }
     }
 
-    /// Restores a backup and returns the number of settings. Each is sent separately, because the
-    /// whole backup may be too large for one request.
+    /// Restores a backup and returns the number of settings. The whole backup may be too large for
+    /// one request, so each value is sent separately, and disabled clients in batches.
     pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
         let parts: BackupSections = serde_json::from_str(backup).map_err(|why| {
             StatusError::Refused(format!(
@@ -217,19 +218,23 @@ impl AdminClient {
                 .post_for_data(BACKUP, &json!(parts).to_string())
                 .map(|_| 0);
         }
-        let settings = parts.iter().flat_map(|(kind, settings)| {
-            settings
-                .iter()
-                .map(move |setting| json!({ kind: [setting] }))
+        let batches = parts.iter().flat_map(|(kind, settings)| {
+            let length = match kind.as_str() {
+                "clientsOff" => limits::CLIENTS_OFF_BATCH_MAX,
+                _ => 1,
+            };
+            settings.chunks(length).map(move |batch| (kind, batch))
         });
-        for (done, setting) in settings.enumerate() {
-            let outcome = self.post_for_data(BACKUP, &setting.to_string());
+        let mut done = 0;
+        for (kind, batch) in batches {
+            let outcome = self.post_for_data(BACKUP, &json!({ kind: batch }).to_string());
             outcome.map_err(|error| match done {
                 0 => error,
                 _ => error.with_consequence(&format!(
                     "restored only {done} of {total} settings; it is safe to run the command again"
                 )),
             })?;
+            done += batch.len();
         }
         Ok(total)
     }

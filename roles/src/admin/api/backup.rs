@@ -1,8 +1,15 @@
 //! Backup and restore of the operator settings as one JSON document.
 
-use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
-use rollcall_io::http::HttpResponse;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, meta};
@@ -10,8 +17,13 @@ use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params;
 use crate::admin::reply::{self, ApiError};
 
+/// How much of a backup is encoded at a time.
+const CHUNK_BYTES: usize = 256 << 10;
+/// The pause after each chunk, in which the executor renews leases and serves other requests.
+const CHUNK_PAUSE: Duration = Duration::from_millis(1);
+
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Backup {
     values: Vec<BackupValue>,
@@ -36,25 +48,95 @@ struct DisabledClient {
     app: Option<String>,
 }
 
-/// `GET /api/operators`.
-pub(in crate::admin) fn show(node: &dyn AdminNode) -> HttpResponse {
-    let meta = node.meta();
-    let values = meta.all_provided().filter_map(|(id, provided)| {
-        Some(BackupValue {
-            data_id: id.data_id().to_owned(),
-            instance_id: id.instance_id().to_owned(),
-            group: id.group().to_owned(),
-            data: provided.value.as_deref()?.to_owned(),
-        })
+/// `GET /api/operators`: the settings as they are now, encoded while they are sent.
+pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+    let (values, clients) = {
+        let meta = node.meta();
+        (stored_values(&meta), disabled_clients(&meta))
+    };
+    let values = values.into_iter().map(|(id, data)| BackupValue {
+        data_id: id.data_id().to_owned(),
+        instance_id: id.instance_id().to_owned(),
+        group: id.group().to_owned(),
+        data: data.to_string(),
     });
-    let off = |client, app| DisabledClient { client, app };
+    let clients = clients.into_iter().map(|off| DisabledClient {
+        client: off.client,
+        app: off.app.map(|app| app.to_string()),
+    });
+    let body = HttpBody::produced(async move |sink| {
+        let mut out = BackupWriter {
+            sink,
+            buffer: Vec::new(),
+            started_at: Clock::monotonic(),
+        };
+        out.write_list("{\"values\":[", values).await?;
+        out.write_list("],\"clientsOff\":[", clients).await?;
+        out.buffer.extend_from_slice(b"]}");
+        out.sink.send(out.buffer.into()).await;
+        Ok(())
+    });
+    Ok(reply::typed_body(reply::JSON, body.await?))
+}
+
+/// The values in the order in which they can be restored. Switches and the replica count are
+/// accepted beyond the limits, so they come last.
+fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
+    let all = meta.all_provided();
+    let mut values: Vec<_> = all
+        .filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?)))
+        .collect();
+    let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
+    values.sort_by_key(|(id, _)| switches.contains(id) || *id == replicas);
+    values
+}
+
+fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
+    let off = |client, app| OffApp { app, client };
     let addresses = meta.clients_off().map(|it| off(it.client, None));
     let apps = meta.apps_off();
-    let apps = apps.map(|(app, it)| off(it.client, Some(app.to_string())));
-    reply::json(&Backup {
-        values: values.collect(),
-        clients_off: addresses.chain(apps).collect(),
-    })
+    let apps = apps.map(|(app, it)| off(it.client, Some(app.clone())));
+    addresses.chain(apps).collect()
+}
+
+/// Sends a backup in chunks. Unlike a `JsonStream`, it does not wait for the node's main loop, so
+/// a node that cannot join its cluster can still be backed up.
+struct BackupWriter {
+    sink: Sink,
+    buffer: Vec<u8>,
+    started_at: Instant,
+}
+
+impl BackupWriter {
+    async fn write_list(
+        &mut self,
+        before: &str,
+        entries: impl Iterator<Item = impl Serialize>,
+    ) -> Result<(), Interrupted> {
+        self.buffer.extend_from_slice(before.as_bytes());
+        for (number, entry) in entries.enumerate() {
+            if number > 0 {
+                self.buffer.push(b',');
+            }
+            serde_json::to_writer(&mut self.buffer, &entry)
+                .expect("strings, numbers and lists always serialize");
+            if self.buffer.len() >= CHUNK_BYTES {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), Interrupted> {
+        let chunk = std::mem::take(&mut self.buffer);
+        self.sink.send(chunk.into()).await;
+        rt::sleep(CHUNK_PAUSE).await;
+        // A slow reader keeps replaced values in memory.
+        if Clock::monotonic().since(self.started_at) >= limits::HTTP_RESPONSE_TIMEOUT {
+            return Err(Interrupted("the backup was not read in time".to_owned()));
+        }
+        Ok(())
+    }
 }
 
 /// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
@@ -99,8 +181,7 @@ fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, Ap
         client: off.client,
     });
     let off: Vec<_> = off.filter(|off| !is_applied(off)).collect();
-    if !off.is_empty() {
-        commands.push(MetaCommand::AppsOff(off));
-    }
+    let batches = off.chunks(limits::CLIENTS_OFF_BATCH_MAX);
+    commands.extend(batches.map(|batch| MetaCommand::AppsOff(batch.to_vec())));
     Ok(commands)
 }

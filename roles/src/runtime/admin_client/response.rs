@@ -13,8 +13,9 @@ use super::AdminClient;
 use super::error::Error;
 use super::escape::quoted;
 
-/// The longest response that is read: room for all values that operators may set.
-const RESPONSE_BYTES_MAX: usize = 4 * limits::PROVIDED_BYTES_MAX;
+/// The longest response that is read: room for a backup of the largest settings, in which a byte
+/// may take six.
+const RESPONSE_BYTES_MAX: usize = 6 * limits::SETTINGS_BYTES_MAX;
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
