@@ -164,6 +164,11 @@ impl Data {
         self
     }
 
+    /// Sets the same for the sessions that are lost from then on.
+    pub fn set_session_grace(&mut self, grace: Duration) {
+        self.state.retention.set_session_grace(grace);
+    }
+
     /// Sets whether grace periods are paused. While they are, none of them removes a publisher.
     #[must_use]
     pub fn with_graces_paused(mut self, is_paused: bool) -> Self {

@@ -8,14 +8,17 @@ pub mod balance;
 pub mod bootstrap;
 pub mod centers;
 pub mod cluster;
+pub mod cluster_settings;
 pub mod consensus;
 mod difference;
 pub mod drained;
 pub mod leases;
+pub mod membership;
 pub mod planner;
 pub mod reports;
 mod service_settings;
 pub mod state;
+pub mod stop;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

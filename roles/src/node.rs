@@ -46,7 +46,6 @@ use crate::runtime::host;
 use crate::runtime::keys;
 use crate::runtime::memory_shares::MemoryShares;
 use crate::runtime::messages::MeshMessage;
-use crate::runtime::systemd;
 use crate::runtime::tls::NodeTls;
 use crate::session::apis::ApiOptions;
 use crate::session::bolt::ClientHandler;
@@ -134,7 +133,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         return Ok(());
     };
     if let Some(cluster) = &mut cluster {
-        cluster.is_fully_recovered = gates.is_fully_recovered;
+        cluster.recovered = gates.recovered;
     }
     cores.extend(raft);
     let served = ControlInputs {
@@ -426,13 +425,15 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
     }
     let admin_state = MetaState::clone(&admin_state);
-    let was_standalone = store.cluster().is_none();
+    let is_import = cluster.is_some() && store.cluster().is_none();
+    let standalone = is_import.then(|| admin_state.clone());
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
     let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state);
     let control = Control::new(cores, settings, facts, config.session.drain, tls);
-    let member = cluster.map(|cluster| cluster.start(control.local_node(), was_standalone));
+    let member =
+        cluster.map(|cluster| cluster.start(control.local_node(), standalone.unwrap_or_default()));
     let member = member.transpose().map_err(StartError::unavailable)?;
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
@@ -445,8 +446,6 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     };
     if can_serve {
         gates.open();
-        tracing::info!(target: "rollcall::node", "ready");
-        systemd::ready("serving");
         for center in config.cluster.data_centers.0 {
             rt::spawn(admin::configure_center(Rc::clone(&control) as _, center));
         }

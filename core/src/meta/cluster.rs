@@ -75,6 +75,11 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
+    /// How messages refer to the node: `n3 (10.0.0.3:9614)`.
+    pub fn label(&self) -> String {
+        format!("{} ({})", self.name, self.advertised.links)
+    }
+
     /// Returns the node's entry for the slot table.
     fn to_table_node(&self) -> slots::SlotTableNode {
         slots::SlotTableNode {

@@ -91,6 +91,11 @@ impl Planner {
         changes
     }
 
+    /// Stops waiting for a lost node to return, so that its replicas are rebuilt.
+    pub fn forget(&mut self, node: NodeId) {
+        self.lost.remove(&node);
+    }
+
     fn refill(&mut self, now: Instant) -> Refill {
         self.lost
             .retain(|_, since| now.since(*since) < limits::REFILL_AFTER);

@@ -129,6 +129,8 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         advertise: None,
         started_ms: 1_795_364_900_000,
         degraded_reasons: Vec::new(),
+        unready_reason: None,
+        is_isolated: false,
         warnings: [].into(),
         runtime: "io_uring",
         preference: DiscoveryPreference::Normal,
@@ -185,6 +187,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         slots: None,
         health: None,
         commits: LatencyTotals::default(),
+        unhealthy: Vec::new(),
     }
 }
 

@@ -238,6 +238,8 @@ mod tests {
             advertise: None,
             started_ms: 1_500,
             degraded_reasons: Vec::new(),
+            unready_reason: None,
+            is_isolated: false,
             warnings: [].into(),
             runtime: "io_uring",
             preference: DiscoveryPreference::default(),

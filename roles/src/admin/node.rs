@@ -13,6 +13,7 @@ use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
+use rollcall_core::meta::membership::UnhealthyNode;
 use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
@@ -130,6 +131,10 @@ pub struct NodeFacts {
     pub started_ms: u64,
     /// The reasons why the node is degraded although it serves.
     pub degraded_reasons: Vec<String>,
+    /// Why the node cannot serve although it has started, with the remedy.
+    pub unready_reason: Option<String>,
+    /// Whether the node is cut off from its cluster, and serves its last known lists.
+    pub is_isolated: bool,
     /// Settings that are accepted but risky or deprecated. They do not affect health.
     pub warnings: Arc<[String]>,
     /// The I/O runtime in use: `io_uring` or `epoll`.
@@ -231,6 +236,8 @@ pub struct ClusterFacts {
     pub health: Option<RaftStatus>,
     /// The time from proposing a command on this node until it is applied here.
     pub commits: LatencyTotals,
+    /// The nodes that the leader knows to be unready, degraded or down.
+    pub unhealthy: Vec<UnhealthyNode>,
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.

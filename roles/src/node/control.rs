@@ -5,16 +5,16 @@
 //! by querying the cores, so admin requests stay off their hot path.
 
 mod admin_node;
+mod core_health;
 mod core_requests;
-mod stop;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
+use rollcall_core::meta::membership::{Event, Problem};
+use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
 use rollcall_core::query::Query;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Wakeup, rt};
@@ -28,7 +28,7 @@ use crate::runtime::log;
 use crate::runtime::messages::{ToControl, ToCore};
 use crate::runtime::systemd;
 use crate::runtime::tls::NodeTls;
-use stop::{StopProgress, StopSequence, StopStage};
+use core_health::CoreHealth;
 
 pub(crate) use admin_node::initial_facts;
 
@@ -38,6 +38,11 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// and handing over Raft leadership.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The minimum interval between health checks. The main loop runs at least once a second.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(900);
+/// How long the end of startup waits for the data links. The node then runs on as unready.
+const STARTUP_LINKS_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The state of the control executor.
 pub(crate) struct Control {
     cores: Rc<CoreClient>,
@@ -46,8 +51,8 @@ pub(crate) struct Control {
     phase: Cell<NodePhase>,
     /// The time over which a stopping node closes its client connections.
     drain: Duration,
-    /// The reason for each degraded core.
-    degraded_cores: RefCell<BTreeMap<CoreId, String>>,
+    core_health: RefCell<CoreHealth>,
+    checked_at: Cell<Instant>,
     /// When the cores were last probed for systemd's watchdog.
     probed_at: Cell<Instant>,
     whole_answer: LargeResponsePermit,
@@ -68,9 +73,10 @@ impl Control {
             cores,
             settings: Rc::new(settings),
             phase: Cell::new(facts.phase),
+            core_health: RefCell::new(CoreHealth::new(facts.cores)),
+            checked_at: Cell::default(),
             facts,
             drain,
-            degraded_cores: RefCell::default(),
             probed_at: Cell::default(),
             whole_answer: LargeResponsePermit::default(),
             tls,
@@ -96,6 +102,7 @@ impl Control {
     /// Runs until a signal stops the node, then stops the cores.
     pub(crate) async fn run(self: &Rc<Self>, wakeup: &mut Wakeup, signals: &mut Signals) {
         self.phase.set(NodePhase::Serving);
+        rt::spawn(Rc::clone(self).announce_ready());
         let mut stop = None;
         let mut drained = 0;
         loop {
@@ -115,6 +122,7 @@ impl Control {
                     self.enter(stop.stage());
                 }
             }
+            self.check_health(now);
             self.feed_watchdog(now);
             let stage = stop
                 .as_mut()
@@ -142,24 +150,27 @@ impl Control {
 
     /// Handles the messages from the cores. Returns how many cores finished draining.
     fn receive(self: &Rc<Self>) -> u16 {
-        let (mut drained, mut reports, mut requests) = (0, Vec::new(), Vec::new());
+        let (mut drained, mut events, mut requests) = (0, Vec::new(), Vec::new());
         self.cores.receive(|message| match message {
             ToControl::Drained => drained += 1,
-            ToControl::Owner(report) => reports.push(report),
+            ToControl::Owner(report) => events.push(Event::Owner(report)),
+            ToControl::Probed(core, links) => {
+                self.core_health
+                    .borrow_mut()
+                    .on_reply(Clock::monotonic(), core);
+                events.push(Event::CoreProbed { core, links });
+            }
             ToControl::Request(core, number, request) => requests.push((core, number, request)),
             ToControl::Health(core, reason) => {
-                let mut degraded = self.degraded_cores.borrow_mut();
-                match reason {
-                    Some(reason) => degraded.insert(core, reason),
-                    None => degraded.remove(&core),
-                };
+                self.core_health.borrow_mut().set_degraded(core, reason);
+                self.checked_at.set(Instant::default());
             }
             ToControl::QueryResponse(ticket, _)
             | ToControl::Done(ticket, _)
             | ToControl::ForwardedResponse(ticket, _) => self.cores.complete(ticket, message),
         });
-        if let Some(member) = self.member.get().filter(|_| !reports.is_empty()) {
-            member.on_owner_reports(reports);
+        if let Some(member) = self.member.get() {
+            events.into_iter().for_each(|event| member.handle(event));
         }
         for (core, number, request) in requests {
             let control = Rc::clone(self);
@@ -169,6 +180,46 @@ impl Control {
             });
         }
         drained
+    }
+
+    /// Ends startup: tells the log and systemd that the node is ready.
+    async fn announce_ready(self: Rc<Self>) {
+        if let Some(member) = self.member.get() {
+            rt::timeout(STARTUP_LINKS_TIMEOUT, member.wait_ready()).await;
+        }
+        if self.phase.get() == NodePhase::Serving {
+            tracing::info!(target: "rollcall::node", "ready");
+            systemd::ready("serving");
+        }
+    }
+
+    /// Probes the cores of a standalone node, or updates what the membership machine reports.
+    fn check_health(&self, now: Instant) {
+        if now.since(self.checked_at.get()) < HEALTH_CHECK_INTERVAL {
+            return;
+        }
+        self.checked_at.set(now);
+        if let Some(member) = self.member.get() {
+            return member.set_status(self.local_warnings());
+        }
+        for core in self.core_health.borrow_mut().probe(now) {
+            self.cores.send(core, ToCore::Probe);
+        }
+    }
+
+    /// Why the node is degraded, apart from its membership.
+    fn local_warnings(&self) -> Vec<String> {
+        let mut warnings = self.core_health.borrow().degraded_reasons();
+        warnings.extend(self.tls.expiry_warning());
+        warnings
+    }
+
+    /// Why the node cannot serve.
+    fn problem(&self) -> Option<Problem> {
+        match self.member.get() {
+            Some(member) => member.machine().problem().cloned(),
+            None => self.core_health.borrow().problem(),
+        }
     }
 
     /// Notifies systemd's watchdog if every core replies, so that a hung core causes a restart.
@@ -207,7 +258,7 @@ impl Control {
         let member = member.filter(|member| !member.is_excluded_by_recovery());
         let progress = StopProgress {
             is_handing_over: stop.stage() == StopStage::HandingOver
-                && member.is_some_and(|member| member.is_handing_over()),
+                && member.is_some_and(|member| member.machine().is_handing_over()),
             has_clients: drained_cores < self.facts.cores,
             is_member: member.is_some_and(|member| !member.has_left()),
             has_leader: member.is_some_and(|member| member.leader().is_some()),
@@ -229,7 +280,7 @@ impl Control {
                 tracing::info!(target: "rollcall::control", over_ms = self.drain.as_millis(), "draining");
                 self.cores.broadcast(|| ToCore::Drain(self.drain));
             }
-            (StopStage::Leaving, Some(member)) => member.leave(),
+            (StopStage::Leaving, Some(member)) => member.handle(Event::Leave),
             (StopStage::HandingOver | StopStage::Leaving, None) | (StopStage::Finished, _) => {}
         }
     }

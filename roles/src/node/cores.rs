@@ -28,9 +28,15 @@ const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How far each notification extends systemd's startup timeout.
 const STARTUP_EXTENSION: Duration = Duration::from_secs(60);
 
-/// A core's startup result: whether it recovered everything that its previous incarnation made
-/// visible.
-type CoreStartResult = Result<bool, StartError>;
+type CoreStartResult = Result<Recovered, StartError>;
+
+/// What one core, or all of them, restored from the journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Recovered {
+    /// It is everything that the previous incarnation made visible.
+    pub(super) is_complete: bool,
+    pub(super) publishers: u64,
+}
 
 /// The channels on which a core reports that it is ready, and waits for permission to serve.
 struct StartupChannels {
@@ -41,8 +47,7 @@ struct StartupChannels {
 /// Holds back the ready cores until the whole node is ready.
 pub(super) struct StartGate {
     cores: Vec<mpsc::SyncSender<()>>,
-    /// All cores recovered their full state.
-    pub(super) is_fully_recovered: bool,
+    pub(super) recovered: Recovered,
 }
 
 impl StartGate {
@@ -80,10 +85,17 @@ pub(super) fn start_cores(
     }
     drop(ready);
     systemd::still_starting("replaying the journal", STARTUP_EXTENSION);
-    let (mut is_fully_recovered, mut notified_at) = (true, Instant::now());
+    let mut recovered = Recovered {
+        is_complete: true,
+        publishers: 0,
+    };
+    let mut notified_at = Instant::now();
     for _ in &cores {
         match wait_for_one(&readiness, signals, &mut notified_at)? {
-            Some(is_recovered) => is_fully_recovered &= is_recovered,
+            Some(core) => {
+                recovered.is_complete &= core.is_complete;
+                recovered.publishers += core.publishers;
+            }
             None => return Ok(None),
         }
     }
@@ -93,7 +105,7 @@ pub(super) fn start_cores(
         .map_err(StartError::unavailable)?;
     let cores_wait = StartGate {
         cores: gates,
-        is_fully_recovered,
+        recovered,
     };
     Ok(Some((cores, cores_wait)))
 }
@@ -104,7 +116,7 @@ fn wait_for_one(
     readiness: &mpsc::Receiver<CoreStartResult>,
     signals: &mut signal::Signals,
     notified_at: &mut Instant,
-) -> Result<Option<bool>, StartError> {
+) -> Result<Option<Recovered>, StartError> {
     loop {
         match readiness.recv_timeout(SIGNAL_POLL_INTERVAL) {
             Ok(ready) => return ready.map(Some),
@@ -136,7 +148,10 @@ async fn run_core(
     // Sending fails only if another core has failed and startup is over.
     match open_core(plan, &assignment, listeners, mesh, &mut wakeup).await {
         Ok(worker) => {
-            let _ = ready.send(Ok(worker.is_fully_recovered()));
+            let _ = ready.send(Ok(Recovered {
+                is_complete: worker.is_fully_recovered(),
+                publishers: worker.restored_publishers(),
+            }));
             // This blocks the executor, so no listener serves before the node is ready.
             if go.recv().is_ok() {
                 worker.run(wakeup).await;
@@ -267,10 +282,13 @@ mod tests {
         let control = WakeHandle::new().expect("a descriptor");
         let mut signals = signal::Signals::catch(&control).expect("handlers");
         let (ready, readiness) = mpsc::sync_channel(2);
-        ready.send(Ok(true)).expect("room");
+        ready.send(Ok(Recovered::default())).expect("room");
         let mut notified_at = Instant::now();
         let first = wait_for_one(&readiness, &mut signals, &mut notified_at);
-        assert_eq!(first.expect("a core that is ready"), Some(true));
+        assert_eq!(
+            first.expect("a core that is ready"),
+            Some(Recovered::default())
+        );
 
         kill_process(getpid(), Signal::TERM).expect("a signal to ourselves");
 

@@ -1,17 +1,18 @@
 //! Cluster mode: the node's id, its peer listener and links, and its membership.
 
+mod actions;
 mod client_balance;
 mod exits;
 mod follower;
-mod lifecycle;
 mod local_node;
 mod member;
 mod messages;
 mod node_id;
 mod node_requests;
+mod notices;
 mod recent;
 mod service;
-mod slots;
+mod sources;
 mod status;
 mod voters;
 
@@ -24,22 +25,25 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
+use rollcall_core::meta::MetaState;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::meta::cluster_settings::ConfiguredSettings;
+use rollcall_core::meta::membership::{Membership, MembershipOptions};
 use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
 
 use crate::config::Config;
 use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
+use crate::node::cores::Recovered;
 
 pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
 pub(crate) use node_id::NodeIdError;
 
 use exits::ExitWatcher;
-use follower::MetaFollower;
-use member::{ConsensusSource, MemberOptions};
+use member::MemberOptions;
 use service::MembershipService;
 
 /// The cluster configuration of a node that has not contacted its peers yet.
@@ -51,12 +55,12 @@ pub(crate) struct ClusterSetup {
     listeners: Vec<TcpListener>,
     zone: String,
     weight: u16,
-    replicas: usize,
+    settings: ConfiguredSettings,
     /// How long other nodes must have too few clients before this node sheds some.
     balance_after: Duration,
     raft: Option<RaftHandle>,
-    /// The cores recovered the full state of the previous incarnation.
-    pub(crate) is_fully_recovered: bool,
+    /// What the cores found in their journals.
+    pub(super) recovered: Recovered,
 }
 
 /// Where peers and clients reach this node.
@@ -135,10 +139,10 @@ impl ClusterSetup {
             listeners,
             zone: config.node.zone.clone(),
             weight: cores,
-            replicas: usize::from(cluster.copies),
+            settings: configured_settings(config),
             balance_after: config.session.balance_after,
             raft: None,
-            is_fully_recovered: false,
+            recovered: Recovered::default(),
         })
     }
 
@@ -162,11 +166,11 @@ impl ClusterSetup {
     }
 
     /// Opens the peer listener, connects to the meta nodes and starts to join. Runs on the control
-    /// executor. `was_standalone` is set if the saved admin settings belong to a standalone node.
+    /// executor. `standalone_settings` are the saved admin settings, unless they are a cluster's.
     pub(crate) fn start(
         self,
         node: LocalNode,
-        was_standalone: bool,
+        standalone_settings: MetaState,
     ) -> io::Result<Rc<ClusterMember>> {
         let identity = self.local.identity();
         for address in self
@@ -198,10 +202,6 @@ impl ClusterSetup {
             service,
             vec![log, suspects],
         )?;
-        let source = match self.raft {
-            Some(handle) => ConsensusSource::Raft(handle),
-            None => ConsensusSource::Links(MetaFollower::start(links.clone())?),
-        };
         let me = NodeRecord {
             id: identity.node,
             incarnation: identity.incarnation,
@@ -211,23 +211,35 @@ impl ClusterSetup {
             zone: self.zone.into(),
             weight: self.weight,
             version: env!("CARGO_PKG_VERSION").into(),
-            has_previous_data: self.is_fully_recovered,
+            has_previous_data: self.recovered.is_complete,
         };
         PeerListener::open(&self.local, self.listeners)?;
         let others = &self.raft_options.others;
         others.iter().for_each(|other| links.maintain(other));
-        let options = MemberOptions {
+        let machine = Membership::new(MembershipOptions {
             me,
+            settings: self.settings,
+            meta_nodes: self.raft_options.charter.listed.len(),
+            restored_publishers: self.recovered.publishers,
+            standalone_settings,
+        });
+        let options = MemberOptions {
+            machine,
             raft_options: self.raft_options,
-            replicas: self.replicas,
             balance_after: self.balance_after,
-            was_standalone,
         };
-        let member = Rc::new(ClusterMember::new(options, links, source, node));
+        let member = Rc::new(ClusterMember::new(options, links, node));
         // No request can have been served yet.
         let _ = peer_service.member.set(Rc::clone(&member));
-        member.run();
+        member.run(self.raft);
         Ok(member)
+    }
+}
+
+fn configured_settings(config: &Config) -> ConfiguredSettings {
+    ConfiguredSettings {
+        copies: config.cluster.copies,
+        grace_ms: u64::try_from(config.session.grace.as_millis()).unwrap_or(u64::MAX),
     }
 }
 

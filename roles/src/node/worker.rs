@@ -147,6 +147,11 @@ impl Worker {
         self.handler.engine.data().journal().survives_restart()
     }
 
+    /// The number of publishers that the shard restored from its journal.
+    pub(crate) fn restored_publishers(&self) -> u64 {
+        self.handler.engine.data().awaited_count() as u64
+    }
+
     /// Runs the event loop until the control executor stops it.
     pub(crate) async fn run(mut self, mut wakeup: Wakeup) {
         self.handler.engine.data_mut().serve(Clock::monotonic());

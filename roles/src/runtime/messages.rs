@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
@@ -48,6 +49,8 @@ pub(crate) struct ClusterTopology {
     pub(crate) incarnation: u64,
     /// The labels of all nodes, including this one.
     pub(crate) labels: NodeLabels,
+    /// How long the publishers of a session node that is not listed any more stay.
+    pub(crate) grace: Duration,
 }
 
 /// `name (address)` of each node, for log messages.
@@ -70,6 +73,12 @@ pub(crate) enum ToCore {
     Drain(Duration),
     /// Move some clients to other nodes.
     MoveClients(ClientMove),
+    /// Ask all clients to move to other nodes within this time. Those that come back are served.
+    Evacuate(Duration),
+    /// Serve in degraded mode whatever needs these nodes. An empty list ends that.
+    Unreachable(Vec<NodeId>),
+    /// Reply with [`ToControl::Probed`].
+    Probe,
     /// The response to the core's request with this number; `None` if it failed.
     Response(u32, Option<ControlResponse>),
     /// Execute a Nacos request that a peer forwarded.
@@ -153,6 +162,8 @@ pub(crate) enum ToControl {
     Done(Ticket, u64),
     /// Why the core is degraded; `None` if it is healthy.
     Health(CoreId, Option<String>),
+    /// The core makes progress. These are its data links that are up.
+    Probed(CoreId, Vec<PeerSilence>),
     /// A slot owner's progress report.
     Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.

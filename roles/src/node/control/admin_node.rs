@@ -10,6 +10,7 @@ use futures_channel::oneshot;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::membership::Problem;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
@@ -33,19 +34,28 @@ const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
 impl admin::AdminNode for Control {
     fn facts(&self) -> NodeFacts {
         let member = self.member.get();
-        let mut problems: Vec<_> = self.degraded_cores.borrow().values().cloned().collect();
-        // Several cores may report the same reason.
-        problems.dedup();
-        problems.extend(member.and_then(|member| member.degraded_reason()));
-        problems.extend(self.tls.expiry_warning());
+        let mut problems = self.local_warnings();
+        problems.extend(
+            member
+                .into_iter()
+                .flat_map(|member| member.degraded_reasons()),
+        );
+        let problem = self
+            .problem()
+            .filter(|_| self.phase.get() == NodePhase::Serving);
+        let preference = match member {
+            _ if problem.is_some() => DiscoveryPreference::Last,
+            Some(member) => member.client_priority(member.me().id),
+            None => DiscoveryPreference::default(),
+        };
         NodeFacts {
             phase: self.phase.get(),
             // Operators can change the roles at runtime.
             roles: member.map_or(self.facts.roles, |it| it.me().roles),
             degraded_reasons: problems,
-            preference: member.map_or_else(DiscoveryPreference::default, |it| {
-                it.client_priority(it.me().id)
-            }),
+            unready_reason: problem.as_ref().map(Problem::to_string),
+            is_isolated: member.is_some_and(|member| member.machine().is_isolated()),
+            preference,
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
             tls_expires_ms: self.tls.expires_at_ms(),
@@ -89,6 +99,9 @@ impl admin::AdminNode for Control {
             let why = "the node is still starting".to_owned();
             let core = Some(core);
             return Box::pin(ready(Err(QueryError { core, why })));
+        }
+        if self.problem() == Some(Problem::CoreStalled(core)) {
+            return Box::pin(ready(Err(timed_out(core))));
         }
         let pending = self.cores.pending_count();
         if pending >= limits::QUERIES_IN_FLIGHT_MAX {
@@ -202,6 +215,8 @@ pub(crate) fn initial_facts(
             }),
         started_ms: Clock::now().wall_ms,
         degraded_reasons: Vec::new(),
+        unready_reason: None,
+        is_isolated: false,
         warnings: config.warnings().into(),
         runtime: executor::runtime_name(),
         peers: Vec::new(),

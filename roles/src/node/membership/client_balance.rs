@@ -9,6 +9,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::meta::balance::{ClientBalancer, SessionLoads};
 use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::meta::membership::Phase;
 use rollcall_core::model::names::{Incarnation, NodeId};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
@@ -82,7 +83,7 @@ impl ClientCounts {
 impl ClusterMember {
     /// Periodically counts the clients, and sheds some if other nodes have too few.
     pub(super) async fn balance_clients(self: Rc<Self>) {
-        while !self.is_leaving.get() {
+        while self.machine().phase() < Phase::Leaving {
             self.count_clients().await;
             let census = self.census();
             let balance = self.clients.balance.as_ref();
@@ -119,12 +120,20 @@ impl ClusterMember {
         }
     }
 
-    /// The session nodes of this zone with their counts. Empty unless all counts are known.
+    /// The ready session nodes of this zone with their counts. Empty unless all counts are known and
+    /// current.
     fn census(&self) -> SessionLoads {
-        let (state, me) = (self.state(), self.me());
+        let machine = self.machine();
+        if machine.problem().is_some() || machine.leader().is_none() {
+            return SessionLoads::default();
+        }
+        let (state, me) = (machine.state(), machine.me());
         let is_same_zone = |zone: &str| zone.eq_ignore_ascii_case(&me.zone);
         let takes_clients = |node: &&NodeRecord| {
-            node.roles.session && is_same_zone(&node.zone) && !self.is_decommissioning(node.id)
+            node.roles.session
+                && is_same_zone(&node.zone)
+                && !self.is_decommissioning(node.id)
+                && machine.is_peer_ready(node.id)
         };
         let in_zone = state.nodes().filter(takes_clients);
         let counted = in_zone.map(|node| {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use rollcall_core::cluster::link::Backoff;
+use rollcall_core::meta::membership::Event;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_io::links::{LinkInfo, LinkObserver, PeerPort};
@@ -35,7 +36,7 @@ impl LinkObserver for ExitWatcher {
         let Some(member) = self.service.member.get() else {
             return;
         };
-        member.trust(link.hello.identity.node);
+        member.handle(Event::PeerLinked(link.hello.identity.node));
         self.ports.borrow_mut().insert(link.number, None);
         let ports = Rc::clone(&self.ports);
         rt::spawn(find_port(Rc::clone(member), ports, link.clone()));
@@ -78,6 +79,9 @@ async fn report_if_exited(member: Rc<ClusterMember>, port: PeerPort, link: LinkI
             address = &*peer.advertised.links,
             "peer has exited: its links are closed and its port refuses connections"
         );
-        member.suspect(listed.id, listed.incarnation);
+        member.handle(Event::PeerExited {
+            node: listed.id,
+            incarnation: listed.incarnation,
+        });
     }
 }

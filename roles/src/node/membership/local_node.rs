@@ -26,8 +26,20 @@ impl LocalNode {
             part: round.fraction,
             before: Clock::stamp_of(round.uneven_for),
         };
+        self.broadcast(|| ToCore::MoveClients(ClientMove { clients, to: None }));
+    }
+
+    /// Sends a message to one core, unless the node has stopped.
+    pub(super) fn send(&self, core: CoreId, message: ToCore) {
         if let Some(cores) = self.cores.upgrade() {
-            cores.broadcast(|| ToCore::MoveClients(ClientMove { clients, to: None }));
+            cores.send(core, message);
+        }
+    }
+
+    /// Sends a message to every core, unless the node has stopped.
+    pub(super) fn broadcast(&self, message: impl FnMut() -> ToCore) {
+        if let Some(cores) = self.cores.upgrade() {
+            cores.broadcast(message);
         }
     }
 

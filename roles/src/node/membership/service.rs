@@ -4,8 +4,10 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 
 use rollcall_core::cluster::link::{LinkTopic, Peer};
+use rollcall_core::meta::membership::Event;
 use rollcall_io::links::{LinkService, ReplyFuture};
 
+use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW};
 use crate::meta::database::{decode, encode};
@@ -34,8 +36,22 @@ impl LinkService for MembershipService {
     }
 
     fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) {
-        if let (RENEW, Some(member), Some(renewal)) = (topic, self.member.get(), decode(&body)) {
-            member.on_lease_renewal(from.hello.identity.node, renewal);
+        let (Some(member), node) = (self.member.get(), from.hello.identity.node) else {
+            return;
+        };
+        let event = match topic {
+            RENEW => {
+                if let Some(renewal) = decode(&body) {
+                    member.on_lease_renewal(node, renewal);
+                }
+                None
+            }
+            HEALTH_REPORT => decode(&body).map(|report| Event::Report(node, report)),
+            HEALTH_SUMMARY => decode(&body).map(|summary| Event::Summary(node, summary)),
+            _ => None,
+        };
+        if let Some(event) = event {
+            member.handle(event);
         }
     }
 }

@@ -21,11 +21,12 @@ impl ClusterMember {
             generation: state.generation(),
             log_index: self.last_index().0,
             leader: self.leader(),
-            is_up_to_date: self.is_in_sync(),
+            is_up_to_date: self.machine().is_in_sync(),
             nodes: state.nodes().cloned().collect(),
             slots: state.slots().map(|table| self.slot_facts(table)),
             health: self.raft_status(),
-            commits: self.commit_latency(),
+            commits: self.sources.commit_latency.get(),
+            unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
         }
     }
 
@@ -39,8 +40,8 @@ impl ClusterMember {
 
     /// Cached for each table, because commands that wait for a change poll often.
     fn slot_facts(&self, table: &SlotTable) -> SlotFacts {
-        let mut counted = self.slots.cached_stats.borrow_mut();
-        if counted.0 != table.version() || counted.1.replica_count != self.replicas() {
+        let mut counted = self.slot_stats.borrow_mut();
+        if counted.0 != table.version() || counted.1.replica_count != self.machine().copies() {
             *counted = (table.version(), self.count_slots(table));
         }
         counted.1.clone()
@@ -50,7 +51,7 @@ impl ClusterMember {
         let is_leaving = |node: &&slots::SlotTableNode| node.state == NodeState::Leaving;
         let data = || table.nodes().iter().filter(|node| node.roles.data);
         let leaving: Vec<_> = data().filter(is_leaving).map(|node| node.id).collect();
-        let (data, replicas) = (data().count() - leaving.len(), self.replicas());
+        let (data, replicas) = (data().count() - leaving.len(), self.machine().copies());
         let target = assign(table, replicas);
         let mut facts = SlotFacts {
             count: target.len(),
@@ -72,13 +73,14 @@ impl ClusterMember {
     }
 
     /// The other nodes, as they are listed for clients and operators. Stopping nodes are left out,
-    /// because they refuse connections while they drain.
+    /// because they refuse connections while they drain, and so are unready ones.
     pub(crate) fn peer_entries(&self) -> Vec<NodeEntry> {
         let (state, me) = (self.state(), self.me());
         let stopping = |table| drained::stopping_nodes(state.settings(), table);
         let stopping: Vec<_> = state.slots().into_iter().flat_map(stopping).collect();
         let others = state.nodes().filter(|node| node.id != me.id);
         let others = others.filter(|node| !stopping.contains(&node.id));
+        let others = others.filter(|node| self.machine().is_peer_ready(node.id));
         others.filter_map(|node| self.entry(node)).collect()
     }
 
@@ -125,13 +127,18 @@ impl ClusterMember {
         }
     }
 
-    /// Why the node's membership is degraded, if it is.
-    pub(crate) fn degraded_reason(&self) -> Option<String> {
+    /// Why the node's membership is degraded.
+    pub(crate) fn degraded_reasons(&self) -> Vec<String> {
         let broken = self.raft_status().and_then(|health| health.fatal_error);
         let lost = || {
             let is_lost = self.leader().is_none();
             is_lost.then(|| "no Raft leader: admin settings and membership cannot change; nodes keep serving with the last known cluster state".to_owned())
         };
-        broken.or_else(lost)
+        let differences = self.machine().setting_differences().to_vec();
+        broken
+            .or_else(lost)
+            .into_iter()
+            .chain(differences)
+            .collect()
     }
 }

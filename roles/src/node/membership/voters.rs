@@ -10,8 +10,7 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::follower::MetaFollower;
-use super::member::{ClusterMember, ConsensusSource};
+use super::member::ClusterMember;
 use crate::meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 
 /// How long a node may take to become a voter.
@@ -22,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 impl ClusterMember {
     /// Whether this node is a Raft member.
     pub(super) fn runs_meta(&self) -> bool {
-        matches!(*self.source.borrow(), ConsensusSource::Raft(_))
+        self.raft_handle().is_some()
     }
 
     /// The addresses of the other live meta nodes.
@@ -57,14 +56,9 @@ impl ClusterMember {
         };
         self.is_changing_roles.set(false);
         changed?;
-        let roles = {
-            let mut me = self.me.borrow_mut();
-            me.roles.meta = runs;
-            me.roles
-        };
+        let roles = self.me().roles;
         self.local.set_roles(roles);
         tracing::info!(target: "rollcall::cluster::voters", %roles, "node roles changed by an operator");
-        self.reconcile();
         Ok(())
     }
 
@@ -89,7 +83,7 @@ impl ClusterMember {
             }
             rt::sleep(POLL_INTERVAL).await;
         }
-        self.set_source(ConsensusSource::Raft(handle));
+        self.set_raft(Some(handle));
         Ok(())
     }
 
@@ -97,7 +91,7 @@ impl ClusterMember {
         let (ready, readiness) = mpsc::sync_channel(1);
         let (handle, core) =
             RaftHandle::start(options, ready).map_err(|error| error.to_string())?;
-        self.raft_threads.borrow_mut().push(core);
+        self.sources.raft_threads.borrow_mut().push(core);
         let started = rt::spawn_blocking(move || readiness.recv()).await;
         let started =
             started.map_err(|_| "the thread that waits for Raft to start panicked".to_owned())?;
@@ -106,34 +100,28 @@ impl ClusterMember {
     }
 
     async fn leave_raft(self: &Rc<Self>) -> Result<(), String> {
-        let ConsensusSource::Raft(handle) = self.source() else {
+        let Some(handle) = self.raft_handle() else {
             return Ok(());
         };
-        let follower =
-            MetaFollower::start(self.links.clone()).map_err(|error| error.to_string())?;
         let me = self.me().id;
-        // The Raft thread exits when the node is removed, so later proposals would get no result.
-        self.rejects_proposals.set(true);
+        self.sources.is_raft_stopping.set(true);
         let removed = handle.remove_voter(me).await;
         if removed.is_ok() {
-            drop(self.pending.take());
-            self.set_source(ConsensusSource::Links(follower));
+            self.set_raft(None);
             tracing::warn!(
                 target: "rollcall::cluster::voters",
                 "this node was removed from the Raft group; remove it from [cluster] meta too, or it will rejoin at its next start"
             );
-        } else {
-            follower.stop();
         }
-        self.rejects_proposals.set(false);
+        self.sources.is_raft_stopping.set(false);
         removed
     }
 
     /// Removes a dead node from the voters. This node must be a meta node.
     pub(super) async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
-        match self.source() {
-            ConsensusSource::Raft(handle) => handle.remove_voter(node).await,
-            ConsensusSource::Links(_) => Err("this node is not a meta node".to_owned()),
+        match self.raft_handle() {
+            Some(handle) => handle.remove_voter(node).await,
+            None => Err("this node is not a meta node".to_owned()),
         }
     }
 
@@ -150,11 +138,9 @@ impl ClusterMember {
                 "recovery is not needed: the meta nodes have a majority and {leader}; remove lost nodes with `rollcall meta remove`"
             ));
         }
-        match self.source() {
-            ConsensusSource::Raft(handle) => handle.recover().await,
-            ConsensusSource::Links(_) => {
-                Err("this node is not a meta node; send the request to a meta node".to_owned())
-            }
+        match self.raft_handle() {
+            Some(handle) => handle.recover().await,
+            None => Err("this node is not a meta node; send the request to a meta node".to_owned()),
         }
     }
 }

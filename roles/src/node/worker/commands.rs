@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::{data, limits, session};
 use rollcall_io::net::{CloseReason, SocketEndedBy};
@@ -19,21 +20,7 @@ impl Worker {
     pub(super) fn on_command(&mut self, command: ToCore) {
         match command {
             ToCore::Query(ticket, query) => self.queries.push(ticket, query),
-            ToCore::Apply(ticket, command) => {
-                let awaited = match command.affected_clients() {
-                    Some(clients) if command.removes_registrations() => {
-                        self.handler.engine.data().count_awaited_of(&clients)
-                    }
-                    _ => 0,
-                };
-                let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
-                let stored = command.value_id().cloned();
-                self.handler.engine.enqueue(session::Event::Meta(command));
-                if stored.is_some() {
-                    self.on_stored_change(stored.as_ref());
-                }
-                self.reply_done(ticket, affected);
-            }
+            ToCore::Apply(ticket, command) => self.apply_setting(ticket, command),
             ToCore::Replace(state) => {
                 self.handler
                     .engine
@@ -63,6 +50,9 @@ impl Worker {
             }
             ToCore::Drain(duration) => self.begin_drain(duration),
             ToCore::MoveClients(departure) => self.move_clients(departure),
+            ToCore::Evacuate(duration) => self.evacuate(duration),
+            ToCore::Unreachable(nodes) => self.handler.engine.set_unreachable(&nodes),
+            ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self
                 .frontends
                 .apis
@@ -77,6 +67,22 @@ impl Worker {
                 self.shutdown.deadline = Some(self.now().monotonic + SEAL_TIMEOUT);
             }
         }
+    }
+
+    fn apply_setting(&mut self, ticket: Ticket, command: MetaCommand) {
+        let awaited = match command.affected_clients() {
+            Some(clients) if command.removes_registrations() => {
+                self.handler.engine.data().count_awaited_of(&clients)
+            }
+            _ => 0,
+        };
+        let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
+        let stored = command.value_id().cloned();
+        self.handler.engine.enqueue(session::Event::Meta(command));
+        if stored.is_some() {
+            self.on_stored_change(stored.as_ref());
+        }
+        self.reply_done(ticket, affected);
     }
 
     fn reply_done(&mut self, ticket: Ticket, affected: u64) {
@@ -101,6 +107,16 @@ impl Worker {
         );
         let now = self.now().monotonic;
         self.handover = Some(ClientHandover::new(now, duration, clients));
+    }
+
+    /// Asks all clients to move, because this node cannot serve them.
+    fn evacuate(&mut self, duration: Duration) {
+        if self.shutdown.is_draining {
+            return;
+        }
+        let now = self.now().monotonic;
+        let clients = self.clients_by_age().into_iter().map(|(_, id)| id);
+        self.handover = Some(ClientHandover::new(now, duration, clients.collect()));
     }
 
     /// Moves some clients to other nodes while this node keeps running.

@@ -43,9 +43,9 @@ impl Worker {
     pub(super) fn on_topology(&mut self, topology: &ClusterTopology) {
         let incarnation = Incarnation(topology.incarnation);
         self.handler.engine.observer.labels = Arc::clone(&topology.labels);
-        self.handler
-            .engine
-            .install_table(incarnation, &topology.table);
+        let engine = &mut self.handler.engine;
+        engine.data_mut().set_session_grace(topology.grace);
+        engine.install_table(incarnation, &topology.table);
         let Some(links) = &mut self.transport.links else {
             return;
         };
@@ -63,6 +63,14 @@ impl Worker {
         if let Some(channels) = &mut links.channels {
             channels.set_peers(topology.peers.iter().cloned());
         }
+    }
+
+    /// Answers the control executor's probe.
+    pub(super) fn on_probe(&mut self) {
+        let links = self.transport.links.as_ref();
+        let channels = links.and_then(|links| links.channels.as_ref());
+        let silences = channels.map_or_else(Vec::new, PeerMessenger::silences);
+        self.send_to_control(ToControl::Probed(self.core, silences));
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::machine::Instant;
+use crate::machine::Instant;
 
 /// How long the drain waits for the slots. They keep moving during the drain, and replicas take
 /// over the rest when the node leaves.
@@ -21,7 +21,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A stage of a stop, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum StopStage {
+pub enum StopStage {
     /// Slots move to other nodes. Clients are served as usual.
     HandingOver,
     /// Client connections are closed gradually.
@@ -34,16 +34,20 @@ pub(super) enum StopStage {
 
 /// The work that a stopping node has left.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct StopProgress {
-    pub(super) is_handing_over: bool,
-    pub(super) has_clients: bool,
-    pub(super) is_member: bool,
-    pub(super) has_leader: bool,
+pub struct StopProgress {
+    /// Slots are still moving to other nodes.
+    pub is_handing_over: bool,
+    /// Some core still has client connections.
+    pub has_clients: bool,
+    /// The node has not finished leaving.
+    pub is_member: bool,
+    /// A Raft leader is known.
+    pub has_leader: bool,
 }
 
 /// A stop in progress.
 #[derive(Debug)]
-pub(super) struct StopSequence {
+pub struct StopSequence {
     stage: StopStage,
     deadline: Instant,
     drain: Duration,
@@ -52,7 +56,7 @@ pub(super) struct StopSequence {
 
 impl StopSequence {
     /// Starts a stop that closes the client connections over `drain`.
-    pub(super) fn new(now: Instant, drain: Duration) -> Self {
+    pub fn new(now: Instant, drain: Duration) -> Self {
         Self {
             stage: StopStage::HandingOver,
             deadline: now + SLOT_HANDOVER_TIMEOUT,
@@ -62,17 +66,18 @@ impl StopSequence {
     }
 
     /// The longest time that all stages take together.
-    pub(super) fn duration_max(&self) -> Duration {
+    pub fn duration_max(&self) -> Duration {
         SLOT_HANDOVER_TIMEOUT + self.drain + DRAIN_OVERRUN_MAX + LEAVE_TIMEOUT
     }
 
-    pub(super) fn stage(&self) -> StopStage {
+    /// The current stage.
+    pub fn stage(&self) -> StopStage {
         self.stage
     }
 
     /// Skips to leaving, and shortens it. The node still tries to leave, because the remaining
     /// nodes may have no majority to remove it.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub fn hurry(&mut self, now: Instant) {
         let deadline = now + IMMEDIATE_LEAVE_TIMEOUT;
         if self.stage < StopStage::Leaving {
             (self.stage, self.deadline) = (StopStage::Leaving, deadline);
@@ -81,7 +86,7 @@ impl StopSequence {
     }
 
     /// Enters the next stage if the current one has ended, and returns it.
-    pub(super) fn advance(&mut self, now: Instant, progress: StopProgress) -> Option<StopStage> {
+    pub fn advance(&mut self, now: Instant, progress: StopProgress) -> Option<StopStage> {
         if progress.has_leader {
             self.leader_seen_at = now;
         }

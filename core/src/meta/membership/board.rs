@@ -1,0 +1,110 @@
+//! The latest health report of each node, kept by the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::report::HealthReport;
+use super::steady_clock::SteadyTime;
+use crate::limits;
+use crate::meta::cluster::{ClusterState, NodeRecord};
+use crate::model::names::NodeId;
+
+#[derive(Debug, Default)]
+pub(super) struct HealthBoard {
+    reports: BTreeMap<NodeId, (HealthReport, SteadyTime)>,
+    /// A report has changed something that the summary shows.
+    has_news: bool,
+}
+
+impl HealthBoard {
+    /// Stores a report, cut to size. Returns whether the summary may have changed.
+    pub(super) fn record(
+        &mut self,
+        time: SteadyTime,
+        node: NodeId,
+        mut report: HealthReport,
+    ) -> bool {
+        let previous = self.reports.get(&node).map(|(report, _)| report);
+        let is_oversized = report.name.len().max(report.address.len()) > limits::NAME_BYTES_MAX;
+        if is_oversized || previous.is_none() && self.reports.len() >= 2 * limits::NODES_MAX {
+            return false;
+        }
+        report.silent_peers.truncate(limits::NODES_MAX);
+        report.reasons.truncate(limits::HEALTH_REASONS_MAX);
+        for reason in &mut report.reasons {
+            reason.truncate(reason.floor_char_boundary(limits::HEALTH_REASON_BYTES_MAX));
+        }
+        let is_same =
+            |it: &HealthReport| it.is_ready == report.is_ready && it.reasons == report.reasons;
+        let is_news = !previous.is_some_and(is_same);
+        self.reports.insert(node, (report, time));
+        self.has_news |= is_news;
+        is_news
+    }
+
+    pub(super) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
+    }
+
+    /// Forgets the nodes that neither report nor are members.
+    pub(super) fn expire(&mut self, time: SteadyTime, state: &ClusterState) {
+        self.reports
+            .retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
+    }
+
+    /// The recent reports, in id order.
+    pub(super) fn recent(&self, time: SteadyTime) -> impl Iterator<Item = (NodeId, &HealthReport)> {
+        let recent = self
+            .reports
+            .iter()
+            .filter(move |(_, (_, at))| is_recent(time, *at));
+        recent.map(|(&node, (report, _))| (node, report))
+    }
+
+    /// The last report of a member's current incarnation, however old.
+    pub(super) fn of(&self, node: &NodeRecord) -> Option<&HealthReport> {
+        let (report, _) = self.reports.get(&node.id)?;
+        (report.incarnation == node.incarnation).then_some(report)
+    }
+
+    /// The member to remove so that the others' data links work: the one with the most broken
+    /// links. Ties go against the node that is `expendable`, compared as a key.
+    ///
+    /// Both ends of a link see its fault, but not at the same moment. So a link that has been silent
+    /// for long enough only triggers the count, which includes all suspect links.
+    pub(super) fn least_reachable<'a, K: Ord>(
+        &self,
+        time: SteadyTime,
+        state: &'a ClusterState,
+        expendable: impl Fn(&NodeRecord) -> K,
+    ) -> Option<&'a NodeRecord> {
+        let is_listed = |node, incarnation| {
+            state
+                .node(node)
+                .is_some_and(|it| it.incarnation == incarnation)
+        };
+        let mut broken: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut overdue = BTreeSet::new();
+        for (node, report) in self
+            .recent(time)
+            .filter(|(node, it)| is_listed(*node, it.incarnation))
+        {
+            for peer in report
+                .silent_peers
+                .iter()
+                .filter(|it| is_listed(it.node, it.incarnation))
+            {
+                broken.entry(node).or_default().insert(peer.node);
+                broken.entry(peer.node).or_default().insert(node);
+                if peer.silent_for >= limits::LINK_FAULT_TIMEOUT {
+                    overdue.extend([node, peer.node]);
+                }
+            }
+        }
+        let candidates = overdue.into_iter().filter_map(|node| state.node(node));
+        candidates.max_by_key(|node| (broken.get(&node.id).map(BTreeSet::len), expendable(node)))
+    }
+}
+
+fn is_recent(time: SteadyTime, reported_at: SteadyTime) -> bool {
+    time.since(reported_at) < limits::HEALTH_REPORT_TTL
+}

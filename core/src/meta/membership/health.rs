@@ -1,0 +1,332 @@
+//! Decides whether this node can serve: its cores make progress, it is a member with the current
+//! slot table, and its data links work.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use super::Turn;
+use super::cores::CoreWatch;
+use super::event::{Action, LocalStatus, Notice};
+use super::links::LinkWatch;
+use super::report::SilentPeer;
+use super::steady_clock::{SteadyTime, Streak};
+use crate::cluster::link::PeerSilence;
+use crate::cluster::slots::SlotTable;
+use crate::limits;
+use crate::model::names::{CoreId, NodeId};
+
+/// Why a node cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// The node has just joined, or has no slot table yet.
+    #[error("joining the cluster")]
+    Joining,
+    /// A data core does not answer probes.
+    #[error("core {} makes no progress; restart the node if this lasts", (.0).0)]
+    CoreStalled(CoreId),
+    /// The meta nodes were replaced by those of another cluster.
+    #[error(
+        "the meta nodes belong to another cluster, probably because they lost their data; restart this node to join that cluster, then restore the admin settings from a backup"
+    )]
+    ForeignCluster,
+    /// The node has no leader, and reaches too few other nodes to use the slot table.
+    #[error(
+        "isolated: no Raft leader and no link to the owners of most slots; serving the last known lists in degraded mode"
+    )]
+    Isolated,
+    /// The node does not receive or apply the leader's commands.
+    #[error("the slot table is out of date: this node does not keep up with the Raft log")]
+    Lagging,
+    /// The data links to these nodes do not work.
+    #[error(
+        "no working data link with {0}; check the firewall, and that all nodes can reach each other's advertised cluster address"
+    )]
+    LinksDown(String),
+    /// The node is not in the member list.
+    #[error("removed from the cluster; rejoining")]
+    Removed,
+    /// No member has the data role.
+    #[error("no data node is up")]
+    NoDataNode,
+}
+
+/// This node's health.
+#[derive(Debug)]
+pub(super) struct Health {
+    cores: CoreWatch,
+    links: LinkWatch,
+    status: LocalStatus,
+    setting_differences: Vec<String>,
+    problem: Option<Problem>,
+    /// The kind of problem that was logged last.
+    logged: Option<Problem>,
+    is_isolated: bool,
+    /// All links have worked since the node last joined or was isolated.
+    are_links_verified: bool,
+    /// The peers that the node had no links with when it was removed, until its links work again.
+    removed_for: Option<String>,
+    /// When the links are probed next, while they are not verified.
+    reprobe_at: Option<SteadyTime>,
+    with_leader: Streak,
+    without_leader: Streak,
+    unready: Streak,
+}
+
+impl Health {
+    pub(super) fn new(cores: u16) -> Self {
+        Self {
+            cores: CoreWatch::new(cores),
+            links: LinkWatch::default(),
+            status: LocalStatus::default(),
+            setting_differences: Vec::new(),
+            problem: Some(Problem::Joining),
+            logged: None,
+            is_isolated: false,
+            are_links_verified: false,
+            removed_for: None,
+            reprobe_at: None,
+            with_leader: Streak::default(),
+            without_leader: Streak::default(),
+            unready: Streak::default(),
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<&Problem> {
+        self.problem.as_ref()
+    }
+
+    pub(super) fn is_isolated(&self) -> bool {
+        self.is_isolated
+    }
+
+    pub(super) fn status(&self) -> &LocalStatus {
+        &self.status
+    }
+
+    pub(super) fn setting_differences(&self) -> &[String] {
+        &self.setting_differences
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<SteadyTime> {
+        self.reprobe_at
+    }
+
+    pub(super) fn has_been_unready(&self, time: SteadyTime, duration: Duration) -> bool {
+        self.unready.has_lasted(time, duration)
+    }
+
+    /// The peers whose links have missed several heartbeats.
+    pub(super) fn silent_peers(&self, time: SteadyTime) -> Vec<SilentPeer> {
+        self.links.silent(time, limits::LINK_SUSPECT_AFTER)
+    }
+
+    pub(super) fn is_linked_to(&self, time: SteadyTime, node: NodeId) -> bool {
+        self.links
+            .is_working(time, node, limits::LINK_SUSPECT_AFTER)
+    }
+
+    /// Whether links have failed while this node ran and reached the leader.
+    pub(super) fn has_link_fault(&self, time: SteadyTime) -> bool {
+        !self.is_unfit()
+            && self
+                .with_leader
+                .has_lasted(time, limits::LINK_SUSPECT_AFTER)
+            && !self.silent_peers(time).is_empty()
+    }
+
+    /// Whether the cluster is better off without this node. For broken links the leader decides,
+    /// because both ends see the same fault.
+    pub(super) fn should_leave(&self, turn: &Turn<'_>) -> bool {
+        self.is_unfit() && turn.is_replaceable(turn.me)
+    }
+
+    fn is_unfit(&self) -> bool {
+        matches!(
+            self.problem,
+            Some(Problem::CoreStalled(_) | Problem::Lagging)
+        )
+    }
+
+    /// Returns whether the status has changed.
+    pub(super) fn set_status(&mut self, status: LocalStatus) -> bool {
+        std::mem::replace(&mut self.status, status) != self.status
+    }
+
+    /// Returns whether the reply may have made the node ready.
+    pub(super) fn on_probed(
+        &mut self,
+        time: SteadyTime,
+        core: CoreId,
+        links: &[PeerSilence],
+    ) -> bool {
+        self.cores.on_reply(core);
+        self.links.on_probed(time, core, links);
+        self.problem.is_some()
+    }
+
+    /// Probes the cores when that is due, and updates the verdict.
+    pub(super) fn check(&mut self, turn: &mut Turn<'_>, has_table: bool) {
+        let time = turn.time;
+        self.with_leader.update(time, turn.has_leader());
+        self.without_leader.update(time, !turn.has_leader());
+        if !has_table {
+            self.problem = Some(self.foreign_cluster(time).unwrap_or(Problem::Joining));
+            return self.log_change(turn);
+        }
+        if self.links.update(time, turn.me, turn.state()) {
+            self.are_links_verified = false;
+        }
+        self.is_isolated = self.is_cut_off(turn);
+        self.verify_links(turn);
+        self.probe_cores(turn);
+        if turn.is_tick {
+            self.compare_settings(turn);
+        }
+        self.problem = self.find_problem(turn);
+        self.unready.update(time, self.problem.is_some());
+        self.log_change(turn);
+    }
+
+    fn verify_links(&mut self, turn: &Turn<'_>) {
+        let are_working = self
+            .links
+            .are_all_working(turn.time, limits::LINK_SUSPECT_AFTER);
+        if self.is_isolated {
+            self.are_links_verified = false;
+        } else if !turn.is_member() {
+            if self.removed_for.is_none()
+                && self.problem != Some(Problem::Removed)
+                && self.has_link_fault(turn.time)
+            {
+                self.removed_for = Some(names(turn, &self.silent_peers(turn.time)));
+            }
+        } else if are_working {
+            (self.are_links_verified, self.removed_for) = (true, None);
+        }
+    }
+
+    fn probe_cores(&mut self, turn: &mut Turn<'_>) {
+        let is_verifying = !self.are_links_verified && turn.is_member() && turn.has_leader();
+        let is_due = is_verifying && self.reprobe_at.is_none_or(|at| at <= turn.time);
+        if turn.is_tick || is_due {
+            let cores = self.cores.probe(turn.now).into_iter();
+            turn.out.extend(cores.map(Action::ProbeCore));
+            self.reprobe_at = Some(turn.time + limits::LINK_VERIFY_INTERVAL);
+        }
+        self.reprobe_at = self.reprobe_at.filter(|_| is_verifying);
+    }
+
+    fn compare_settings(&mut self, turn: &mut Turn<'_>) {
+        let differences = turn
+            .settings
+            .differences(turn.me.roles, turn.state().settings());
+        for difference in &differences {
+            if !self.setting_differences.contains(difference) {
+                turn.notify(Notice::SettingDiffers(difference.clone()));
+            }
+        }
+        self.setting_differences = differences;
+    }
+
+    fn is_cut_off(&self, turn: &Turn<'_>) -> bool {
+        // Clients need most of their grace period to register elsewhere.
+        let grace = turn.settings.effective_grace(turn.state().settings());
+        let timeout = (grace / 3).clamp(limits::LINK_SUSPECT_AFTER, limits::ISOLATION_TIMEOUT);
+        let (Some(table), true) = (
+            turn.state().slots(),
+            self.without_leader.has_lasted(turn.time, timeout),
+        ) else {
+            return false;
+        };
+        // The verdict scans all slots, so it is renewed only on a tick.
+        if !turn.is_tick {
+            return self.is_isolated;
+        }
+        let silent = self.links.silent(turn.time, timeout);
+        !silent.is_empty() && lacks_most_slots(table, turn.me.id, &silent)
+    }
+
+    fn foreign_cluster(&self, time: SteadyTime) -> Option<Problem> {
+        let is_leaderless = self.without_leader.has_lasted(time, Duration::ZERO);
+        (self.status.has_foreign_meta_nodes && is_leaderless).then_some(Problem::ForeignCluster)
+    }
+
+    fn find_problem(&mut self, turn: &Turn<'_>) -> Option<Problem> {
+        let time = turn.time;
+        if let Some(core) = self.cores.stalled(turn.now) {
+            return Some(Problem::CoreStalled(core));
+        }
+        if let Some(problem) = self.foreign_cluster(time) {
+            return Some(problem);
+        }
+        if self.is_isolated {
+            return Some(Problem::Isolated);
+        }
+        if turn.has_leader() && turn.log.lag(time) >= limits::TABLE_LAG_MAX {
+            return Some(Problem::Lagging);
+        }
+        if let Some(peers) = &self.removed_for {
+            return Some(Problem::LinksDown(peers.clone()));
+        }
+        if !turn.is_member() {
+            return Some(Problem::Removed);
+        }
+        if turn.me.roles.session && !turn.state().nodes().any(|node| node.roles.data) {
+            return Some(Problem::NoDataNode);
+        }
+        // Without a leader nothing can be repaired, and the node serves the slots that it reaches.
+        if self
+            .without_leader
+            .has_lasted(time, limits::ISOLATION_TIMEOUT)
+        {
+            return None;
+        }
+        // The leader has had time to remove one end of a broken link.
+        let timeout = 2 * limits::LINK_FAULT_TIMEOUT;
+        let silent = self.links.silent(time, timeout);
+        if !silent.is_empty() && self.with_leader.has_lasted(time, timeout) {
+            return Some(Problem::LinksDown(names(turn, &silent)));
+        }
+        (!self.are_links_verified).then_some(Problem::Joining)
+    }
+
+    fn log_change(&mut self, turn: &mut Turn<'_>) {
+        let is_logged =
+            self.problem.as_ref().map(discriminant) == self.logged.as_ref().map(discriminant);
+        // Joining and an ordinary rejoin have log lines of their own.
+        if is_logged || matches!(self.problem, Some(Problem::Joining | Problem::Removed)) {
+            return;
+        }
+        self.logged.clone_from(&self.problem);
+        turn.notify(
+            self.problem
+                .clone()
+                .map_or(Notice::Recovered, Notice::Unready),
+        );
+    }
+}
+
+/// Whether the silent nodes own most slots, or are all the other data nodes. An owner cannot confirm
+/// a change without its first replica, so a node that is alone has no working slots of its own.
+fn lacks_most_slots(table: &SlotTable, me: NodeId, silent: &[SilentPeer]) -> bool {
+    let is_silent = |node: NodeId| silent.binary_search_by_key(&node, |it| it.node).is_ok();
+    let others = || {
+        table
+            .nodes()
+            .iter()
+            .filter(|it| it.roles.data && it.id != me)
+    };
+    let is_alone = others().next().is_some() && others().all(|node| is_silent(node.id));
+    let lacking = table.rows().filter(|(_, row)| is_silent(row.owner));
+    is_alone || 2 * lacking.count() > usize::from(table.count().get())
+}
+
+/// The names and addresses of the first few peers.
+fn names(turn: &Turn<'_>, peers: &[SilentPeer]) -> String {
+    let nodes = peers.iter().filter_map(|peer| turn.state().node(peer.node));
+    let mut labels: Vec<_> = nodes.take(3).map(|node| node.label()).collect();
+    if peers.len() > labels.len() {
+        labels.push(format!("{} more", peers.len() - labels.len()));
+    }
+    labels.join(", ")
+}

@@ -1,0 +1,96 @@
+//! Imports the admin settings of a node that ran standalone, before it joins.
+//!
+//! They are imported if the cluster has none of its own, or only a part of these, as after an
+//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup.
+
+use super::Turn;
+use super::event::{Action, Notice};
+use super::proposals::Purpose;
+use crate::meta::cluster::ClusterCommand;
+use crate::meta::cluster_settings::is_record;
+use crate::meta::{MetaCommand, MetaState};
+
+#[derive(Debug)]
+pub(super) struct SettingsImport {
+    /// `None` when nothing is left to do.
+    standalone: Option<MetaState>,
+    /// A proposal has been committed, so this node knows all that the cluster had before it.
+    is_up_to_date: bool,
+    /// The number of commands in the last batch.
+    lacking: Option<usize>,
+    /// A command of that batch may not have been committed.
+    was_interrupted: bool,
+}
+
+impl SettingsImport {
+    pub(super) fn new(standalone: MetaState) -> Self {
+        let is_empty = lacking(&standalone, &MetaState::default()).is_empty();
+        Self {
+            standalone: (!is_empty).then_some(standalone),
+            is_up_to_date: false,
+            lacking: None,
+            was_interrupted: false,
+        }
+    }
+
+    pub(super) fn on_result(&mut self, is_committed: bool) {
+        self.is_up_to_date |= is_committed;
+        self.was_interrupted |= !is_committed;
+    }
+
+    /// Returns whether the import is over.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>) -> bool {
+        let Some(standalone) = &self.standalone else {
+            return true;
+        };
+        let is_founded = turn.has_leader() && turn.state().parameters().is_some();
+        if !is_founded || !turn.proposals.is_idle(Purpose::Import) {
+            return false;
+        }
+        if !self.is_up_to_date {
+            // This incarnation is not a member yet, so the command changes nothing.
+            let (id, incarnation) = (turn.me.id, turn.me.incarnation);
+            let barrier = ClusterCommand::NodeLeft { id, incarnation };
+            turn.proposals.start(Purpose::Import, [barrier]);
+            return false;
+        }
+        let cluster = turn.state().settings();
+        let commands = lacking(standalone, cluster);
+        let was_interrupted = std::mem::take(&mut self.was_interrupted);
+        let can_continue = match self.lacking {
+            None => is_part_of(cluster, standalone),
+            // The cluster refuses what is still lacking after a whole batch.
+            Some(before) => was_interrupted || commands.len() < before,
+        };
+        if !commands.is_empty() && can_continue {
+            self.lacking = Some(commands.len());
+            let commands = commands.into_iter().map(ClusterCommand::Admin);
+            turn.proposals.start(Purpose::Import, commands);
+            return false;
+        }
+        if !commands.is_empty() || self.lacking.is_none() && !can_continue {
+            turn.out.push(Action::BackUpSettings);
+        } else if self.lacking.is_some() {
+            turn.notify(Notice::Imported);
+        }
+        self.standalone = None;
+        true
+    }
+}
+
+/// The commands that add to `into` what it lacks of `from`. Each cluster has its own records.
+fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
+    let mut commands = from.commands_to_import(into);
+    commands.retain(|command| !command.value_id().is_some_and(is_record));
+    commands
+}
+
+/// Whether `whole` has all the settings of `part`, with the same values.
+fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
+    let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
+    values.all(|(id, stored)| {
+        whole
+            .provided(id)
+            .is_some_and(|it| it.value == stored.value)
+    }) && lacking(part, whole).is_empty()
+}

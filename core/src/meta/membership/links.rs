@@ -1,0 +1,127 @@
+//! Tracks whether the data links to each peer work in both directions.
+//!
+//! Each core sends on links that it dialed. The links to a peer work if every core hears from it on
+//! its outbound link, and the peer has dialed this node too. A peer stops dialing a node that was
+//! removed, so that node notices even if it reaches no meta node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::report::SilentPeer;
+use super::steady_clock::SteadyTime;
+use crate::cluster::link::{PeerSilence, Roles};
+use crate::meta::cluster::{ClusterState, NodeRecord};
+use crate::model::names::{CoreId, NodeId};
+
+/// The last contact with each listed node that this node exchanges slot messages with.
+#[derive(Debug, Default)]
+pub(super) struct LinkWatch {
+    /// This node's listed incarnation. The peers dial each one anew.
+    listed_as: Option<u64>,
+    state_version: u64,
+    peers: BTreeMap<NodeId, PeerContact>,
+}
+
+#[derive(Debug)]
+struct PeerContact {
+    incarnation: u64,
+    watched_since: SteadyTime,
+    /// When each core last heard from the peer on its outbound link.
+    outbound: Vec<Option<SteadyTime>>,
+    /// When any core last heard from it on an inbound link.
+    inbound: Option<SteadyTime>,
+}
+
+impl PeerContact {
+    /// Until when all links are known to have worked. `None` if some never have.
+    fn worked_until(&self) -> Option<SteadyTime> {
+        self.outbound
+            .iter()
+            .fold(self.inbound, |all, one| all.min(*one))
+    }
+
+    fn silent_for(&self, time: SteadyTime) -> Duration {
+        time.since(
+            self.worked_until()
+                .unwrap_or_default()
+                .max(self.watched_since),
+        )
+    }
+}
+
+impl LinkWatch {
+    /// Follows the member list. Returns whether this node has joined anew.
+    pub(super) fn update(
+        &mut self,
+        time: SteadyTime,
+        me: &NodeRecord,
+        state: &ClusterState,
+    ) -> bool {
+        if std::mem::replace(&mut self.state_version, state.version()) == state.version() {
+            return false;
+        }
+        let listed_as = state.node(me.id).map(|listed| listed.incarnation);
+        let has_joined = listed_as.is_some() && listed_as != self.listed_as;
+        self.listed_as = listed_as;
+        if has_joined {
+            self.peers.clear();
+        }
+        self.peers.retain(|id, contact| {
+            state.node(*id).map(|node| node.incarnation) == Some(contact.incarnation)
+        });
+        let others = state.nodes().filter(|node| node.id != me.id);
+        for peer in others.filter(|node| exchange_slots(me.roles, node.roles)) {
+            self.peers.entry(peer.id).or_insert_with(|| PeerContact {
+                incarnation: peer.incarnation,
+                watched_since: time,
+                outbound: vec![None; usize::from(me.weight)],
+                inbound: None,
+            });
+        }
+        has_joined
+    }
+
+    pub(super) fn on_probed(&mut self, time: SteadyTime, core: CoreId, links: &[PeerSilence]) {
+        for link in links {
+            let Some(contact) = self.peers.get_mut(&link.node) else {
+                continue;
+            };
+            let heard_at = if link.is_outbound {
+                contact.outbound.get_mut(core.index())
+            } else {
+                Some(&mut contact.inbound)
+            };
+            if let Some(heard_at) = heard_at {
+                *heard_at = (*heard_at).max(Some(time.before(link.silent_for)));
+            }
+        }
+    }
+
+    /// Whether all links have worked within this time.
+    pub(super) fn are_all_working(&self, time: SteadyTime, within: Duration) -> bool {
+        let is_recent = |until: SteadyTime| time.since(until) < within;
+        let mut peers = self.peers.values();
+        peers.all(|contact| contact.worked_until().is_some_and(is_recent))
+    }
+
+    /// Whether the links to a peer have worked within this time.
+    pub(super) fn is_working(&self, time: SteadyTime, node: NodeId, within: Duration) -> bool {
+        let until = self.peers.get(&node).and_then(PeerContact::worked_until);
+        until.is_some_and(|until| time.since(until) < within)
+    }
+
+    /// The peers that have been silent for at least this long, in id order.
+    pub(super) fn silent(&self, time: SteadyTime, at_least: Duration) -> Vec<SilentPeer> {
+        let peers = self.peers.iter().map(|(&node, contact)| SilentPeer {
+            node,
+            incarnation: contact.incarnation,
+            silent_for: contact.silent_for(time),
+        });
+        peers.filter(|peer| peer.silent_for >= at_least).collect()
+    }
+}
+
+/// Whether nodes with these roles send each other slot messages.
+fn exchange_slots(one: Roles, other: Roles) -> bool {
+    one.data && (other.data || other.session) || one.session && other.data
+}

@@ -1,0 +1,232 @@
+//! The node's replica of the cluster state, and the choice of the source that feeds it.
+//!
+//! A meta node follows its own Raft member. While that has no leader or lags, for example because
+//! its disk is full or frozen, the node also polls the other meta nodes, as a node without the meta
+//! role does. Its data and session roles then carry on.
+
+use std::time::Duration;
+
+use super::event::{Action, Source};
+use super::steady_clock::SteadyTime;
+use crate::limits;
+use crate::meta::cluster::{ClusterCommand, ClusterParameters, ClusterState, CommandResult};
+use crate::meta::consensus::{Leadership, LogIndex};
+use crate::model::names::NodeId;
+
+/// The applied log.
+#[derive(Debug)]
+pub(super) struct FollowedLog {
+    me: NodeId,
+    state: ClusterState,
+    last_index: LogIndex,
+    /// The index of the last command. A snapshot may be at a later index that other nodes skip.
+    last_command: LogIndex,
+    /// The cluster and generation that the links were told.
+    announced: Option<(ClusterParameters, u32)>,
+    /// `None` without the meta role.
+    raft: Option<RaftProgress>,
+    /// `None` while no meta node is polled.
+    polling: Option<Polling>,
+    leader_progress: Option<LeaderProgress>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct RaftProgress {
+    leadership: Leadership,
+    index: LogIndex,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Polling {
+    leadership: Leadership,
+    since: SteadyTime,
+}
+
+/// What the leader's summaries say about its log.
+#[derive(Clone, Copy, Debug)]
+struct LeaderProgress {
+    leader: NodeId,
+    heard_at: SteadyTime,
+    /// An index that the leader has had since `target_at`. It is renewed when this node reaches it.
+    target: LogIndex,
+    target_at: SteadyTime,
+}
+
+impl FollowedLog {
+    pub(super) fn new(me: NodeId, runs_raft: bool) -> Self {
+        Self {
+            me,
+            state: ClusterState::default(),
+            last_index: LogIndex::default(),
+            last_command: LogIndex::default(),
+            announced: None,
+            raft: runs_raft.then(RaftProgress::default),
+            polling: None,
+            leader_progress: None,
+        }
+    }
+
+    pub(super) fn state(&self) -> &ClusterState {
+        &self.state
+    }
+
+    pub(super) fn last_index(&self) -> LogIndex {
+        self.last_index
+    }
+
+    pub(super) fn last_command(&self) -> LogIndex {
+        self.last_command
+    }
+
+    pub(super) fn set_runs_raft(&mut self, runs_raft: bool) {
+        self.raft = runs_raft.then(|| self.raft.unwrap_or_default());
+    }
+
+    /// Moves on to a command's index. Returns `false` if the other source has delivered it already.
+    pub(super) fn advance(&mut self, source: Source, index: LogIndex) -> bool {
+        self.record_progress(source, index);
+        let is_new = index > self.last_index;
+        if is_new {
+            (self.last_index, self.last_command) = (index, index);
+        }
+        is_new
+    }
+
+    pub(super) fn apply(&mut self, command: ClusterCommand) -> CommandResult {
+        self.state.apply(command)
+    }
+
+    /// Installs a snapshot, unless it is outdated. Returns the previous state.
+    pub(super) fn install(
+        &mut self,
+        source: Source,
+        index: LogIndex,
+        state: ClusterState,
+    ) -> Option<ClusterState> {
+        self.record_progress(source, index);
+        (index >= self.last_index).then(|| {
+            self.last_index = index;
+            std::mem::replace(&mut self.state, state)
+        })
+    }
+
+    fn record_progress(&mut self, source: Source, index: LogIndex) {
+        if let (Source::Raft, Some(raft)) = (source, &mut self.raft) {
+            raft.index = raft.index.max(index);
+        }
+    }
+
+    pub(super) fn set_leadership(&mut self, source: Source, leadership: Leadership) {
+        match (source, &mut self.raft, &mut self.polling) {
+            (Source::Raft, Some(raft), _) => raft.leadership = leadership,
+            // Another node may not know yet that this one has stepped down.
+            (Source::Links, _, Some(polling)) if leadership == Leadership::Follower(self.me) => {
+                polling.leadership = Leadership::NoLeader;
+            }
+            (Source::Links, _, Some(polling)) => polling.leadership = leadership,
+            _ => {}
+        }
+    }
+
+    pub(super) fn raft_leadership(&self) -> Leadership {
+        self.raft
+            .map_or(Leadership::NoLeader, |raft| raft.leadership)
+    }
+
+    pub(super) fn leadership(&self) -> Leadership {
+        match (self.source(), self.polling) {
+            (Source::Links, Some(polling)) => polling.leadership,
+            _ => self.raft_leadership(),
+        }
+    }
+
+    pub(super) fn leader_in(&self, leadership: Leadership) -> Option<NodeId> {
+        match leadership {
+            Leadership::NoLeader => None,
+            Leadership::Follower(leader) => Some(leader),
+            Leadership::Leader { .. } => Some(self.me),
+        }
+    }
+
+    /// The source that knows the leader best.
+    pub(super) fn source(&self) -> Source {
+        let Some(raft) = self.raft else {
+            return Source::Links;
+        };
+        let leads = matches!(raft.leadership, Leadership::Leader { .. });
+        let is_polled = |polling: Polling| polling.leadership != Leadership::NoLeader;
+        if !leads && self.polling.is_some_and(is_polled) {
+            Source::Links
+        } else {
+            Source::Raft
+        }
+    }
+
+    /// Records the last command that the leader has applied.
+    pub(super) fn on_leader_progress(&mut self, time: SteadyTime, leader: NodeId, index: LogIndex) {
+        let pending = self
+            .leader_progress
+            .filter(|it| it.target > self.last_index);
+        self.leader_progress = Some(LeaderProgress {
+            leader,
+            heard_at: time,
+            target: pending.map_or(index, |it| it.target),
+            target_at: pending.map_or(time, |it| it.target_at),
+        });
+    }
+
+    /// How long this node has lacked a command that the leader has applied.
+    pub(super) fn lag(&self, time: SteadyTime) -> Duration {
+        let pending = self
+            .leader_progress
+            .filter(|it| it.target > self.last_index);
+        pending.map_or(Duration::ZERO, |it| time.since(it.target_at))
+    }
+
+    /// Starts or stops polling other meta nodes, and tells the links which cluster this is.
+    pub(super) fn select_source(
+        &mut self,
+        time: SteadyTime,
+        is_in_sync: bool,
+        out: &mut Vec<Action>,
+    ) {
+        let cluster = self.state.parameters();
+        let cluster = cluster.map(|parameters| (parameters, self.state.generation()));
+        if std::mem::replace(&mut self.announced, cluster) != cluster {
+            out.extend(cluster.map(|(it, generation)| Action::SetCluster(it, generation)));
+        }
+        let is_needed = self.raft.is_none_or(|raft| match self.polling {
+            None => is_in_sync && self.is_failing(time, raft),
+            Some(polling) => !self.has_caught_up(time, raft, polling),
+        });
+        if is_needed && self.polling.is_none() {
+            self.polling = Some(Polling {
+                leadership: Leadership::NoLeader,
+                since: time,
+            });
+            out.push(Action::StartFollowing(self.last_index));
+        } else if !is_needed && self.polling.take().is_some() {
+            out.push(Action::StopFollowing);
+        }
+    }
+
+    fn is_failing(&self, time: SteadyTime, raft: RaftProgress) -> bool {
+        let Leadership::Follower(leader) = raft.leadership else {
+            return raft.leadership == Leadership::NoLeader;
+        };
+        // A frozen member may still name a leader that has been replaced.
+        let is_silent = |it: LeaderProgress| {
+            it.leader == leader && time.since(it.heard_at) >= limits::HEALTH_REPORT_TTL
+        };
+        self.lag(time) >= limits::RAFT_LAG_MAX || self.leader_progress.is_some_and(is_silent)
+    }
+
+    fn has_caught_up(&self, time: SteadyTime, raft: RaftProgress, polling: Polling) -> bool {
+        let agrees = [raft.leadership, Leadership::NoLeader].contains(&polling.leadership);
+        let follows = agrees
+            && raft.index >= self.last_command
+            && time.since(polling.since) >= limits::RAFT_LAG_MAX
+            && !self.is_failing(time, raft);
+        follows || matches!(raft.leadership, Leadership::Leader { .. })
+    }
+}

@@ -1,0 +1,170 @@
+//! The health reports that nodes send to the leader, and the summary that it returns.
+//!
+//! They need link protocol 2. Leases do not depend on them, so older nodes take part as before.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Turn;
+use super::event::Action;
+use super::health::{Health, Problem};
+use super::steady_clock::{SteadyTime, Streak};
+use crate::cluster::link::Roles;
+use crate::limits;
+use crate::meta::cluster_settings::ConfiguredSettings;
+use crate::meta::consensus::{Leadership, LogIndex};
+use crate::model::names::{Name, NodeId};
+
+/// A node's description of its health. A node that is not a member sends it too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReport {
+    /// The sender's incarnation.
+    pub incarnation: u64,
+    /// Its name.
+    pub name: Name,
+    /// Its advertised cluster address.
+    pub address: Box<str>,
+    /// Its roles.
+    pub roles: Roles,
+    /// Whether it can serve.
+    pub is_ready: bool,
+    /// Why it is unready or degraded. Empty while it is joining in the ordinary way.
+    pub reasons: Vec<String>,
+    /// The peers that its data links do not reach.
+    pub silent_peers: Vec<SilentPeer>,
+    /// Its values of the cluster-wide settings.
+    pub settings: ConfiguredSettings,
+    /// The number of publishers that it restored from its journals.
+    pub restored_publishers: u64,
+}
+
+/// A peer whose data links are silent in at least one direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SilentPeer {
+    /// The peer.
+    pub node: NodeId,
+    /// Its incarnation.
+    pub incarnation: u64,
+    /// The time since all links last worked.
+    pub silent_for: Duration,
+}
+
+/// The health of the cluster, as the leader knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthSummary {
+    /// The index of the last command that the leader has applied.
+    pub index: LogIndex,
+    /// The nodes that are unready, degraded or lost.
+    pub unhealthy: Vec<UnhealthyNode>,
+    /// The data node that must join first, while the cluster has no slot table.
+    pub founder: Option<NodeId>,
+}
+
+/// A node that is unready, degraded or lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnhealthyNode {
+    /// The node id.
+    pub id: NodeId,
+    /// The node name.
+    pub name: Name,
+    /// Its advertised cluster address.
+    pub address: Box<str>,
+    /// Whether it serves nevertheless.
+    pub is_ready: bool,
+    /// Whether it was removed as dead, and sends no reports.
+    pub is_down: bool,
+    /// What is wrong.
+    pub reasons: Vec<String>,
+}
+
+/// This node's side of the exchange.
+#[derive(Debug)]
+pub(super) struct Reporter {
+    restored_publishers: u64,
+    /// The leader that received the last report, and the verdict in it.
+    sent: Option<(NodeId, bool, Vec<String>)>,
+    summary: HealthSummary,
+    received_at: SteadyTime,
+    without_founder: Streak,
+}
+
+impl Reporter {
+    pub(super) fn new(restored_publishers: u64) -> Self {
+        Self {
+            restored_publishers,
+            sent: None,
+            summary: HealthSummary::default(),
+            received_at: SteadyTime::default(),
+            without_founder: Streak::default(),
+        }
+    }
+
+    pub(super) fn unhealthy_nodes(&self) -> &[UnhealthyNode] {
+        &self.summary.unhealthy
+    }
+
+    pub(super) fn is_ready(&self, node: NodeId) -> bool {
+        let mut unhealthy = self.summary.unhealthy.iter();
+        !unhealthy.any(|it| it.id == node && !it.is_ready)
+    }
+
+    /// Returns whether the summary names another founder.
+    pub(super) fn on_summary(&mut self, time: SteadyTime, summary: HealthSummary) -> bool {
+        self.received_at = time;
+        std::mem::replace(&mut self.summary, summary).founder != self.summary.founder
+    }
+
+    /// Whether this node may propose to join. The first data node to join owns all slots, and the
+    /// others discard their data, so they wait for the node that the leader names.
+    pub(super) fn may_join(&mut self, turn: &Turn<'_>) -> bool {
+        let state = turn.state();
+        let is_founded = turn.has_leader() && state.parameters().is_some();
+        let founder = self.summary.founder;
+        self.without_founder
+            .update(turn.time, is_founded && founder.is_none());
+        // An older leader names none.
+        let has_waited = self
+            .without_founder
+            .has_lasted(turn.time, limits::FOUNDER_TIMEOUT);
+        let is_first = founder == Some(turn.me.id) || has_waited;
+        is_founded && (state.slots().is_some() || !turn.me.roles.data || is_first)
+    }
+
+    /// Sends a report on every tick, and at once when the verdict changes. Returns the report.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health) -> HealthReport {
+        if turn.time.since(self.received_at) >= limits::HEALTH_SUMMARY_TTL {
+            self.summary = HealthSummary::default();
+        }
+        let report = self.describe(turn, health);
+        if let Leadership::Follower(leader) = turn.log.leadership() {
+            let verdict = Some((leader, report.is_ready, report.reasons.clone()));
+            if std::mem::replace(&mut self.sent, verdict) != self.sent || turn.is_tick {
+                turn.out.push(Action::SendReport(leader, report.clone()));
+            }
+        }
+        report
+    }
+
+    fn describe(&self, turn: &Turn<'_>, health: &Health) -> HealthReport {
+        let problem = health.problem();
+        let fault = problem.filter(|it| !matches!(it, Problem::Joining | Problem::Removed));
+        let warnings = health.status().warnings.iter();
+        let warnings = warnings.chain(health.setting_differences()).cloned();
+        HealthReport {
+            incarnation: turn.me.incarnation,
+            name: turn.me.name.clone(),
+            address: turn.me.advertised.links.clone(),
+            roles: turn.me.roles,
+            is_ready: problem.is_none(),
+            reasons: fault
+                .map(Problem::to_string)
+                .into_iter()
+                .chain(warnings)
+                .collect(),
+            silent_peers: health.silent_peers(turn.time),
+            settings: turn.settings,
+            restored_publishers: self.restored_publishers,
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Maintains the slot table: installs each new table on the cores, proposes the owners' progress
+//! reports and, on the leader, plans the next changes.
+
+use std::sync::Arc;
+
+use super::Turn;
+use super::event::Action;
+use super::lifecycle::Phase;
+use super::proposals::Purpose;
+use crate::cluster::slots::{NodeState, OwnerReport, TableChange, TableVersion};
+use crate::meta::cluster::{ClusterCommand, ClusterState};
+use crate::meta::drained;
+use crate::meta::planner::Planner;
+use crate::meta::reports::PendingReports;
+use crate::model::names::NodeId;
+
+#[derive(Debug, Default)]
+pub(super) struct SlotDriver {
+    planner: Planner,
+    reports: PendingReports,
+    /// The version of the last table that was processed.
+    seen: TableVersion,
+    /// The version of the last table that was sent to the cores.
+    installed: Option<TableVersion>,
+}
+
+impl SlotDriver {
+    pub(super) fn is_installed(&self) -> bool {
+        self.installed.is_some()
+    }
+
+    pub(super) fn add_report(&mut self, report: OwnerReport) {
+        self.reports.add(report);
+    }
+
+    /// Stops waiting for a lost node, because another has replaced it.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.planner.forget(node);
+    }
+
+    /// Does what the current table requires of every node.
+    pub(super) fn update(&mut self, turn: &mut Turn<'_>, phase: Phase, is_in_sync: bool) {
+        let Some(table) = turn.state().slots() else {
+            return;
+        };
+        if table.version() > std::mem::replace(&mut self.seen, table.version()) {
+            self.planner.on_table(turn.now, table);
+            self.reports.on_table(table, turn.me.id);
+        }
+        // The cores' first table must list this incarnation.
+        let is_due = match self.installed {
+            Some(installed) => installed < table.version(),
+            None => is_in_sync && turn.is_member(),
+        };
+        if is_due {
+            self.installed = Some(table.version());
+            turn.out.push(Action::InstallTable(Arc::new(table.clone())));
+        }
+        if turn.proposals.is_idle(Purpose::Report) {
+            propose(turn, Purpose::Report, self.reports.due(turn.now));
+        }
+        if must_announce_stop(turn.state(), turn.me.id, phase) {
+            // The mark is not saved in the admin settings, so it ends with this incarnation.
+            let change = TableChange::State {
+                node: turn.me.id,
+                state: NodeState::Leaving,
+            };
+            propose(turn, Purpose::AnnounceStop, vec![change]);
+        }
+    }
+
+    /// Proposes the next changes. Only the leader does.
+    pub(super) fn plan(&mut self, turn: &mut Turn<'_>) {
+        let (state, is_idle) = (turn.state(), turn.proposals.is_idle(Purpose::Plan));
+        let Some(table) = state.slots().filter(|_| is_idle) else {
+            return;
+        };
+        let settings = state.settings();
+        let mut planned = drained::redrain_changes(settings, table);
+        if planned.is_empty() {
+            let copies = turn.settings.effective_copies(settings);
+            let is_paused = settings.is_rebalancing_paused();
+            planned = self.planner.next(turn.now, table, copies, is_paused);
+        }
+        propose(turn, Purpose::Plan, planned);
+    }
+}
+
+/// Whether a stopping node should wait: the table does not show the stop yet, or the node has slots
+/// that can move.
+pub(super) fn is_handing_over(state: &ClusterState, me: NodeId, phase: Phase) -> bool {
+    let can_move = !state.settings().is_rebalancing_paused();
+    let has_slots = |table| drained::has_slots_to_hand_over(table, me);
+    must_announce_stop(state, me, phase) || can_move && state.slots().is_some_and(has_slots)
+}
+
+fn must_announce_stop(state: &ClusterState, me: NodeId, phase: Phase) -> bool {
+    let listed = state.slots().and_then(|table| table.node(me));
+    phase == Phase::Stopping && listed.is_some_and(|listed| listed.state != NodeState::Leaving)
+}
+
+fn propose(turn: &mut Turn<'_>, purpose: Purpose, changes: Vec<TableChange>) {
+    let commands = changes.into_iter().map(ClusterCommand::Slots);
+    turn.proposals.start(purpose, commands);
+}

@@ -1,0 +1,69 @@
+//! What the control executor knows about the health of the data cores.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::membership::{CoreWatch, Problem};
+use rollcall_core::model::names::CoreId;
+
+/// The health of the cores. In a cluster, the membership machine probes them instead.
+pub(super) struct CoreHealth {
+    watch: CoreWatch,
+    /// Why a standalone node cannot serve.
+    problem: Option<Problem>,
+    /// The reason for each degraded core.
+    degraded: BTreeMap<CoreId, String>,
+}
+
+impl CoreHealth {
+    pub(super) fn new(cores: u16) -> Self {
+        Self {
+            watch: CoreWatch::new(cores),
+            problem: None,
+            degraded: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<Problem> {
+        self.problem.clone()
+    }
+
+    pub(super) fn set_degraded(&mut self, core: CoreId, reason: Option<String>) {
+        match reason {
+            Some(reason) => self.degraded.insert(core, reason),
+            None => self.degraded.remove(&core),
+        };
+    }
+
+    pub(super) fn degraded_reasons(&self) -> Vec<String> {
+        let mut reasons: Vec<_> = self.degraded.values().cloned().collect();
+        // Several cores may report the same reason.
+        reasons.dedup();
+        reasons
+    }
+
+    /// Returns the cores to probe.
+    pub(super) fn probe(&mut self, now: Instant) -> Vec<CoreId> {
+        self.update(now);
+        self.watch.probe(now)
+    }
+
+    pub(super) fn on_reply(&mut self, now: Instant, core: CoreId) {
+        self.watch.on_reply(core);
+        self.update(now);
+    }
+
+    fn update(&mut self, now: Instant) {
+        let problem = self.watch.stalled(now).map(Problem::CoreStalled);
+        match (&self.problem, &problem) {
+            (None, Some(why)) => {
+                tracing::error!(target: "rollcall::control", %why, "this node is not ready")
+            }
+            (Some(_), None) => {
+                tracing::info!(target: "rollcall::control", "this node can serve again")
+            }
+            _ => {}
+        }
+        self.problem = problem;
+    }
+}

@@ -1,0 +1,156 @@
+//! Performs the actions of the membership machine.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_core::cluster::link::LinkTopic;
+use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::meta::membership::{Action, Event};
+use rollcall_core::meta::{MetaCommand, drained};
+use rollcall_core::model::names::NodeId;
+use rollcall_io::executor::rt;
+use rollcall_io::links::refuses_connections;
+
+use super::member::ClusterMember;
+use super::messages::{LeaseRenewal, RENEW};
+use super::notices;
+use crate::meta::database::encode;
+use crate::runtime::messages::{ClusterTopology, ToCore};
+
+/// A `HealthReport` to the leader, without a response.
+pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(5);
+/// A `HealthSummary` from the leader, without a response.
+pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(6);
+/// The link protocol that has those topics.
+const HEALTH_PROTOCOL: u8 = 2;
+
+impl ClusterMember {
+    pub(super) fn perform(self: &Rc<Self>, action: Action) {
+        match action {
+            Action::Propose {
+                source,
+                proposal,
+                command,
+            } => self.submit(source, proposal, command, None),
+            Action::StartFollowing(after) => self.start_following(after),
+            Action::StopFollowing => self.stop_following(),
+            Action::Applied(index, command) => self.recent.borrow_mut().add(index, command),
+            Action::Restored(index) => self.recent.borrow_mut().reset(index),
+            Action::SetCluster(parameters, generation) => {
+                self.local
+                    .set_cluster(parameters.cluster.0, u64::from(generation));
+            }
+            Action::EnterGeneration(generation) => {
+                notices::log_recovery(generation);
+                self.links.reset_all();
+            }
+            Action::SetIncarnation(incarnation) => {
+                notices::log_rejoin();
+                self.local.set_incarnation(incarnation);
+            }
+            Action::ApplySettings(command) => self.apply_settings(&command),
+            Action::ReplaceSettings => self.replace_settings(),
+            Action::BackUpSettings => {
+                if let Some(settings) = self.node.settings.upgrade() {
+                    settings.back_up_standalone();
+                }
+            }
+            Action::InstallTable(table) => self.install_table(table),
+            Action::RenewLease(leader) => self.renew_lease(leader),
+            Action::SendReport(leader, report) => {
+                self.send_health(&[leader], HEALTH_REPORT, &encode(&report))
+            }
+            Action::SendSummary(nodes, summary) => {
+                self.send_health(&nodes, HEALTH_SUMMARY, &encode(&summary))
+            }
+            Action::ProbeCore(core) => self.node.send(core, ToCore::Probe),
+            Action::ProbePorts(node) => rt::spawn(Rc::clone(self).probe_ports(node)),
+            Action::SetUnreachable(nodes) => {
+                self.node.broadcast(|| ToCore::Unreachable(nodes.clone()))
+            }
+            Action::MoveClients(duration) => {
+                notices::log_evacuation();
+                self.node.broadcast(|| ToCore::Evacuate(duration));
+            }
+            Action::Log(notice) => notices::log(&notice, self.state().version()),
+        }
+    }
+
+    fn apply_settings(&self, command: &MetaCommand) {
+        if let Some(settings) = self.node.settings.upgrade() {
+            let core_replies = settings.apply_committed(command.clone());
+            self.sources.on_applied(command, core_replies);
+            self.save_settings();
+        }
+    }
+
+    fn replace_settings(&self) {
+        if let Some(settings) = self.node.settings.upgrade() {
+            settings.replace(self.state().settings().clone());
+            self.save_settings();
+        }
+    }
+
+    fn save_settings(&self) {
+        if let (Some(settings), Some(parameters)) =
+            (self.node.settings.upgrade(), self.state().parameters())
+        {
+            settings.save(parameters.cluster);
+        }
+    }
+
+    fn install_table(&self, table: Arc<SlotTable>) {
+        let machine = self.machine();
+        let (state, me) = (machine.state(), machine.me());
+        let others = || state.nodes().filter(|node| node.id != me.id);
+        // Operators may have added meta nodes that are not in this node's configuration.
+        for node in others().filter(|node| node.roles.meta && !self.links.is_up(node.id)) {
+            self.links.maintain(&node.advertised.links);
+        }
+        let peers = others().filter(|node| node.roles.session || node.roles.data);
+        let labels = state.nodes().map(|node| (node.id, node.label()));
+        let topology = Arc::new(ClusterTopology {
+            peers: peers
+                .map(|node| (node.id, node.advertised.links.clone(), node.incarnation))
+                .collect(),
+            stopping: drained::stopping_nodes(state.settings(), &table).collect(),
+            incarnation: me.incarnation,
+            labels: Arc::new(labels.collect()),
+            grace: machine.grace(),
+            table,
+        });
+        self.node
+            .broadcast(|| ToCore::Topology(Arc::clone(&topology)));
+    }
+
+    fn renew_lease(&self, leader: NodeId) {
+        let renewal = LeaseRenewal {
+            incarnation: self.me().incarnation,
+            clients: self.clients.local(),
+        };
+        // A lost renewal is covered by the next one.
+        let _ = self.links.notify(leader, RENEW, &encode(&renewal));
+    }
+
+    fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {
+        for &node in nodes {
+            if self.links.protocol(node) >= Some(HEALTH_PROTOCOL) {
+                // A lost message is covered by the next one.
+                let _ = self.links.notify(node, topic, body);
+            }
+        }
+    }
+
+    /// A firewall may refuse only the cluster port of a node that is up, so the client port counts
+    /// too.
+    async fn probe_ports(self: Rc<Self>, node: NodeId) {
+        let Some(advertised) = self.state().node(node).map(|it| it.advertised.clone()) else {
+            return;
+        };
+        let mut is_closed = refuses_connections(&advertised.links).await;
+        if let Some(clients) = advertised.clients.filter(|_| is_closed) {
+            is_closed = refuses_connections(&clients).await;
+        }
+        self.handle(Event::PortProbed { node, is_closed });
+    }
+}

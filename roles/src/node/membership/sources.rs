@@ -1,0 +1,281 @@
+//! The sources of consensus events, and the proposals that await their results.
+//!
+//! Events come from the Raft thread on a meta node, and from other meta nodes over links. The
+//! membership machine decides which of them run, and where proposals go.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use rollcall_core::cluster::slots::TableChange;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
+use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
+use rollcall_core::meta::membership::{Event, Source};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::{RunningCore, rt};
+
+use super::follower::MetaFollower;
+use super::member::ClusterMember;
+use super::messages::ProposeResponse;
+use crate::admin::{ProposalError, ProposalOutcome};
+use crate::meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
+use crate::node::core_client::{CoreReplies, total_affected};
+
+/// How long an admin command is retried after the leader is lost.
+const ADMIN_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The running sources and their pending proposals.
+#[derive(Default)]
+pub(super) struct ConsensusSources {
+    raft: RefCell<Option<RaftHandle>>,
+    follower: RefCell<Option<MetaFollower>>,
+    /// The Raft threads that were started after startup.
+    pub(super) raft_threads: RefCell<Vec<RunningCore>>,
+    /// Set while the Raft thread is about to exit, so that later proposals would get no result.
+    pub(super) is_raft_stopping: Cell<bool>,
+    pending: RefCell<BTreeMap<ProposalId, PendingProposal>>,
+    pub(super) commit_latency: Cell<LatencyTotals>,
+}
+
+/// A proposal that awaits its result.
+struct PendingProposal {
+    source: Source,
+    started_at: Instant,
+    /// Set for an admin command.
+    admin_command: Option<MetaCommand>,
+    /// The cores' replies, once the admin command is committed and sent to them.
+    core_replies: Option<CoreReplies>,
+    /// `None` for a proposal of the membership machine.
+    responder: Option<oneshot::Sender<ProposalResult>>,
+}
+
+/// The result of a proposal, and the replies of this node's cores to the command.
+pub(super) struct ProposalResult {
+    outcome: Result<CommandResult, NotCommitted>,
+    core_replies: Option<CoreReplies>,
+}
+
+impl ConsensusSources {
+    /// Hands the cores' replies to the proposer of a committed command, if that is this node.
+    pub(super) fn on_applied(&self, command: &MetaCommand, core_replies: CoreReplies) {
+        let mut pending = self.pending.borrow_mut();
+        let mut waiting = pending.values_mut().filter(|it| it.core_replies.is_none());
+        if let Some(mine) = waiting.find(|it| it.admin_command.as_ref() == Some(command)) {
+            mine.core_replies = Some(core_replies);
+        }
+    }
+
+    fn on_result(&self, proposal: ProposalId, outcome: &Result<CommandResult, NotCommitted>) {
+        let Some(pending) = self.pending.borrow_mut().remove(&proposal) else {
+            return;
+        };
+        if outcome.is_ok() {
+            let mut commits = self.commit_latency.get();
+            commits.add(Clock::monotonic().since(pending.started_at));
+            self.commit_latency.set(commits);
+        }
+        if let Some(responder) = pending.responder {
+            // The proposer may have been cancelled.
+            let _ = responder.send(ProposalResult {
+                outcome: outcome.clone(),
+                core_replies: pending.core_replies,
+            });
+        }
+    }
+
+    /// Hands a command to a source. Returns `false` if that takes no more.
+    fn submit(&self, source: Source, proposal: ProposalId, command: ClusterCommand) -> bool {
+        match (source, &*self.raft.borrow(), &*self.follower.borrow()) {
+            (Source::Raft, Some(raft), _) => {
+                !self.is_raft_stopping.get() && raft.propose(proposal, command).is_ok()
+            }
+            (Source::Links, _, Some(follower)) => follower.propose(proposal, command).is_ok(),
+            _ => false,
+        }
+    }
+}
+
+impl ClusterMember {
+    /// This node's Raft member, on a meta node.
+    pub(super) fn raft_handle(&self) -> Option<RaftHandle> {
+        self.sources.raft.borrow().clone()
+    }
+
+    /// The Raft status, on a meta node.
+    pub(super) fn raft_status(&self) -> Option<RaftStatus> {
+        self.raft_handle()?.health()
+    }
+
+    /// Starts to use a Raft member, or stops because it has exited.
+    pub(super) fn set_raft(self: &Rc<Self>, raft: Option<RaftHandle>) {
+        self.sources.raft.replace(raft.clone());
+        let mut pending = self.sources.pending.borrow_mut();
+        pending.retain(|_, it| it.source != Source::Raft);
+        drop(pending);
+        self.handle(Event::MetaRole(raft.is_some()));
+        let (Some(raft), member) = (raft, Rc::clone(self)) else {
+            return;
+        };
+        rt::spawn(async move {
+            loop {
+                for event in raft.next().await {
+                    let is_current = member.raft_handle().is_some_and(|it| it.is_same(&raft));
+                    member.on_consensus(Source::Raft, is_current, event);
+                }
+            }
+        });
+    }
+
+    /// Starts polling the meta nodes.
+    pub(super) fn start_following(self: &Rc<Self>, _after: LogIndex) {
+        let follower = match MetaFollower::start(self.links.clone()) {
+            Ok(follower) => follower,
+            Err(error) => {
+                tracing::error!(target: "rollcall::cluster::member", %error, "cannot follow the meta nodes; raise the limit of open files and restart the node");
+                return;
+            }
+        };
+        self.sources.follower.replace(Some(follower.clone()));
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            loop {
+                for event in follower.next().await {
+                    let current = member.sources.follower.borrow().clone();
+                    let is_current = current.is_some_and(|it| it.is_same(&follower));
+                    member.on_consensus(Source::Links, is_current, event);
+                }
+            }
+        });
+    }
+
+    pub(super) fn stop_following(&self) {
+        if let Some(follower) = self.sources.follower.take() {
+            follower.stop();
+        }
+    }
+
+    /// A source that was stopped still delivers its results, and the commands before them. Only its
+    /// view of the leader is outdated.
+    fn on_consensus(self: &Rc<Self>, source: Source, is_current: bool, event: ConsensusEvent) {
+        match &event {
+            ConsensusEvent::ProposalResult(proposal, outcome) => {
+                self.sources.on_result(*proposal, outcome)
+            }
+            ConsensusEvent::Leadership(_) if !is_current => return,
+            _ => {}
+        }
+        self.handle(Event::Consensus(source, event));
+    }
+
+    /// Stops the Raft thread, if there is one. Returns the threads started after startup, to be
+    /// joined.
+    pub(crate) fn stop(&self) -> Vec<RunningCore> {
+        if let Some(raft) = self.raft_handle() {
+            raft.stop();
+        }
+        self.sources.raft_threads.take()
+    }
+
+    /// Proposes a command. The result goes to the machine, and to `responder` if there is one.
+    pub(super) fn submit(
+        self: &Rc<Self>,
+        source: Source,
+        proposal: ProposalId,
+        command: ClusterCommand,
+        responder: Option<oneshot::Sender<ProposalResult>>,
+    ) {
+        let pending = PendingProposal {
+            source,
+            started_at: Clock::monotonic(),
+            admin_command: match &command {
+                ClusterCommand::Admin(command) => Some(command.clone()),
+                _ => None,
+            },
+            core_replies: None,
+            responder,
+        };
+        // Bounded by the sources' limits of pending proposals.
+        self.sources.pending.borrow_mut().insert(proposal, pending);
+        if !self.sources.submit(source, proposal, command) {
+            let busy = ConsensusEvent::ProposalResult(proposal, Err(NotCommitted::Busy));
+            self.on_consensus(source, true, busy);
+        }
+    }
+
+    async fn propose_to(
+        self: &Rc<Self>,
+        source: Source,
+        command: ClusterCommand,
+    ) -> ProposalResult {
+        let (responder, result) = oneshot::channel();
+        let proposal = self.machine.borrow_mut().next_proposal_id();
+        self.submit(source, proposal, command, Some(responder));
+        result.await.unwrap_or(ProposalResult {
+            outcome: Err(NotCommitted::Unknown),
+            core_replies: None,
+        })
+    }
+
+    async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
+        let source = self.machine().source();
+        self.propose_to(source, command).await
+    }
+
+    /// Commits a command for another node. It is never passed on over a link, so it cannot circle.
+    pub(super) async fn on_propose(self: Rc<Self>, command: ClusterCommand) -> ProposeResponse {
+        let outcome = self.propose_to(Source::Raft, command).await.outcome?;
+        Ok((self.last_index(), outcome))
+    }
+
+    /// Commits an admin command and waits until this node's cores have applied it.
+    pub(crate) async fn commit_admin_command(
+        self: Rc<Self>,
+        command: MetaCommand,
+    ) -> Result<ProposalOutcome, ProposalError> {
+        let result = self.propose_with_retry(command).await;
+        match result.outcome.map_err(ProposalError::NotCommitted)? {
+            Ok(ClusterApplied::Admin(applied)) => {
+                let affected = total_affected(result.core_replies.unwrap_or_default()).await;
+                affected
+                    .map(|affected| ProposalOutcome { applied, affected })
+                    .map_err(ProposalError::NoResponse)
+            }
+            Err(ClusterRefusal::Admin(refusal)) => Err(ProposalError::Refused(refusal)),
+            // Another node returned an outcome that does not match the command.
+            Ok(_) | Err(_) => Err(ProposalError::NotCommitted(NotCommitted::Unknown)),
+        }
+    }
+
+    /// Proposes again if the leader was lost before it responded, or if the meta node that took the
+    /// command cannot write its log and another may. Admin commands are idempotent.
+    async fn propose_with_retry(self: &Rc<Self>, command: MetaCommand) -> ProposalResult {
+        let started_at = Clock::monotonic();
+        loop {
+            let result = self.propose(ClusterCommand::Admin(command.clone())).await;
+            let is_lost = matches!(
+                result.outcome,
+                Err(NotCommitted::Unknown | NotCommitted::LogFailed)
+            );
+            if !is_lost || Clock::monotonic().since(started_at) >= ADMIN_COMMAND_TIMEOUT {
+                return result;
+            }
+            rt::sleep(limits::PROPOSAL_RETRY).await;
+        }
+    }
+
+    /// Commits a change of the slot table that an operator requested.
+    pub(crate) async fn change_slots(
+        self: Rc<Self>,
+        change: TableChange,
+    ) -> Result<(), ProposalError> {
+        let result = self.propose(ClusterCommand::Slots(change)).await;
+        let outcome = result.outcome.map_err(ProposalError::NotCommitted)?;
+        let unknown = |_| ProposalError::NotCommitted(NotCommitted::Unknown);
+        outcome.map(drop).map_err(unknown)
+    }
+}
