@@ -309,7 +309,7 @@ impl CrashTrial {
             step(&mut self.world, TICK)?;
             let now = self.world.now.monotonic;
             let mut cores = self.world.cores.iter();
-            if cores.any(|core| core.data().journal().degraded_reason().is_some()) {
+            if cores.any(|core| core.data().journal().is_bypassed()) {
                 self.past.retain(|(at, _)| is_durable(*at, now));
             } else {
                 self.past.push((now, self.world.published_versions()));

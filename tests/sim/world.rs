@@ -486,12 +486,7 @@ impl SimWorld {
 
     /// Records the time if the journal is degraded, since pushes may then get ahead of the disk.
     pub(crate) fn note_degraded(&mut self, core: usize) {
-        if self.cores[core]
-            .data()
-            .journal()
-            .degraded_reason()
-            .is_some()
-        {
+        if self.cores[core].data().journal().is_bypassed() {
             self.cores[core].degraded_at = Some(self.now.monotonic);
         }
     }

@@ -14,6 +14,7 @@
 mod active_segment;
 mod background;
 mod disk;
+mod disk_speed;
 mod failure;
 mod gap_marker;
 mod gate;
@@ -41,6 +42,7 @@ use super::store::DatumStore;
 use active_segment::ActiveSegment;
 use background::JournalTask;
 pub use disk::{DiskFailure, DiskOperation, DiskQueue, JournalFile};
+use disk_speed::DiskSpeed;
 use gap_marker::GapMarker;
 use gate::{InFlightWrite, PushGate};
 use health::JournalHealth;
@@ -63,6 +65,7 @@ pub struct Journal {
     /// The last boot of the machine in which nothing was missing.
     complete_in_boot: [u8; 16],
     gate: PushGate,
+    speed: DiskSpeed,
     version_limit: VersionLimit,
     /// The segment that changes are appended to. `None` before the first one, and after a disk
     /// failure.
@@ -113,6 +116,7 @@ impl Journal {
             },
             options,
             gate: PushGate::new(health, floor),
+            speed: DiskSpeed::default(),
             version_limit: VersionLimit::new(floor),
             active: None,
             write_by: None,
@@ -326,10 +330,15 @@ impl Journal {
             Some(_) => None,
             None => self.write_due_at(),
         };
-        [self.gate.next_timeout(), write, self.next_task_at()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.gate.next_timeout(),
+            self.speed.next_timeout(),
+            write,
+            self.next_task_at(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// When to write pending records that nothing waits for: after a short delay, or at once if
@@ -363,6 +372,9 @@ impl Journal {
             return;
         };
         if let Some((at, bytes)) = active.take_pending() {
+            if !self.gate.health.is_failed() {
+                self.speed.begin(now, bytes.len());
+            }
             self.gate.begin(InFlightWrite {
                 started_at: now,
                 segment: active.segment(),
@@ -410,6 +422,7 @@ impl Journal {
             });
             return;
         }
+        self.reports.extend(self.speed.end(now));
         let Some(active) = &mut self.active else {
             return;
         };

@@ -3,7 +3,7 @@
 /// A change in the shard's health that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataReport {
-    /// Pushes have stopped waiting for the disk, for this reason.
+    /// The disk has failed or is persistently slow, for this reason. Pushes do not wait for it.
     JournalDegraded(String),
     /// Everything is on disk again.
     JournalRecovered,

@@ -41,6 +41,15 @@ pub const WITHHELD_AFTER_POWER_LOSS: Duration = Duration::from_secs(10);
 pub const SERVICES_SETTLED_PER_TURN: usize = 256;
 /// Maximum time that pushes wait for a journal write.
 pub const JOURNAL_WRITE_MAX: Duration = Duration::from_millis(20);
+/// How long journal writes must be slow before the disk is reported.
+pub const SLOW_DISK_PERIOD: Duration = Duration::from_secs(3);
+/// A write is slow if it takes this much longer than [`JOURNAL_WRITE_MAX`] plus the time for its
+/// bytes.
+pub const SLOW_DISK_MARGIN: Duration = Duration::from_millis(10);
+/// The lowest write rate of a disk that is not slow.
+pub const SLOW_DISK_BYTES_PER_SECOND: f64 = 10e6;
+/// Slow writes are forgotten after this long without another.
+pub const SLOW_DISK_MEMORY: Duration = Duration::from_secs(10);
 /// Changes that no push waits for are batched for this long. A write costs 6 µs of CPU however
 /// small it is.
 pub const JOURNAL_GATHER_MAX: Duration = Duration::from_millis(4);

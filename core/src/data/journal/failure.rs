@@ -3,6 +3,7 @@
 
 use crate::machine::Instant;
 
+use super::disk_speed::DiskSpeed;
 use super::gap_marker::GapMarker;
 use super::health::JournalHealth;
 use super::seal::Seal;
@@ -12,7 +13,13 @@ use super::{DataReport, DiskFailure, Journal};
 impl Journal {
     /// Why the journal is degraded, for health checks.
     pub fn degraded_reason(&self) -> Option<String> {
-        self.gate.health.degraded_reason()
+        let failure = self.failure().map(str::to_owned);
+        failure.or_else(|| self.speed.degraded_reason())
+    }
+
+    /// Whether pushes may be ahead of the disk, because it has failed or a recent write was late.
+    pub fn is_bypassed(&self) -> bool {
+        !self.is_off() && !self.gate.is_enforced()
     }
 
     /// The error, if the disk has failed. A disk that is only slow loses nothing and has no error.
@@ -25,7 +32,8 @@ impl Journal {
 
     /// Stops waiting for a slow write, and fails the journal if too much is pending behind it.
     pub(super) fn check_latency(&mut self, now: Instant) {
-        self.reports.extend(self.gate.check_latency(now));
+        self.gate.check_latency(now);
+        self.reports.extend(self.speed.check(now));
         if let Some(failure) = self.gate.check_stall(now, self.pending_bytes()) {
             self.fail(now, failure);
         }
@@ -44,6 +52,7 @@ impl Journal {
             self.reports.push(DataReport::JournalDegraded(message));
         }
         self.gate.health.fail(now, failure.message);
+        self.speed = DiskSpeed::default();
         let snapshot = self.snapshot.take();
         if let Some(active) = self.active.take() {
             if snapshot.as_ref().is_some_and(JournalSnapshot::closes_gap) {

@@ -9,8 +9,8 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 
-use super::health::{JournalHealth, slow_disk_message};
-use super::{DataReport, DiskFailure};
+use super::DiskFailure;
+use super::health::JournalHealth;
 
 /// The write that pushes wait for.
 #[derive(Clone, Copy, Debug)]
@@ -92,21 +92,19 @@ impl PushGate {
 
     /// Stops enforcing the gate when a write takes too long, and resumes after a period without
     /// slow writes.
-    pub(super) fn check_latency(&mut self, now: Instant) -> Option<DataReport> {
+    pub(super) fn check_latency(&mut self, now: Instant) {
         match (&self.health, &self.in_flight) {
             (JournalHealth::Healthy, Some(write))
                 if now.since(write.started_at) >= limits::JOURNAL_WRITE_MAX =>
             {
                 self.health = JournalHealth::Slow { since: now };
-                Some(DataReport::JournalDegraded(slow_disk_message()))
             }
             (JournalHealth::Slow { since }, None)
                 if now.since(*since) >= limits::JOURNAL_RECOVERY_PERIOD =>
             {
                 self.health = JournalHealth::Healthy;
-                Some(DataReport::JournalRecovered)
             }
-            _ => None,
+            _ => {}
         }
     }
 
@@ -184,16 +182,14 @@ mod tests {
         let late = at(limits::JOURNAL_WRITE_MAX);
         assert_eq!(gate.next_timeout(), Some(late));
 
-        let noticed = gate.check_latency(late);
-        assert!(matches!(noticed, Some(DataReport::JournalDegraded(_))));
+        gate.check_latency(late);
         assert!(gate.is_open() && gate.may_push(CHANGED));
-        assert_eq!(gate.check_latency(late), None);
 
         let write = gate.end();
         gate.on_written(late, &write);
         let calm = late + limits::JOURNAL_RECOVERY_PERIOD;
         assert_eq!(gate.next_timeout(), Some(calm));
-        assert_eq!(gate.check_latency(calm), Some(DataReport::JournalRecovered));
+        gate.check_latency(calm);
         assert!(gate.is_enforced());
     }
 

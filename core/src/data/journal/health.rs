@@ -25,15 +25,6 @@ pub(super) enum JournalHealth {
 }
 
 impl JournalHealth {
-    /// Why the journal is degraded, for health checks.
-    pub(super) fn degraded_reason(&self) -> Option<String> {
-        match self {
-            Self::Off | Self::Healthy => None,
-            Self::Slow { .. } => Some(slow_disk_message()),
-            Self::Failed { error, .. } => Some(error.clone()),
-        }
-    }
-
     pub(super) fn is_failed(&self) -> bool {
         matches!(self, Self::Failed { .. })
     }
@@ -67,12 +58,6 @@ impl JournalHealth {
     }
 }
 
-/// The message for a slow disk.
-pub(super) fn slow_disk_message() -> String {
-    let bound = limits::JOURNAL_WRITE_MAX.as_millis();
-    format!("slow disk: a journal write takes more than {bound} ms")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,7 +76,6 @@ mod tests {
         assert_eq!(backoffs[0], limits::JOURNAL_RETRY_MIN);
         assert_eq!(backoffs[1], limits::JOURNAL_RETRY_MIN * 2);
         assert_eq!(backoffs[9], limits::JOURNAL_RETRY_MAX);
-        assert_eq!(health.degraded_reason().as_deref(), Some("no space left"));
     }
 
     #[test]

@@ -40,6 +40,27 @@ fn many_large_publishers_in_one_turn_are_not_a_disk_failure() {
 }
 
 #[test]
+fn a_hung_write_is_reported_as_a_slow_disk_until_writes_are_fast() {
+    let mut node = JournaledShard::new();
+    node.put("s", publisher("a", 1, 1, "one"));
+    for _ in 0..10 {
+        node.now.monotonic = node.now.monotonic + Duration::from_secs(1);
+        node.turn();
+    }
+    let reason = node.data.journal().degraded_reason();
+    assert!(reason.is_some_and(|it| it.starts_with("slow disk")));
+
+    node.settle();
+    node.put("s", publisher("b", 1, 1, "two"));
+    node.advance(limits::SLOW_DISK_MEMORY);
+
+    assert!(matches!(
+        node.reports[..],
+        [DataReport::JournalDegraded(_), DataReport::JournalRecovered]
+    ));
+}
+
+#[test]
 fn records_pending_behind_a_stalled_write_are_dropped() {
     let mut node = JournaledShard::new();
     node.put("s", publisher("first", 1, 1, "one"));

@@ -466,18 +466,15 @@ fn a_disk_that_is_slow_is_not_waited_for() {
     node.turn();
 
     assert_eq!(node.take_pushed().len(), 1);
-    assert!(node.data.journal().degraded_reason().is_some());
+    assert!(node.data.journal().is_bypassed());
     assert_eq!(node.data.journal().failure(), None, "all of it counts");
     node.put("s", publisher("b", 1, 1, "two"));
     node.turn();
     assert_eq!(node.take_pushed().len(), 1, "nor is what follows");
     node.settle();
     node.advance(limits::JOURNAL_RECOVERY_PERIOD);
-    assert_eq!(node.data.journal().degraded_reason(), None);
-    assert!(matches!(
-        node.reports[..],
-        [DataReport::JournalDegraded(_), DataReport::JournalRecovered]
-    ));
+    assert!(!node.data.journal().is_bypassed());
+    assert_eq!(node.reports, [], "one late write is not a slow disk");
 }
 
 #[test]
