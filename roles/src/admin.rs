@@ -11,6 +11,7 @@ pub(crate) mod api;
 pub(crate) mod auth;
 pub(crate) mod console;
 mod endpoint;
+mod faults;
 mod gather;
 pub mod metrics;
 mod node;
@@ -37,6 +38,7 @@ pub use server::AdminServer;
 
 pub(crate) use api::busiest::{BusiestServices, BusyService};
 pub(crate) use api::centers::configure as configure_center;
+pub(crate) use api::health::readiness;
 pub(crate) use api::services::{names as service_names, resolve as services_named};
 pub(crate) use gather::counts;
 pub(crate) use routes::is_nacos_admin_path;

@@ -8,15 +8,30 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} is not responding" }
+      - alert: RollcallNotReady
+        expr: rollcall_ready == 0 and rollcall_draining == 0 and rollcall_degraded_mode == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} cannot serve clients: its /readyz gives the reason" }
+      - alert: RollcallDegradedMode
+        expr: rollcall_degraded_mode == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} is isolated from its cluster: its clients see only each other's changes" }
+      - alert: RollcallUnhealthyNodes
+        expr: max by (state) (rollcall_cluster_unhealthy_nodes) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $value }} nodes are {{ $labels.state }}: rollcall status names them" }
       - alert: RollcallNoLeader
         expr: rollcall_raft_has_leader == 0
         for: 15s
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} has no Raft leader: failover and admin changes are blocked" }
+        annotations: { summary: "{{ $labels.instance }} has no Raft leader: failed nodes are not replaced, so lists may be stale, and admin changes are blocked" }
       - alert: RollcallMetaBroken
         expr: rollcall_raft_broken == 1
         labels: { severity: critical }
-        annotations: { summary: "Raft has failed on {{ $labels.instance }}: check its disk and restart it" }
+        annotations: { summary: "Raft has stopped on {{ $labels.instance }}: free space or repair its disk" }
       - alert: RollcallNotInStep
         expr: rollcall_cluster_in_step == 0
         for: 1m

@@ -73,6 +73,9 @@ pub const NACOS_HEARTBEAT_EXPIRY_MAX: Duration = Duration::from_secs(3_600);
 /// Timeout for a request forwarded to the node responsible for an HTTP client. After it, the
 /// forwarding node handles the request itself.
 pub const NACOS_FORWARD_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// How long a node that asks its clients to move answers their repeated HTTP requests with 503.
+/// Covers two Nacos heartbeats.
+pub const HTTP_MOVE_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of HTTP client connections. Clients open one per request, keep one alive, or
 /// long-poll on one. One address may use half of them.
 pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;

@@ -188,6 +188,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         health: None,
         commits: LatencyTotals::default(),
         unhealthy: Vec::new(),
+        unready: Vec::new(),
     }
 }
 

@@ -24,25 +24,44 @@ pub(crate) type ResponseCounts = BTreeMap<(Role, u16), u64>;
 /// The content type of a scrape.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Renders a scrape.
+/// Renders a scrape. `cores` is `None` if a core did not respond: partial sums would look like
+/// counter resets.
 pub(crate) fn exposition(
-    cores: &[Stats],
+    cores: Option<&[Stats]>,
     facts: &NodeFacts,
     member: Option<&ClusterFacts>,
     push_stopped: bool,
     responses: &ResponseCounts,
 ) -> String {
-    let mut total = Stats::default();
-    for stats in cores {
-        total.add(stats);
-    }
     let mut text = Exposition::default();
     node_metrics(&mut text, facts, push_stopped, responses);
+    health_metrics(&mut text, facts);
     if let Some(cluster) = &facts.cluster {
         links::write(&mut text, cluster.link_table());
     }
     if let Some(member) = member {
-        cluster::write(&mut text, member);
+        cluster::write(&mut text, facts, member);
+    }
+    if let Some(cores) = cores {
+        core_metrics(&mut text, cores);
+    }
+    text.0
+}
+
+fn health_metrics(text: &mut Exposition, facts: &NodeFacts) {
+    let is_ready = facts.phase == NodePhase::Serving && facts.unready_reason.is_none();
+    let help = "1 while the node can serve clients, as `/readyz` reports on port 9603.";
+    text.family("ready", help, "gauge");
+    text.sample("ready", "", u8::from(is_ready));
+    let help = "1 while the node is isolated from its cluster and serves its last known lists.";
+    text.family("degraded_mode", help, "gauge");
+    text.sample("degraded_mode", "", u8::from(facts.is_isolated));
+}
+
+fn core_metrics(text: &mut Exposition, cores: &[Stats]) {
+    let mut total = Stats::default();
+    for stats in cores {
+        total.add(stats);
     }
     for family in Stats::NUMBERS {
         let kind = if family.kind == MetricKind::Counter {
@@ -71,9 +90,8 @@ pub(crate) fn exposition(
         }
     }
     for family in Stats::TIMES {
-        times(&mut text, family, &total, cores);
+        times(text, family, &total, cores);
     }
-    text.0
 }
 
 fn node_metrics(
@@ -263,7 +281,7 @@ mod tests {
         };
         other.push_total.record(10);
         let responses = BTreeMap::from([((Role::Session, 200), 7)]);
-        exposition(&[one, other], &facts(), None, false, &responses)
+        exposition(Some(&[one, other]), &facts(), None, false, &responses)
     }
 
     #[test]

@@ -238,6 +238,8 @@ pub struct ClusterFacts {
     pub commits: LatencyTotals,
     /// The nodes that the leader knows to be unready, degraded or down.
     pub unhealthy: Vec<UnhealthyNode>,
+    /// The members that are not ready, including those that are only joining.
+    pub unready: Vec<NodeId>,
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.

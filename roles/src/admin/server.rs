@@ -341,12 +341,13 @@ impl AdminServer {
         let facts = self.node.facts();
         let stats = match facts.phase {
             // The cores have no counters yet.
-            NodePhase::Starting => Vec::new(),
-            NodePhase::Serving | NodePhase::Draining => gather::stats(&*self.node).await?,
+            NodePhase::Starting => Some(Vec::new()),
+            // The scrape must report a stalled core, so it succeeds without the cores' counters.
+            NodePhase::Serving | NodePhase::Draining => gather::stats(&*self.node).await.ok(),
         };
         let stopped = self.node.meta().is_push_stopped();
         let text = metrics::exposition(
-            &stats,
+            stats.as_deref(),
             &facts,
             self.node.cluster().as_ref(),
             stopped,

@@ -29,6 +29,12 @@ pub struct ClusterStatus {
     #[serde(default)]
     raft: Option<ParsedRaftState>,
     troubles: Vec<String>,
+    /// Everything that is wrong with the cluster. Older nodes do not send it.
+    #[serde(default)]
+    faults: Option<Vec<String>>,
+    /// Whether the queried node is isolated.
+    #[serde(default)]
+    degraded_mode: bool,
     /// The I/O runtime of the queried node. Older nodes do not send it.
     #[serde(default)]
     runtime: Option<String>,
@@ -138,6 +144,14 @@ impl ClusterStatus {
 
     /// The reasons why the cluster is degraded.
     pub fn faults(&self) -> Vec<String> {
+        match &self.faults {
+            Some(faults) => faults.iter().map(|fault| printable(fault)).collect(),
+            None => self.faults_of_older_node(),
+        }
+    }
+
+    /// Derives the faults from the fields that every version sends.
+    fn faults_of_older_node(&self) -> Vec<String> {
         let mut faults = self.troubles.clone();
         if self.cluster.is_none() {
             return faults;
@@ -282,14 +296,7 @@ impl fmt::Display for ClusterStatus {
                 "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
             )?;
         }
-        let queried = self.node.as_deref();
-        let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
-        if let Some(runtime) = &self.runtime {
-            writeln!(f, "Runtime{queried}: {}", printable(runtime))?;
-        }
-        for warning in &self.warnings {
-            writeln!(f, "Warning{queried}: {}", printable(warning))?;
-        }
+        self.write_queried_node(f)?;
         let head = [
             "ID",
             "NAME",
@@ -309,6 +316,25 @@ impl fmt::Display for ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Writes the lines that apply only to the queried node.
+    fn write_queried_node(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let queried = self.node.as_deref();
+        let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
+        if let Some(runtime) = &self.runtime {
+            writeln!(f, "Runtime{queried}: {}", printable(runtime))?;
+        }
+        if self.degraded_mode {
+            writeln!(
+                f,
+                "Degraded mode{queried}: isolated from the cluster, serving its last known lists"
+            )?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "Warning{queried}: {}", printable(warning))?;
+        }
+        Ok(())
+    }
+
     /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
     fn name_of(&self, id: &str) -> String {
         let listed = self.nodes.iter().find(|node| node.id == id);
@@ -388,6 +414,20 @@ mod tests {
                 "node b (10.0.0.2:9614) is not responding"
             ]
         );
+    }
+
+    #[test]
+    fn the_faults_that_a_node_sends_and_its_degraded_mode_are_shown() {
+        let json = r#"{"cluster":"prod","inStep":true,"degradedMode":true,"troubles":["isolated"],
+            "faults":["node a (10.0.0.1:9614) is unready: isolated"],"nodes":[]}"#;
+
+        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
+
+        assert_eq!(
+            status.faults(),
+            ["node a (10.0.0.1:9614) is unready: isolated"]
+        );
+        assert!(status.to_string().contains("\nDegraded mode: isolated"));
     }
 
     #[test]

@@ -137,6 +137,8 @@ pub(crate) enum ControlRequest {
     /// Store a persistent instance for the client at this address, or remove it if the value is
     /// `None`.
     Store(IpAddr, DataInfoId, Option<Arc<str>>),
+    /// Report which nodes can serve clients.
+    Readiness,
 }
 
 /// The response to the [`ControlRequest`] variant of the same name.
@@ -150,6 +152,19 @@ pub(crate) enum ControlResponse {
     Forward(Vec<u8>),
     /// Whether the change was committed, or why not.
     Store(Result<(), String>),
+    /// The readiness of this node and its peers.
+    Readiness(NodeReadiness),
+}
+
+/// Which nodes can serve clients, as far as this node knows.
+#[derive(Debug)]
+pub(crate) struct NodeReadiness {
+    /// Why this node is not ready, if it is not.
+    pub(crate) unready_reason: Option<String>,
+    /// Whether this node serves in degraded mode.
+    pub(crate) is_isolated: bool,
+    /// The nodes that are known to be unready.
+    pub(crate) unready_peers: Vec<NodeId>,
 }
 
 /// A message from a data core to the control executor.

@@ -13,7 +13,7 @@ use rollcall_core::cluster::link::Secret;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{CoreId, Name};
+use rollcall_core::model::names::{ConnectId, CoreId, Name};
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::Session;
 use rollcall_core::support::tables::Seed;
@@ -135,6 +135,21 @@ impl ClientApis {
                 let _ = server.stop(limits::NACOS_LIST_TIMEOUT).await;
             });
         }
+    }
+
+    /// Asks the clients that hold no connection to move to another node.
+    pub(crate) fn ask_to_move(&self, now: Instant) {
+        self.gateway.ask_to_move(now);
+    }
+
+    /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
+    /// lease, a persistent instance or the DNS cache would only lose its registrations.
+    pub(crate) fn can_move(&self, id: ConnectId) -> bool {
+        !id.is_gateway()
+            || self
+                .gateway
+                .find(id)
+                .is_some_and(|it| it.notices_close.get())
     }
 
     /// Whether nothing is queued for the worker.

@@ -12,6 +12,7 @@ mod connectionless;
 mod control;
 mod http_error;
 mod list;
+mod moving;
 mod permit;
 pub(crate) mod requests;
 mod watcher;
@@ -87,6 +88,8 @@ pub(crate) struct Gateway {
     /// When this core last resumed after a stall. A client that disconnects soon afterwards may
     /// have timed out because of it.
     stalled_at: Cell<Instant>,
+    /// When connectionless clients were last asked to move to another node.
+    asked_to_move_at: Cell<Option<Instant>>,
 }
 
 impl Gateway {
@@ -112,6 +115,7 @@ impl Gateway {
             service_list_requests: Cell::default(),
             refused_count: Cell::default(),
             stalled_at: Cell::default(),
+            asked_to_move_at: Cell::default(),
         }
     }
 

@@ -328,9 +328,14 @@ impl HttpApi {
         headers: &HeaderMap,
         endpoints: Endpoints,
     ) -> Result<HttpResponse, HttpError> {
-        let subscription = self.subscribe(service, endpoints).await?;
         let header = |name| headers.get(name)?.to_str().ok();
-        if header(&ACCEPT).is_some_and(|accept| accept.contains(EVENT_STREAM)) {
+        let is_stream = header(&ACCEPT).is_some_and(|accept| accept.contains(EVENT_STREAM));
+        let client_version = header(&IF_NONE_MATCH).or(form.value("after"));
+        if !is_stream && client_version.is_some() {
+            self.gateway.check_staying()?;
+        }
+        let subscription = self.subscribe(service, endpoints).await?;
+        if is_stream {
             let client_version = header(&LAST_EVENT_ID).unwrap_or_default().to_owned();
             let stream = HttpBody::produced(async move |mut sink| {
                 subscription.stream_events(&client_version, &mut sink).await;
@@ -347,7 +352,6 @@ impl HttpApi {
         let mut list = first
             .flatten()
             .ok_or_else(|| unavailable("provider list not available yet; retry"))?;
-        let client_version = header(&IF_NONE_MATCH).or(form.value("after"));
         let client_version = client_version.unwrap_or_default().trim_matches('"');
         let wait = form.value("wait").and_then(|wait| wait.parse().ok());
         let until = Clock::monotonic() + Duration::from_secs(wait.unwrap_or(0)).min(WAIT_MAX);
@@ -383,6 +387,8 @@ impl HttpApi {
             .gateway
             .open_connectionless(endpoints)
             .map_err(|reason| unavailable(&reason))?;
+        // Closing it ends the response.
+        connection.notices_close.set(true);
         let latest = Rc::new(LatestList::default());
         connection.list_sink.replace(Some(Rc::clone(&latest) as _));
         let register_id = RegisterId::new(&connection.name);

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use hyper::header::{HOST, HeaderValue, LOCATION};
+use hyper::header::{CONNECTION, HOST, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use rollcall_core::limits;
@@ -115,10 +115,16 @@ impl http::HttpService for HttpPort {
         if head.uri.path() == OPENAPI_PATH {
             return reply::typed(reply::JSON, OPENAPI_JSON);
         }
-        if let Some(suffix) = head.uri.path().strip_prefix(SERVICES_PATH) {
-            return self.http.handle(suffix, &form, &request).await;
+        let mut response = match head.uri.path().strip_prefix(SERVICES_PATH) {
+            Some(suffix) => self.http.handle(suffix, &form, &request).await,
+            None => self.nacos.on_http_request(form, &request).await,
+        };
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            // A load balancer can then send the retry to another node.
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(CONNECTION, close);
         }
-        self.nacos.on_http_request(form, &request).await
+        response
     }
 }
 

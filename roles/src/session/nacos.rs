@@ -15,6 +15,7 @@ mod home;
 mod http;
 pub(crate) mod persistent;
 mod polls;
+mod readiness;
 mod service_settings;
 mod versions;
 
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::model::names::{ConnectId, DataInfoId, NodeId};
 use rollcall_core::protocol::nacos::request::NacosStreamMessage;
 use rollcall_core::protocol::nacos::{GrpcMessage, datagram, response, service_info, settings};
 use rollcall_core::query::ClientInfo;
@@ -55,6 +56,8 @@ pub(crate) struct Nacos {
     traced_clients: Arc<[IpAddr]>,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
+    /// The nodes that this node cannot reach while it is isolated.
+    unreachable: RefCell<Vec<NodeId>>,
     server: RefCell<Option<GrpcServer<Self>>>,
     heartbeat_clients: HeartbeatClients,
     pollers: Pollers,
@@ -71,6 +74,7 @@ impl Nacos {
             gateway,
             traced_clients,
             peers: RefCell::default(),
+            unreachable: RefCell::default(),
             server: RefCell::default(),
             heartbeat_clients: HeartbeatClients::default(),
             pollers: Pollers::default(),
@@ -155,6 +159,11 @@ impl Nacos {
             previous.table.sessions() != peers.table.sessions()
                 || previous.stopping != peers.stopping
         })
+    }
+
+    /// Sets the nodes that cannot be homes. Returns true if they have changed.
+    pub(crate) fn set_unreachable(&self, nodes: &[NodeId]) -> bool {
+        self.unreachable.replace(nodes.to_vec()) != nodes
     }
 
     /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the

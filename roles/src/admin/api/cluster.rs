@@ -6,25 +6,28 @@ use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::drained;
+use rollcall_core::meta::membership::UnhealthyNode;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use super::{ApiCall, meta};
+use super::{ApiCall, health, meta};
 use crate::admin::node::{AdminNode, ClusterFacts};
 use crate::admin::reply::ApiError;
-use crate::admin::{gather, params, reply};
+use crate::admin::{faults, gather, params, reply};
 use crate::config::COPIES;
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
 pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
     let facts = node.facts();
+    let is_ready = health::unready_reason(&facts).is_none();
+    let troubles = faults::own_reasons(&facts);
     let Some(cluster) = node.cluster() else {
         let counts = gather::counts(node).await.ok();
         let standalone = json!({
-            "cluster": null, "troubles": facts.degraded_reasons,
+            "cluster": null, "ready": is_ready, "troubles": troubles, "faults": troubles,
             "runtime": facts.runtime, "warnings": &*facts.warnings,
             "nodes": [{ "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(counts_json) }],
         });
@@ -37,9 +40,13 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         .map(|it| node.counts_of(it.id))
         .collect();
     let mut nodes = Vec::with_capacity(cluster.nodes.len());
+    let mut silent = Vec::new();
     for (member, counts) in cluster.nodes.iter().zip(counting) {
-        nodes.push(entry(member, counts.await, &cluster));
+        let counts = counts.await;
+        silent.extend(counts.is_none().then_some(member.id));
+        nodes.push(entry(member, counts, &cluster));
     }
+    let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
     let health = cluster.health.as_ref().map(|health| {
         let addresses = health.voter_addresses.iter();
         let addresses: BTreeMap<_, _> = addresses.map(|(id, address)| (hex(id.0), address)).collect();
@@ -60,7 +67,11 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "leader": cluster.leader.map(|id| hex(id.0)),
         "inStep": cluster.is_up_to_date,
         "raft": health,
-        "troubles": facts.degraded_reasons,
+        "ready": is_ready,
+        "degradedMode": facts.is_isolated,
+        "troubles": troubles,
+        "unhealthy": unhealthy.iter().map(unhealthy_json).collect::<Vec<_>>(),
+        "faults": faults::of_cluster(&facts, &cluster, &silent),
         "runtime": facts.runtime,
         "warnings": &*facts.warnings,
         "slots": cluster.slots.as_ref().map(|slots| json!({
@@ -216,6 +227,16 @@ fn entry(member: &Listed, counts: Option<CoreCounts>, cluster: &ClusterFacts) ->
         "version": member.version,
         "slots": held,
         "counts": counts.map(counts_json),
+    })
+}
+
+fn unhealthy_json(node: &UnhealthyNode) -> Value {
+    json!({
+        "id": hex(node.id.0),
+        "name": node.name,
+        "address": node.address,
+        "state": faults::state(node),
+        "reasons": node.reasons,
     })
 }
 

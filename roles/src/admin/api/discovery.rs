@@ -4,6 +4,9 @@
 //! the port, and trusts an empty list. Responses therefore have no newline, a zone without servers
 //! gets all servers, and an IPv6 address is the last resort. `local_address` chooses this node's
 //! own address.
+//!
+//! An unready node names itself last, but in every response: it serves the clients that reach no
+//! other node.
 
 mod local_address;
 
@@ -25,6 +28,8 @@ struct SessionServer {
     /// `None` for this node, because only its cores know the count.
     connections: Option<u64>,
     preference: DiscoveryPreference,
+    /// False only for this node. Unready peers are not named at all.
+    is_ready: bool,
 }
 
 /// `/api/servers/query`: `host:port;host:port`.
@@ -50,9 +55,16 @@ pub(in crate::admin) async fn servers_with_weight(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let servers = servers_in_zone(node, call);
-    let local_count = gather::counts(node).await?.connections;
+    // Clients need the other servers most when a core of this one does not respond.
+    let local_count = gather::counts(node).await.map_or(0, |it| it.connections);
+    let count = |server: &SessionServer| server.connections.unwrap_or(local_count);
+    let highest = servers.iter().map(count).max().unwrap_or_default();
     let weighted = servers.iter().map(|server| {
-        let weight = server.connections.unwrap_or(local_count);
+        let weight = if server.is_ready {
+            count(server)
+        } else {
+            highest.saturating_add(1)
+        };
         format!("{}?weight={weight}", server.address)
     });
     Ok(text(weighted.collect::<Vec<_>>().join(";")))
@@ -118,11 +130,12 @@ fn servers_in_zone(node: &dyn AdminNode, call: &ApiCall) -> Vec<SessionServer> {
         .unwrap_or(&facts.zone)
         .to_uppercase();
     let mut servers = all_servers(node, &facts, call);
+    let unready = servers.pop_if(|it| !it.is_ready);
     keep_if_any(&mut servers, |it| it.zone.to_uppercase() == zone);
     keep_if_any(&mut servers, |it| {
         it.preference != DiscoveryPreference::Last
     });
-    preferred(servers)
+    preferred(servers).into_iter().chain(unready).collect()
 }
 
 /// Keeps the servers that match, or all of them if none matches.
@@ -146,7 +159,8 @@ fn preferred(servers: Vec<SessionServer>) -> Vec<SessionServer> {
     first
 }
 
-/// All session servers that accept clients and serve the same data, this node first.
+/// All session servers that accept clients and serve the same data. This node is first, or last if
+/// it is not ready.
 fn all_servers(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Vec<SessionServer> {
     // A client behind a tunnel can reach only the node at the tunnel's end.
     let is_tunnelled = local_address::tunnel(&call.request).is_some();
@@ -158,11 +172,12 @@ fn all_servers(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Vec<S
         // An unknown count is reported as this node's count, so that neither is preferred.
         connections: other.connections,
         preference: other.preference,
+        is_ready: true,
     });
-    local_server(node, facts, call)
-        .into_iter()
-        .chain(others)
-        .collect()
+    let local = local_server(node, facts, call);
+    let mut servers: Vec<_> = local.into_iter().chain(others).collect();
+    servers.sort_by_key(|it| !it.is_ready);
+    servers
 }
 
 /// This node, if it accepts clients and has an address that this client can reach.
@@ -178,6 +193,7 @@ fn local_server(node: &dyn AdminNode, facts: &NodeFacts, call: &ApiCall) -> Opti
         zone: facts.zone.clone(),
         connections: None,
         preference: facts.preference,
+        is_ready: facts.unready_reason.is_none(),
     })
 }
 

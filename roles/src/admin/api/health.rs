@@ -1,17 +1,18 @@
 //! Liveness and readiness checks, in SOFARegistry's format and as `/livez` and `/readyz`.
 //!
 //! A node that waits for its cluster reports that it is starting. It reports another state only
-//! after all parts of its roles are up.
+//! after all parts of its roles are up. A node that cannot serve is unready on every port.
 
 use hyper::StatusCode;
 use rollcall_io::http::HttpResponse;
 
 use crate::admin::Role;
-use crate::admin::node::{NodeFacts, NodePhase};
+use crate::admin::node::{AdminNode, NodeFacts, NodePhase};
 use crate::admin::reply::{CommonResponse, json_with, text};
+use crate::runtime::messages::NodeReadiness;
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
-/// the reasons if the node is degraded.
+/// the reasons if the node is unready or degraded.
 pub(in crate::admin) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
     let started = facts.phase != NodePhase::Starting;
     let success = is_ready(role, facts);
@@ -32,6 +33,9 @@ pub(in crate::admin) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
             if started { "WORKING" } else { "INITIAL" }
         ),
     };
+    if let Some(reason) = &facts.unready_reason {
+        message = format!("{message}, unready: {reason}");
+    }
     if let Some(degraded) = degraded(facts) {
         message = format!("{message}, {degraded}");
     }
@@ -69,13 +73,28 @@ pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
     if is_ready(role, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
     }
-    let mut response = text(match facts.phase {
-        NodePhase::Starting => "starting",
-        NodePhase::Serving => "no leader",
-        NodePhase::Draining => "draining",
-    });
+    let mut response = text(unready_reason(facts).unwrap_or("no leader").to_owned());
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response
+}
+
+/// The readiness of this node and its peers, for the front ends.
+pub(crate) fn readiness(node: &dyn AdminNode) -> NodeReadiness {
+    let facts = node.facts();
+    NodeReadiness {
+        unready_reason: unready_reason(&facts).map(str::to_owned),
+        is_isolated: facts.is_isolated,
+        unready_peers: node.cluster().map_or_else(Vec::new, |it| it.unready),
+    }
+}
+
+/// Why the node should not get clients, if it should not.
+pub(in crate::admin) fn unready_reason(facts: &NodeFacts) -> Option<&str> {
+    match facts.phase {
+        NodePhase::Starting => Some("starting"),
+        NodePhase::Serving => facts.unready_reason.as_deref(),
+        NodePhase::Draining => Some("draining"),
+    }
 }
 
 /// The reasons why a serving node is degraded, if any.
@@ -96,6 +115,7 @@ fn is_ready(role: Role, facts: &NodeFacts) -> bool {
     let has_leader = facts.raft.is_none_or(|raft| raft.is_ready);
     match facts.phase {
         NodePhase::Starting => false,
+        _ if facts.unready_reason.is_some() => false,
         _ if role == Role::Meta && !has_leader => false,
         NodePhase::Serving => true,
         NodePhase::Draining => role != Role::Session,

@@ -1,38 +1,39 @@
 //! Looks up service names across the cluster.
+//!
+//! A lookup fails unless every data node responds, because a missing name would read as a service
+//! that does not exist. An isolated node answers from what it knows instead.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::search::{NameMatch, NameSearch, match_service};
-use rollcall_core::query::{DatumRow, Query};
+use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{AdminNode, Pending, QueryError};
 use crate::admin::peer_query::AdminPeerQuery;
 
-/// The sorted names of all services with publishers in the tenant and group of `of`. Returns `None`
-/// unless every data node responds.
+/// The sorted names of all services with publishers in the tenant and group of `of`.
 pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<String>> {
     let pending = query_peers(&*node, &AdminPeerQuery::Services(of.clone()));
     let mut names: BTreeSet<String> = local_names(&*node, &of).await.ok()?.into_iter().collect();
-    for response in pending {
-        let response: Vec<String> = serde_json::from_slice(&response.await?).ok()?;
+    for response in responses(&*node, pending).await? {
+        let response: Vec<String> = serde_json::from_slice(&response).ok()?;
         names.extend(response);
     }
     Some(names.into_iter().collect())
 }
 
-/// Resolves DNS names against all services of the cluster that have publishers. Returns `None`
-/// unless every data node responds.
+/// Resolves DNS names against all services of the cluster that have publishers.
 pub(crate) async fn resolve(
     node: Rc<dyn AdminNode>,
     sought: Vec<NameSearch>,
 ) -> Option<Vec<NameMatch>> {
     let pending = query_peers(&*node, &AdminPeerQuery::Named(sought.clone()));
     let mut found = resolve_local(&*node, &sought).await.ok()?;
-    for response in pending {
-        let response: Vec<NameMatch> = serde_json::from_slice(&response.await?).ok()?;
+    for response in responses(&*node, pending).await? {
+        let response: Vec<NameMatch> = serde_json::from_slice(&response).ok()?;
         let pairs = found.iter_mut().zip(response);
         pairs.for_each(|(found, response)| found.merge(&response));
     }
@@ -50,20 +51,29 @@ fn query_peers(node: &dyn AdminNode, query: &AdminPeerQuery) -> Vec<Pending<Opti
     pending.collect()
 }
 
+/// Awaits the peers' responses. Returns `None` if one is missing, unless this node is isolated.
+async fn responses(
+    node: &dyn AdminNode,
+    pending: Vec<Pending<Option<Vec<u8>>>>,
+) -> Option<Vec<Vec<u8>>> {
+    let mut responses = Vec::with_capacity(pending.len());
+    for response in pending {
+        match response.await {
+            Some(response) => responses.push(response),
+            None if node.facts().is_isolated => {}
+            None => return None,
+        }
+    }
+    Some(responses)
+}
+
 /// Resolves DNS names against the services stored on this node.
 pub(in crate::admin) async fn resolve_local(
     node: &dyn AdminNode,
     sought: &[NameSearch],
 ) -> Result<Vec<NameMatch>, QueryError> {
     let mut found = vec![NameMatch::default(); sought.len()];
-    let query = |after| Query::Datums { after };
-    for_each(node, deadline(node), query, async |datum: DatumRow| {
-        if datum.publishers > 0 {
-            match_service(&mut found, sought, &datum.data_info_id);
-        }
-        Ok(())
-    })
-    .await?;
+    for_each_service(node, |id| match_service(&mut found, sought, id)).await?;
     Ok(found)
 }
 
@@ -73,15 +83,38 @@ pub(in crate::admin) async fn local_names(
     of: &DataInfoId,
 ) -> Result<Vec<String>, QueryError> {
     let mut names = Vec::new();
-    let query = |after| Query::Datums { after };
-    for_each(node, deadline(node), query, async |datum: DatumRow| {
-        let id = datum.data_info_id;
-        let is_match = (id.instance_id(), id.group()) == (of.instance_id(), of.group());
-        if datum.publishers > 0 && is_match {
+    for_each_service(node, |id| {
+        if (id.instance_id(), id.group()) == (of.instance_id(), of.group()) {
             names.push(id.data_id().to_owned());
+        }
+    })
+    .await?;
+    Ok(names)
+}
+
+/// Visits each service with publishers that this node stores, possibly twice. On an isolated node
+/// that includes the services of its own clients, which may have reached no owner.
+async fn for_each_service(
+    node: &dyn AdminNode,
+    mut visit: impl FnMut(&DataInfoId),
+) -> Result<(), QueryError> {
+    let stored = |after| Query::Datums { after };
+    for_each(node, deadline(node), stored, async |row: DatumRow| {
+        if row.publishers > 0 {
+            visit(&row.data_info_id);
         }
         Ok(())
     })
     .await?;
-    Ok(names)
+    if !node.facts().is_isolated {
+        return Ok(());
+    }
+    let in_use = |after| Query::DataInfoIds { after };
+    for_each(node, deadline(node), in_use, async |row: DataInfoIdRow| {
+        if row.publishers > 0 {
+            visit(&row.data_info_id);
+        }
+        Ok(())
+    })
+    .await
 }

@@ -8,7 +8,8 @@ use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 
 use super::{PageContext, figures, plot};
-use crate::admin::node::{AdminNode, ClusterFacts, SlotFacts, label};
+use crate::admin::faults;
+use crate::admin::node::{AdminNode, ClusterFacts, SlotFacts};
 
 /// A node with its counts, if it responded.
 pub(in crate::admin) type NodeCounts<'a> = (&'a Listed, Option<CoreCounts>);
@@ -28,34 +29,13 @@ pub(in crate::admin) async fn node_counts<'a>(
     counted
 }
 
-/// The cluster's faults, in addition to this node's own degraded reasons. They match those of
-/// `rollcall status`.
-pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[NodeCounts<'_>]) -> Vec<String> {
-    let voters = cluster.health.iter().flat_map(|health| &health.voters);
-    let absent = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
-    let absent = absent.map(|id| {
-        format!(
-            "meta node {} is down: start it, or remove it with `rollcall meta remove {:016x}`",
-            name(cluster, *id),
-            id.0
-        )
-    });
-    // Nodes without the meta role are not all linked to each other, so a missing response is no
-    // fault there.
-    let unresponsive = nodes
-        .iter()
-        .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());
-    let unresponsive =
-        unresponsive.map(|(node, _)| format!("node {} is not responding", label(node)));
-    absent.chain(unresponsive).collect()
-}
-
-/// A node's name. A meta node that is down has left the node list, and only Raft knows its address.
+/// A node's name, or the address of a meta node that has left the node list.
 fn name(cluster: &ClusterFacts, id: NodeId) -> String {
     let member = cluster.nodes.iter().find(|it| it.id == id);
-    let address = || cluster.health.as_ref()?.voter_addresses.get(&id).cloned();
-    let name = member.map(|it| it.name.to_string()).or_else(address);
-    name.unwrap_or_else(|| format!("{:016x}", id.0))
+    member.map_or_else(
+        || faults::voter_address(cluster, id),
+        |it| it.name.to_string(),
+    )
 }
 
 pub(in crate::admin) fn show(
@@ -63,6 +43,8 @@ pub(in crate::admin) fn show(
     cluster: &ClusterFacts,
     nodes: &[NodeCounts<'_>],
 ) -> Markup {
+    let unhealthy = faults::unhealthy_nodes(&context.node.facts(), cluster);
+    let state = |id| unhealthy.iter().find(|it| it.id == id).map(faults::state);
     html! {
         h2 { "Nodes " span.soft { (nodes.len()) } }
         div.wide { table {
@@ -71,14 +53,20 @@ pub(in crate::admin) fn show(
                 th.number scope="col" { "Clients" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
                 th.number scope="col" { "Slots" } th.number scope="col" { "Replicas" } th scope="col" { "Version" }
             } }
-            tbody { @for (member, counts) in nodes { (row(cluster, member, counts.as_ref())) } }
+            tbody { @for (member, counts) in nodes { (row(cluster, member, counts.as_ref(), state(member.id))) } }
         } }
         @if let Some(slots) = &cluster.slots { (show_slots(context, slots)) }
         (meta(cluster))
     }
 }
 
-fn row(cluster: &ClusterFacts, member: &Listed, counts: Option<&CoreCounts>) -> Markup {
+/// `state` is that of an unhealthy node.
+fn row(
+    cluster: &ClusterFacts,
+    member: &Listed,
+    counts: Option<&CoreCounts>,
+    state: Option<&str>,
+) -> Markup {
     let slots = cluster.slots.as_ref();
     let held = slots.and_then(|slots| slots.held.get(&member.id)).copied();
     let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&member.id));
@@ -92,6 +80,7 @@ fn row(cluster: &ClusterFacts, member: &Listed, counts: Option<&CoreCounts>) -> 
             @if member.id == cluster.node { " " span.badge { "this node" } }
             @if cluster.leader == Some(member.id) { " " span.badge { "leader" } }
             @if is_leaving { " " span.badge { (if owned + replicated == 0 { "drained" } else { "draining" }) } }
+            @if let Some(state) = state { " " span.badge.lacking { (state) } }
             @if counts.is_none() { " " span.badge.lacking { "no response" } }
         }
         td { (member.advertised.links) }

@@ -15,6 +15,7 @@ use rollcall_io::executor::rt;
 
 use super::figures;
 use crate::admin::auth::audit::AuditRecord;
+use crate::admin::faults;
 use crate::admin::gather::stats;
 use crate::admin::node::{AdminNode, ClusterFacts, NodePhase, label};
 
@@ -88,8 +89,11 @@ impl RecentHistory {
 pub(crate) async fn record_history(history: Rc<RefCell<RecentHistory>>, node: Rc<dyn AdminNode>) {
     loop {
         let facts = node.facts();
-        let observation =
-            ObservedState::new(node.cluster().as_ref(), facts.phase, facts.degraded_reasons);
+        let observation = ObservedState::new(
+            node.cluster().as_ref(),
+            facts.phase,
+            faults::own_reasons(&facts),
+        );
         history.borrow_mut().observe(node.wall_ms(), observation);
         if let Ok(stats) = stats(&*node).await {
             let sample = LoadSample::new(node.monotonic(), &sum(&stats));

@@ -8,6 +8,7 @@ use rollcall_core::stats::{Histogram, Stats};
 use super::cluster;
 use super::history::{LoadSample, sum};
 use super::{PageContext, figures, parts, plot};
+use crate::admin::faults;
 use crate::admin::gather::stats;
 use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
 
@@ -59,18 +60,22 @@ fn health(
     cluster: Option<&ClusterFacts>,
     nodes: &[cluster::NodeCounts<'_>],
 ) -> Markup {
-    let mut reasons = facts.degraded_reasons.clone();
-    reasons.extend(
-        cluster
-            .iter()
-            .flat_map(|cluster| cluster::faults(cluster, nodes)),
-    );
+    let silent = nodes.iter().filter(|(_, counts)| counts.is_none());
+    let silent: Vec<_> = silent.map(|(node, _)| node.id).collect();
+    let mut reasons = match cluster {
+        Some(cluster) => faults::of_cluster(facts, cluster, &silent),
+        None => faults::own_reasons(facts),
+    };
     if context.node.meta().is_push_stopped() {
         reasons.push("pushes are stopped by an operator: subscribers receive no updates".into());
     }
     let (class, summary) = match facts.phase {
         NodePhase::Starting => ("waits", "Starting: waiting for the cluster"),
         NodePhase::Draining => ("waits", "Stopping: moving clients to other nodes"),
+        NodePhase::Serving if facts.is_isolated => ("ill", "Isolated: serving in degraded mode"),
+        NodePhase::Serving if facts.unready_reason.is_some() => {
+            ("ill", "Unready: cannot serve clients")
+        }
         NodePhase::Serving if reasons.is_empty() => ("well", "Healthy"),
         NodePhase::Serving => ("ill", "Degraded: still serving clients"),
     };

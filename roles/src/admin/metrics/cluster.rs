@@ -3,11 +3,12 @@
 use rollcall_core::model::names::NodeId;
 
 use super::{Exposition, seconds};
-use crate::admin::{ClusterFacts, SlotFacts};
+use crate::admin::{ClusterFacts, NodeFacts, SlotFacts, faults};
 use crate::meta::raft::{LatencyTotals, RaftStatus};
 
 /// Appends the cluster metrics.
-pub(super) fn write(text: &mut Exposition, cluster: &ClusterFacts) {
+pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterFacts) {
+    write_unhealthy(text, facts, cluster);
     if let Some(slots) = &cluster.slots {
         write_slots(text, slots, cluster.node);
     }
@@ -57,6 +58,17 @@ pub(super) fn write(text: &mut Exposition, cluster: &ClusterFacts) {
     }
 }
 
+fn write_unhealthy(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterFacts) {
+    let name = "cluster_unhealthy_nodes";
+    let help = "Nodes that were removed as dead (down), cannot serve (unready), or serve with a problem (degraded).";
+    text.family(name, help, "gauge");
+    let unhealthy = faults::unhealthy_nodes(facts, cluster);
+    for state in ["down", "unready", "degraded"] {
+        let nodes = unhealthy.iter().filter(|it| faults::state(it) == state);
+        text.sample(name, &format!("state=\"{state}\""), nodes.count());
+    }
+}
+
 fn write_raft(text: &mut Exposition, health: &RaftStatus) {
     let is_broken = health.fatal_error.is_some();
     let gauges = [
@@ -77,7 +89,7 @@ fn write_raft(text: &mut Exposition, health: &RaftStatus) {
         ),
         (
             "raft_broken",
-            "1 if Raft has failed on this node, which then needs a restart. Meta nodes only.",
+            "1 while Raft is stopped on this node because its disk is full, failing or frozen. Meta nodes only.",
             is_broken.into(),
         ),
     ];

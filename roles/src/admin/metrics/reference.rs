@@ -74,7 +74,7 @@ fn scrape(member: Option<&ClusterFacts>) -> MetricsByName {
     };
     let responses = [Role::Session, Role::Meta, Role::Data].map(|role| ((role, 200), 1));
     let text = exposition(
-        &[Stats::default()],
+        Some(&[Stats::default()]),
         &facts,
         member,
         false,
@@ -132,7 +132,7 @@ fn page() -> String {
     let is_total = |(name, _): &(String, Metric)| totals.contains(name);
     let (registry, node): (MetricsByName, MetricsByName) = rest.into_iter().partition(is_total);
     format!(
-        "{INTRODUCTION}\n## Node\n\n{}\n## Registry\n\nThese metrics are totals over all cores of the node.\n\n{}\n\
+        "{INTRODUCTION}\n## Node\n\n{}\n## Registry\n\nThese metrics are totals over all cores of the node. They are missing while a core is stalled.\n\n{}\n\
          ## Cluster\n\nOnly members of a cluster report these metrics.\n\n{}\n## Per core\n\n{PER_CORE}\n{}",
         table(&node),
         table(&registry),

@@ -139,6 +139,35 @@ fn a_leaving_server_is_listed_only_if_there_is_no_other() {
 }
 
 #[test]
+fn an_unready_node_names_itself_last_in_every_response() {
+    let node = golden();
+    node.facts.borrow_mut().unready_reason = Some("isolated".into());
+    node.facts.borrow_mut().preference = DiscoveryPreference::Last;
+    let port = TestPort::of(&node, SESSION);
+    assert_eq!(port.get("/api/servers/query").body, "127.0.0.1:9600");
+
+    for zone in ["DEFAULT_ZONE", "SHANGHAI"] {
+        for preference in [
+            DiscoveryPreference::First,
+            DiscoveryPreference::Normal,
+            DiscoveryPreference::Last,
+        ] {
+            let peer = other("10.0.0.2", zone);
+            node.facts.borrow_mut().peers = vec![NodeEntry { preference, ..peer }];
+            for query in ["", "?zone=SHANGHAI", "?zone=NO_SUCH_ZONE"] {
+                let get = |path| port.get(&format!("/api/servers/{path}{query}")).body;
+                assert_eq!(get("query"), "10.0.0.2:9700;127.0.0.1:9600");
+                assert_eq!(get("dataCenter"), r#"["10.0.0.2:9700","127.0.0.1:9600"]"#);
+                assert_eq!(
+                    get("queryWithWeight"),
+                    "10.0.0.2:9700?weight=80;127.0.0.1:9600?weight=81"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn a_draining_node_does_not_list_itself() {
     let node = golden();
     node.facts.borrow_mut().phase = NodePhase::Draining;

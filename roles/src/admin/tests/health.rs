@@ -1,5 +1,6 @@
 //! Health and readiness by role and phase.
 
+use rollcall_core::meta::membership::UnhealthyNode;
 use rollcall_core::model::names::NodeId;
 
 use super::*;
@@ -131,4 +132,81 @@ fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
         unknown.json()["message"],
         "unknown node \"n4\"; see `rollcall status`"
     );
+}
+
+#[test]
+fn an_isolated_node_is_unready_on_every_port_and_shows_its_degraded_mode() {
+    let node = golden();
+    node.cluster.replace(Some(fake::two_nodes()));
+    node.facts.borrow_mut().unready_reason = Some("cut off".into());
+    node.facts.borrow_mut().is_isolated = true;
+
+    for role in [SESSION, META, DATA] {
+        let port = TestPort::of(&node, role);
+        for (path, status) in [("/readyz", 503), ("/health/check", 500)] {
+            let response = port.get(path);
+            assert_eq!(response.status.as_u16(), status);
+            assert!(response.body.contains("cut off"), "{response:?}");
+        }
+        assert!(port.get("/livez").is_ok("text/plain", "ok"));
+    }
+    let port = TestPort::of(&node, SESSION);
+    let cluster = port.get("/api/cluster").json();
+    assert_eq!(cluster["ready"], false);
+    assert_eq!(cluster["degradedMode"], true);
+    assert_eq!(cluster["troubles"], json!(["cut off"]));
+    assert_eq!(
+        cluster["faults"][0],
+        "node n1 (10.0.0.1:9610) is unready: cut off"
+    );
+    assert!(port.get("/console").body.contains("in degraded mode"));
+    let metrics = port.get("/metrics").body;
+    assert!(metrics.contains("\nrollcall_ready 0\n"));
+    assert!(metrics.contains("\nrollcall_degraded_mode 1\n"));
+}
+
+#[test]
+fn each_unhealthy_node_is_reported_once() {
+    let node = golden();
+    let unhealthy = |number: u64, is_ready, is_down| UnhealthyNode {
+        id: NodeId(number),
+        name: format!("n{number}").into(),
+        address: format!("10.0.0.{number}:9610").into(),
+        is_ready,
+        is_down,
+        reasons: vec![format!("reason {number}")],
+    };
+    let mut cluster = ClusterFacts {
+        health: Some(RaftStatus {
+            voters: [1, 2, 3, 4].map(NodeId).to_vec(),
+            ..RaftStatus::default()
+        }),
+        // The entry for the queried node is outdated.
+        unhealthy: vec![
+            unhealthy(1, false, false),
+            unhealthy(2, false, false),
+            unhealthy(3, false, false),
+            unhealthy(4, false, true),
+            unhealthy(5, false, true),
+            unhealthy(6, true, false),
+        ],
+        ..fake::two_nodes()
+    };
+    cluster.nodes.remove(0);
+    node.cluster.replace(Some(cluster));
+    let port = TestPort::of(&node, SESSION);
+
+    let faults = [
+        "node n2 (10.0.0.2:9610) is unready: reason 2",
+        "node n3 (10.0.0.3:9610) is unready: reason 3",
+        "node n5 (10.0.0.5:9610) is down: reason 5",
+        "node n6 (10.0.0.6:9610) is degraded: reason 6",
+        "meta node n4 (10.0.0.4:9610) is down: start it, or remove it with `rollcall meta remove 0000000000000004`",
+    ];
+    assert_eq!(port.get("/api/cluster").json()["faults"], json!(faults));
+    let page = port.get("/console").body;
+    assert!(faults.iter().all(|fault| page.contains(fault)), "{page}");
+    let metrics = port.get("/metrics").body;
+    assert!(metrics.contains("rollcall_cluster_unhealthy_nodes{state=\"down\"} 2\n"));
+    assert!(port.get("/readyz").is_ok("text/plain", "ok"));
 }

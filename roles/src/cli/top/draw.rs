@@ -53,7 +53,13 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
     let gap = u16::from(area.height >= ROOMY_LINES);
     let cores = cores(&view.cores, usize::from(area.width));
     let counts = view.counts.len().max(view.latency.len() + 1);
-    let faults = view.faults.len().clamp(1, 2 + 2 * usize::from(gap));
+    // Text output has no keys, and is as long as it needs to be.
+    let faults_max = if view.keys.is_empty() {
+        usize::MAX
+    } else {
+        2 + 2 * usize::from(gap)
+    };
+    let faults = view.faults.len().clamp(1, faults_max);
     let nodes = match view.nodes.len() {
         0 => 0,
         // Leave most of the height to the services.

@@ -23,10 +23,17 @@ impl TopSample {
         let of = options.node.as_deref();
         let of = of.map_or(String::new(), |node| format!("?node={}", escaped(node)));
         let named = escaped(&options.search);
+        let status = status::fetch(client)?;
+        // A node with a stalled core has no load figures, and the faults say why.
+        let explain = |error: StatusError| match &status.faults()[..] {
+            [] => error,
+            faults => error.with_consequence(&faults.join("\n")),
+        };
+        let load = client.request_json("GET", &format!("/api/load{of}"), "");
         Ok(Self {
-            status: status::fetch(client)?,
             node: options.node.clone(),
-            load: client.request_json("GET", &format!("/api/load{of}"), "")?,
+            load: load.map_err(explain)?,
+            status,
             busiest: client.request_json(
                 "GET",
                 &format!("/api/services/busiest?named={named}"),

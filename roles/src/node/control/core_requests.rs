@@ -33,6 +33,7 @@ impl Control {
             ControlRequest::Store(client, id, value) => {
                 ControlResponse::Store(self.store_persistent(client, id, value).await)
             }
+            ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
         })
     }
 

@@ -24,6 +24,11 @@ impl ClusterMember {
             is_up_to_date: self.machine().is_in_sync(),
             nodes: state.nodes().cloned().collect(),
             slots: state.slots().map(|table| self.slot_facts(table)),
+            unready: state
+                .nodes()
+                .map(|node| node.id)
+                .filter(|&id| !self.machine().is_peer_ready(id))
+                .collect(),
             health: self.raft_status(),
             commits: self.sources.commit_latency.get(),
             unhealthy: self.machine().unhealthy_nodes().cloned().collect(),

@@ -51,7 +51,10 @@ impl Worker {
             ToCore::Drain(duration) => self.begin_drain(duration),
             ToCore::MoveClients(departure) => self.move_clients(departure),
             ToCore::Evacuate(duration) => self.evacuate(duration),
-            ToCore::Unreachable(nodes) => self.handler.engine.set_unreachable(&nodes),
+            ToCore::Unreachable(nodes) => {
+                self.handler.engine.set_unreachable(&nodes);
+                self.set_unreachable_for_clients(&nodes);
+            }
             ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self
                 .frontends
@@ -115,8 +118,16 @@ impl Worker {
             return;
         }
         let now = self.now().monotonic;
-        let clients = self.clients_by_age().into_iter().map(|(_, id)| id);
+        self.frontends.apis.ask_to_move(now);
+        let clients = self.movable_clients().into_iter().map(|(_, id)| id);
         self.handover = Some(ClientHandover::new(now, duration, clients.collect()));
+    }
+
+    /// The connections whose clients notice a close and reconnect, oldest first.
+    fn movable_clients(&mut self) -> Vec<(u64, ConnectId)> {
+        let mut clients = self.clients_by_age();
+        clients.retain(|&(_, id)| self.frontends.apis.can_move(id));
+        clients
     }
 
     /// Moves some clients to other nodes while this node keeps running.
@@ -124,7 +135,7 @@ impl Worker {
         if self.shutdown.is_draining {
             return;
         }
-        let clients = self.clients_by_age();
+        let clients = self.movable_clients();
         let (chosen, duration): (Vec<_>, _) = match who {
             ClientsToMove::Part { part, before } => {
                 let count = (clients.len() as f64 * part).round() as usize;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use rollcall_core::auth::{AccessKey, PermissionLoss};
 use rollcall_core::data;
 use rollcall_core::meta::centers::Center;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::session::Event;
 use rollcall_core::session::response::ReplyTo;
@@ -130,6 +130,14 @@ impl Worker {
             }
             Some(_) => {}
             None => self.frontends.apis.nacos.reload_all_stored(operators),
+        }
+    }
+
+    /// Takes over the heartbeats and persistent instances of the nodes that this node cannot reach.
+    /// An empty list gives them back.
+    pub(super) fn set_unreachable_for_clients(&mut self, nodes: &[NodeId]) {
+        if self.frontends.apis.nacos.set_unreachable(nodes) {
+            self.reload_nacos_values(None);
         }
     }
 

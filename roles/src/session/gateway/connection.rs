@@ -77,6 +77,8 @@ pub(crate) struct GatewayConnection {
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
     /// When a client that was redirected to another server is disconnected.
     pub(crate) redirect_deadline: Cell<Option<Instant>>,
+    /// Whether the client notices when this connection is closed, and so can reconnect elsewhere.
+    pub(crate) notices_close: Cell<bool>,
     pub(crate) outbox: Rc<GrpcSendQueue>,
     /// The UDP socket for pushes to a connectionless client.
     pub(crate) datagrams: RefCell<Option<Rc<ConnectedUdpSocket>>>,
@@ -122,6 +124,7 @@ impl GatewayConnection {
             client_info: RefCell::default(),
             app_permit: RefCell::default(),
             redirect_deadline: Cell::default(),
+            notices_close: Cell::new(true),
             outbox,
             datagrams: RefCell::default(),
             list_sink: RefCell::default(),

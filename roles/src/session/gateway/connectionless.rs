@@ -54,6 +54,7 @@ impl Gateway {
             *of_address += 1;
         }
         let connection = self.opened(peer, local, Rc::default());
+        connection.notices_close.set(false);
         let (gateway, client) = (Rc::clone(self), Rc::clone(&connection));
         rt::spawn(async move {
             let ended_by = serve(&client).await;

@@ -98,6 +98,9 @@ impl HttpApi {
         };
         // Bounded by the limit on connectionless clients per address.
         self.leases.borrow_mut().insert(key, lease);
+        if is_published {
+            self.gateway.check_staying()?;
+        }
         Ok(ttl)
     }
 

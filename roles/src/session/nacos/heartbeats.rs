@@ -187,9 +187,12 @@ impl Nacos {
             client.instances.borrow_mut().retain(|_, tracked| {
                 let silence = now.since(tracked.heartbeat_at.max(last_stall));
                 let is_late = tracked.is_late(silence);
-                // If the home has moved to another node, the heartbeats go there.
-                let is_expired = tracked.is_expired(silence)
-                    || is_late && self.home_of(&tracked.instance).is_some();
+                // If the home or the client has moved to another node, the heartbeats go there.
+                let has_moved = || {
+                    self.home_of(&tracked.instance).is_some()
+                        || self.gateway.was_asked_to_move_since(tracked.heartbeat_at)
+                };
+                let is_expired = tracked.is_expired(silence) || is_late && has_moved();
                 let is_newly_late = !tracked.is_overdue && is_late;
                 if is_expired || is_newly_late {
                     tracked.is_overdue = true;

@@ -1,7 +1,8 @@
 //! The home node of a connectionless client.
 //!
 //! An HTTP client may send each request to a different server. Requests about a heartbeat instance
-//! are therefore forwarded to one node, its home, which sees all of them.
+//! are therefore forwarded to one node, its home, which sees all of them. An isolated node chooses
+//! homes among the nodes that it can reach.
 //!
 //! ```text
 //! request ──► any node ──► control executor ──link──► control executor ──► home's first core
@@ -17,7 +18,8 @@ use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
 use crate::runtime::messages::{
-    ClusterTopology, ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
+    ClusterTopology, ControlRequest, ControlResponse, ForwardedRequest, NodeReadiness, Ticket,
+    ToControl,
 };
 use crate::session::gateway::Endpoints;
 
@@ -40,7 +42,8 @@ impl Nacos {
     pub(super) fn home_of(&self, instance: &Instance) -> Option<NodeId> {
         let peers = self.peers.borrow();
         let peers = peers.as_ref()?;
-        remote_home(peers, instance, |node| !peers.stopping.contains(&node))
+        let is_preferred = |node| !peers.stopping.contains(&node);
+        remote_home(peers, &self.unreachable.borrow(), instance, is_preferred)
     }
 
     /// Whether this node publishes a persistent instance. A stopping node keeps its own, so that
@@ -48,12 +51,13 @@ impl Nacos {
     pub(super) fn publishes_persistent(&self, instance: &Instance) -> bool {
         self.peers.borrow().as_ref().is_none_or(|peers| {
             let is_preferred = |node| !peers.stopping.contains(&node) || !is_peer(peers, node);
-            remote_home(peers, instance, is_preferred).is_none()
+            remote_home(peers, &self.unreachable.borrow(), instance, is_preferred).is_none()
         })
     }
 
-    /// The server list for Nacos clients, with this node first. The default port is omitted.
-    pub(super) fn server_list(&self, local: SocketAddr) -> Vec<String> {
+    /// The server list for Nacos clients, with this node first, or last if it is not ready. The
+    /// default port is omitted.
+    pub(super) fn server_list(&self, local: SocketAddr, readiness: &NodeReadiness) -> Vec<String> {
         let peers = self.peers.borrow();
         let sessions = peers.iter().flat_map(|peers| {
             let sessions = peers.table.sessions();
@@ -61,15 +65,19 @@ impl Nacos {
             let others =
                 others.filter(|(node, ..)| sessions.iter().any(|session| session.node == *node));
             let others = others.filter(|(node, ..)| !peers.stopping.contains(node));
+            let others = others.filter(|(node, ..)| !readiness.unready_peers.contains(node));
             others.map(|(_, address, _)| address.rsplit_once(':').map_or(&**address, |it| it.0))
         });
         let own = local.ip().to_string();
-        let hosts = std::iter::once(own.as_str()).chain(sessions);
+        let mut hosts: Vec<_> = std::iter::once(own.as_str()).chain(sessions).collect();
+        if readiness.unready_reason.is_some() {
+            hosts.rotate_left(1);
+        }
         let port = match local.port() {
             DEFAULT_PORT => String::new(),
             port => format!(":{port}"),
         };
-        hosts.map(|host| format!("{host}{port}")).collect()
+        hosts.iter().map(|host| format!("{host}{port}")).collect()
     }
 
     /// Forwards a request to its home node. Returns `None` if that node does not respond.
@@ -110,11 +118,13 @@ impl Nacos {
 /// `None` if it is this node.
 fn remote_home(
     topology: &ClusterTopology,
+    unreachable: &[NodeId],
     instance: &Instance,
     is_preferred: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let Instance { ip, port, .. } = instance;
     let sessions = topology.table.sessions().iter();
+    let sessions = sessions.filter(|session| !unreachable.contains(&session.node));
     // Rendezvous hashing: every node computes the same home, and most clients keep theirs when
     // nodes join or leave.
     let home = sessions.map(|session| session.node).max_by_key(|&node| {

@@ -1,5 +1,6 @@
 //! The handlers of the Nacos HTTP naming API, written against its v1 paths under `/nacos/v1/ns`.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -221,7 +222,12 @@ impl Nacos {
                     form,
                     peer: request.peer,
                 };
-                self.write_at_home(&write, endpoints).await.into()
+                let written = self.write_at_home(&write, endpoints).await;
+                let is_heartbeat = suffix == "/beat" && written.status == StatusCode::OK.as_u16();
+                match self.gateway.check_staying() {
+                    Err(refusal) if is_heartbeat => refusal.into(),
+                    _ => written.into(),
+                }
             }
             _ => {
                 let result = self.route(&call, &form, endpoints).await;
@@ -248,7 +254,9 @@ impl Nacos {
             }
             ("GET", INSTANCE_LIST) => {
                 let port = form.value("udpPort").and_then(|port| port.parse().ok());
-                let service = self.list_instances(form, endpoints, port.unwrap_or_default());
+                let port = port.unwrap_or_default();
+                self.check_poller_staying(SocketAddr::new(endpoints.peer.ip(), port))?;
+                let service = self.list_instances(form, endpoints, port);
                 Ok(json(service.await?))
             }
             ("GET", "/nacos/v1/ns/service/list") => {
@@ -278,10 +286,7 @@ impl Nacos {
                 };
                 Ok(self.write_instance(&write, endpoints).await.into())
             }
-            ("GET", "/nacos/serverlist") => Ok(NacosHttpResult {
-                is_json: false,
-                ..json(self.server_list(endpoints.local).join("\r\n"))
-            }),
+            ("GET", "/nacos/serverlist") => self.on_server_list_request(endpoints.local).await,
             ("GET", "/nacos/v1/console/namespaces") => Ok(json(NAMESPACES)),
             // Clients configured with a user name and a password request a token first.
             ("POST", "/nacos/v1/auth/login" | "/nacos/v1/auth/users/login") => {
@@ -293,13 +298,12 @@ impl Nacos {
                 });
                 Ok(json(token.to_string()))
             }
-            ("GET", "/nacos/v1/ns/operator/metrics") => Ok(json(r#"{"status":"UP"}"#)),
-            ("GET", "/nacos/v1/console/health/liveness" | "/nacos/v1/console/health/readiness") => {
-                Ok(NacosHttpResult {
-                    is_json: false,
-                    ..json("OK")
-                })
-            }
+            ("GET", "/nacos/v1/ns/operator/metrics") => self.on_status_request().await,
+            ("GET", "/nacos/v1/console/health/readiness") => self.on_readiness_request().await,
+            ("GET", "/nacos/v1/console/health/liveness") => Ok(NacosHttpResult {
+                is_json: false,
+                ..json("OK")
+            }),
             _ => Err(unsupported()),
         }
     }

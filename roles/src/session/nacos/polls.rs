@@ -14,7 +14,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::net::SocketEndedBy;
 
-use crate::session::gateway::{Endpoints, GatewayConnection, GatewayEvent};
+use crate::session::gateway::{Endpoints, GatewayConnection, GatewayEvent, HttpError};
 
 use super::Nacos;
 
@@ -86,6 +86,16 @@ impl Nacos {
             poller.subscriptions.borrow_mut().remove(&key);
         }
         list
+    }
+
+    /// Refuses a known poller once while clients are asked to move. Several processes may share an
+    /// address, so further polls are served.
+    pub(super) fn check_poller_staying(&self, udp_address: SocketAddr) -> Result<(), HttpError> {
+        let pollers = self.pollers.borrow();
+        pollers.get(&udp_address).map_or(Ok(()), |poller| {
+            let previous_at = poller.polled_at.replace(Clock::monotonic());
+            self.gateway.check_staying_once(previous_at)
+        })
     }
 
     /// Removes the subscriptions and pollers that have not polled recently.

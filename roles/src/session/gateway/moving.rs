@@ -1,0 +1,44 @@
+//! Asks clients to move to another node.
+//!
+//! A client with a connection moves when it is closed. The others have to be refused, so for a while
+//! the front ends answer their repeated requests with 503: heartbeats, renewals, and polls for a list
+//! that they have. Those requests still count, and first requests are served, so a client that
+//! reaches no other node loses nothing.
+
+use hyper::StatusCode;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_io::clock::Clock;
+
+use super::{Gateway, HttpError};
+
+impl Gateway {
+    /// Starts refusing the repeated requests of connectionless clients.
+    pub(crate) fn ask_to_move(&self, now: Instant) {
+        self.asked_to_move_at.set(Some(now));
+    }
+
+    /// The error for a repeated request, while clients are asked to move.
+    pub(crate) fn check_staying(&self) -> Result<(), HttpError> {
+        if !self.was_asked_to_move_since(Clock::monotonic()) {
+            return Ok(());
+        }
+        let reason = "this node is not ready; use another node".to_owned();
+        Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, reason))
+    }
+
+    /// Like [`Self::check_staying`], but refuses only the first request after the ask. The client's
+    /// previous request came at `previous_at`.
+    pub(crate) fn check_staying_once(&self, previous_at: Instant) -> Result<(), HttpError> {
+        match self.asked_to_move_at.get() {
+            Some(asked_at) if previous_at < asked_at => self.check_staying(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether requests were refused at `at` or later.
+    pub(crate) fn was_asked_to_move_since(&self, at: Instant) -> bool {
+        let asked_at = self.asked_to_move_at.get();
+        asked_at.is_some_and(|asked_at| at < asked_at + limits::HTTP_MOVE_PERIOD)
+    }
+}
