@@ -1,1 +1,216 @@
-//! Readiness and status of nodes that run but cannot serve.
+//! A node is ready only while it can serve, every node reports the unhealthy ones, and a healthy
+//! cluster raises no alarm.
+
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+
+use rollcall_tests::cluster_checks::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
+use rollcall_tests::health::{
+    assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
+};
+use rollcall_tests::program::free_port;
+use rollcall_tests::stall::StalledCore;
+use rollcall_tests::{
+    CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
+};
+
+const READINESS: &str = "/nacos/v1/console/health/readiness";
+
+fn assert_no_alarm(nodes: &[Rollcall], when: &str) {
+    for node in nodes {
+        let status = status(node);
+        assert_eq!(status.code, Some(0), "{when}: {}", status.text);
+        assert!(is_ready(node), "{when}");
+    }
+}
+
+#[test]
+fn a_node_with_a_stalled_core_leaves_the_cluster_until_the_core_resumes() {
+    let cluster = Cluster::new().set("session.grace_ms", 600_000);
+    let nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
+    let mut first = publisher(&nodes[0], "first");
+    let _second = publisher(&nodes[1], "second");
+    let mut watching = subscribers(&nodes[..2]);
+    assert_all_receive(&mut watching, &["first", "second"]);
+    let label = format!("n2 ({})", cluster.peer_addresses[2]);
+    let bolt = nodes[2].addresses.bolt.to_string();
+
+    let stalled = StalledCore::of(&nodes[2], 0);
+    cpu::release();
+
+    for node in &nodes {
+        wait_for_fault(node, &[&label, "is unready", "core"]);
+    }
+    assert_unready(&nodes[2], "core");
+    assert_eq!(named_servers(&nodes[2]).last(), Some(&bolt));
+    wait_until_settled(&nodes[..2]);
+    for node in &nodes[..2] {
+        assert!(is_ready(node) && !named_servers(node).contains(&bolt));
+        let for_nacos = http::get(node.nacos(), "/nacos/serverlist").body;
+        assert_eq!(for_nacos.lines().count(), 2, "{for_nacos}");
+        let unready = node.metric("rollcall_cluster_unhealthy_nodes{state=\"unready\"}");
+        assert_eq!(unready, 1);
+        let text = status(node).text;
+        assert!(!text.contains("is down"), "{text}");
+    }
+    first.publish_all(&services(), "first", 2, "meanwhile");
+    assert_all_receive(&mut watching, &["meanwhile", "second"]);
+
+    drop(stalled);
+
+    wait_until_settled(&nodes);
+    wait_until_healthy(&nodes);
+    first.publish_all(&services(), "first", 3, "afterwards");
+    assert_all_receive(&mut watching, &["afterwards", "second"]);
+    assert_all_receive(&mut subscribers(&nodes[2..]), &["afterwards", "second"]);
+}
+
+#[test]
+fn a_standalone_node_is_unready_while_a_core_is_stalled() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let server_status = || http::get(node.nacos(), "/nacos/v1/ns/operator/metrics").json();
+    assert_eq!(http::get(node.nacos(), READINESS).body, "OK");
+
+    let stalled = StalledCore::of(&node, 1);
+    cpu::release();
+
+    wait_for_fault(&node, &["core 1"]);
+    assert_unready(&node, "core 1");
+    assert_eq!(http::get(node.nacos(), READINESS).status, 503);
+    assert_eq!(server_status()["status"], "DOWN");
+    let liveness = http::get(node.nacos(), "/nacos/v1/console/health/liveness");
+    assert_eq!(liveness.status, 200);
+    assert_eq!(named_servers(&node), [node.addresses.bolt.to_string()]);
+
+    drop(stalled);
+
+    wait_until_healthy(std::slice::from_ref(&node));
+    assert_eq!(server_status()["status"], "UP");
+}
+
+#[test]
+fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all();
+    wait_until_settled(&nodes);
+    let mut first = publisher(&nodes[0], "first");
+    let mut watching = subscribers(&nodes);
+    assert_all_receive(&mut watching, &["first"]);
+    let nowhere = free_port(Ipv4Addr::new(127, 0, 0, 6));
+    let options = cluster.non_meta_options("astray");
+
+    let astray = Rollcall::launch(options.set("cluster.advertise", nowhere));
+    cpu::release();
+
+    eventually("it listens", || {
+        TcpStream::connect(astray.addresses.session).is_ok()
+    });
+    let label = format!("astray ({nowhere}) is unready");
+    eventually("the others report it", || {
+        assert!(!is_ready(&astray), "no peer can reach it");
+        status(&nodes[0]).text.contains(&label)
+    });
+    first.publish_all(&services(), "first", 2, "changed");
+    assert_all_receive(&mut watching, &["changed"]);
+    assert!(!is_ready(&astray));
+    for node in &nodes {
+        assert!(is_ready(node));
+        eventually("it is not named", || named_servers(node).len() == 3);
+    }
+}
+
+#[test]
+fn a_healthy_cluster_raises_no_alarm() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all();
+    wait_until_settled(&nodes);
+    assert_no_alarm(&nodes, "just formed");
+
+    let mut client = nodes[0].client();
+    let strings = vec![Text::from("x".repeat(64 << 10)); 100];
+    client.register_ok(&Registration::new("large", "one").publish(Some(&strings)));
+    assert_no_alarm(&nodes, "after a large write");
+
+    nodes.push(Rollcall::with(cluster.non_meta_options("added")));
+    assert_no_alarm(&nodes, "while slots move");
+    wait_until_settled(&nodes);
+    assert_no_alarm(&nodes, "after slots have moved");
+
+    assert!(nodes.remove(3).stop().success());
+    wait_until_settled(&nodes);
+    assert_no_alarm(&nodes, "after an orderly stop");
+}
+
+#[test]
+fn moving_clients_leaves_registrations_without_a_connection_alone() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let send = |method, path: &str| http::request(node.nacos(), method, path, None);
+    let lease = "/v1/services/shop/10.0.0.1:80?ttl=3600";
+    let instance = "serviceName=shop&ip=10.0.0.2&port=80";
+    assert_eq!(send("PUT", lease).status, 200);
+    let registered = send("POST", &format!("/nacos/v1/ns/instance?{instance}"));
+    assert_eq!(registered.body, "ok");
+    // The newest client moves last.
+    let mut newest = node.client();
+    newest.heartbeat();
+
+    let path = "/nacos/v2/core/loader/reloadCurrent?count=0";
+    assert_eq!(http::get(node.addresses.session, path).body, "success");
+    newest.until_closed(CLOSE_TIMEOUT);
+
+    let beat = send("PUT", &format!("/nacos/v1/ns/instance/beat?{instance}"));
+    assert_eq!(beat.json()["code"], 10_200);
+    assert_eq!(send("DELETE", lease).status, 200);
+}
+
+#[test]
+fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
+    let nacos = nodes[0].nacos();
+    let send = |method, path: &str| http::request(nacos, method, path, None);
+    let healthy = |service: &str| {
+        let path = format!("/nacos/v1/ns/instance/list?serviceName={service}&healthyOnly=true");
+        let reply = send("GET", &path);
+        let hosts = (reply.status == 200).then(|| reply.json()["hosts"].take());
+        hosts.and_then(|hosts| hosts.as_array().map(Vec::len))
+    };
+    // Enough instances that every node is the home of some.
+    let listen = |_| TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let mut backends: Vec<_> = (0..12).map(listen).collect();
+    for backend in &backends {
+        let port = backend.local_addr().expect("a bound socket").port();
+        let instance = format!("serviceName=stored&ip=127.0.0.1&port={port}&ephemeral=false");
+        eventually("it is stored", || {
+            send("POST", &format!("/nacos/v1/ns/instance?{instance}")).body == "ok"
+        });
+    }
+    eventually("all are listed", || healthy("stored") == Some(12));
+
+    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    backends.truncate(1);
+    cpu::release();
+
+    wait_for_fault(&nodes[0], &["n0 (", "is unready", "isolated"]);
+    assert!(status(&nodes[0]).text.contains("Degraded mode on n0"));
+    assert_eq!(nodes[0].metric("rollcall_degraded_mode"), 1);
+    assert_eq!(send("GET", READINESS).status, 503);
+    for port in 1..=12 {
+        let instance = format!("serviceName=fresh&ip=10.0.0.1&port={port}");
+        let registered = send("POST", &format!("/nacos/v1/ns/instance?{instance}"));
+        assert_eq!(registered.body, "ok");
+        let beat = send("PUT", &format!("/nacos/v1/ns/instance/beat?{instance}"));
+        assert_eq!(beat.json()["code"], 10_200);
+    }
+    eventually("the new instances are listed", || {
+        healthy("fresh") == Some(12)
+    });
+    let names = send("GET", "/v1/services").json();
+    assert_eq!(names, serde_json::json!(["fresh", "stored"]));
+    eventually("the closed ports are unhealthy", || {
+        healthy("stored") == Some(1)
+    });
+}

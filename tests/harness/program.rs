@@ -270,6 +270,21 @@ impl Rollcall {
         node
     }
 
+    /// Starts a node on the local host and does not wait for it.
+    pub fn launch(options: Options) -> Self {
+        let temporary = tempfile::tempdir().expect("a temporary folder");
+        let (addresses, log) = (Addresses::free(), Arc::default());
+        let (process, _) = spawn(&options, &addresses, temporary.path(), &log, READY);
+        Self {
+            process,
+            options,
+            data_dir: temporary.path().to_owned(),
+            _temporary: Some(temporary),
+            log,
+            addresses,
+        }
+    }
+
     /// Starts a node that cannot join its cluster, and waits until it logs that.
     pub fn start_unjoined(options: Options) -> Self {
         let temporary = tempfile::tempdir().expect("a temporary folder");

@@ -1,1 +1,168 @@
-//! A node that is cut off from its cluster sends its clients away.
+//! A node that is cut off from its peers, while clients still reach it, sends its clients away and
+//! serves those that come back.
+
+use std::time::Duration;
+
+use rollcall_tests::cluster_checks::{
+    assert_all_receive, publisher, services, subscribers, wait_until_settled,
+};
+use rollcall_tests::health::{
+    assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
+};
+use rollcall_tests::{CLOSE_TIMEOUT, Cluster, Network, Rollcall, eventually, http};
+
+/// A three-node cluster on a virtual network. The last node is the one that gets cut off.
+struct Site {
+    nodes: Vec<Rollcall>,
+    /// The host of each node.
+    hosts: [usize; 3],
+    network: Network,
+    _cluster: Cluster,
+}
+
+impl Site {
+    fn new(isolates_leader: bool) -> Self {
+        let network = Network::of(3);
+        let cluster = Cluster::on(&network);
+        let mut nodes: Vec<_> = std::thread::scope(|scope| {
+            let starting = [0, 1, 2].map(|index| {
+                let nacos = format!("{}:8848", network.hosts[index].ip);
+                let options = cluster.options(index).set("nacos.http", nacos);
+                scope.spawn(move || Rollcall::with(options))
+            });
+            starting.map(|node| node.join().expect("it starts")).into()
+        });
+        wait_until_settled(&nodes);
+        let is_chosen =
+            |node| (Rollcall::metric(node, "rollcall_raft_leads") == 1) == isolates_leader;
+        let chosen = nodes.iter().position(is_chosen).expect("a leader");
+        let mut hosts = [0, 1, 2];
+        hosts.swap(chosen, 2);
+        nodes.swap(chosen, 2);
+        Self {
+            nodes,
+            hosts,
+            network,
+            _cluster: cluster,
+        }
+    }
+
+    fn links_of_last(&self) -> [(usize, usize); 4] {
+        let [one, other, last] = self.hosts;
+        [(last, one), (one, last), (last, other), (other, last)]
+    }
+
+    fn isolate(&self) {
+        for (from, to) in self.links_of_last() {
+            self.network.cut(from, to);
+        }
+    }
+
+    fn heal(&self) {
+        for (from, to) in self.links_of_last() {
+            self.network.restore(from, to);
+        }
+        wait_until_settled(&self.nodes);
+        wait_until_healthy(&self.nodes);
+    }
+}
+
+fn clients_move_without_a_gap(site: &Site) {
+    let (majority, isolated) = (&site.nodes[..2], &site.nodes[2]);
+    let mut moving = publisher(isolated, "moving");
+    let mut watching = subscribers(majority);
+    assert_all_receive(&mut watching, &["moving"]);
+
+    site.isolate();
+    moving.until_closed(CLOSE_TIMEOUT);
+    let mut moved = majority[0].client();
+    moved.publish_all(&services(), "moving", 2, "moved");
+
+    assert_all_receive(&mut watching, &["moved"]);
+    assert_unready(isolated, "isolated");
+    let bolt = isolated.addresses.bolt.to_string();
+    let named = named_servers(isolated);
+    assert_eq!((named.len(), named.last()), (3, Some(&bolt)));
+    let for_nacos = http::get(isolated.nacos(), "/nacos/serverlist").body;
+    let host = isolated.addresses.bolt.ip().to_string();
+    assert_eq!(for_nacos.lines().nth(2), Some(&*host), "{for_nacos}");
+    let name = format!("n{} (", site.hosts[2]);
+    wait_for_fault(isolated, &[&name, "is unready", "isolated"]);
+    assert!(status(isolated).text.contains("Degraded mode"));
+    for node in majority {
+        wait_for_fault(node, &[&name, "is down"]);
+        assert!(is_ready(node) && !named_servers(node).contains(&bolt));
+    }
+
+    site.heal();
+
+    moved.publish_all(&services(), "moving", 3, "healed");
+    assert_all_receive(&mut watching, &["healed"]);
+    assert_all_receive(&mut subscribers(&site.nodes[2..]), &["healed"]);
+    assert_eq!(isolated.metric("rollcall_degraded_mode"), 0);
+}
+
+#[test]
+fn the_clients_of_an_isolated_follower_move_without_a_gap() {
+    clients_move_without_a_gap(&Site::new(false));
+}
+
+#[test]
+fn the_clients_of_an_isolated_leader_move_without_a_gap() {
+    clients_move_without_a_gap(&Site::new(true));
+}
+
+#[test]
+fn a_client_that_comes_back_is_served_until_the_cluster_heals() {
+    let site = Site::new(false);
+    let isolated = &site.nodes[2];
+    let _far = publisher(&site.nodes[0], "far");
+    let mut before = subscribers(&site.nodes[2..]);
+    assert_all_receive(&mut before, &["far"]);
+
+    site.isolate();
+    before[0].until_closed(CLOSE_TIMEOUT);
+
+    let mut back = publisher(isolated, "back");
+    let mut watching = subscribers(&site.nodes[2..]);
+    assert_all_receive(&mut watching, &["far", "back"]);
+    // Longer than the node takes to close all its clients.
+    std::thread::sleep(Duration::from_secs(3));
+    back.publish_all(&services(), "back", 2, "stayed");
+    assert_all_receive(&mut watching, &["far", "stayed"]);
+
+    site.heal();
+
+    back.publish_all(&services(), "back", 3, "healed");
+    assert_all_receive(&mut watching, &["far", "healed"]);
+    for subscriber in &mut subscribers(&site.nodes[..2]) {
+        subscriber.lists_until(&services(), &["far", "healed"]);
+    }
+}
+
+#[test]
+fn http_clients_are_refused_for_a_while_and_lose_nothing() {
+    let site = Site::new(false);
+    let send = |method, path: &str| http::request(site.nodes[2].nacos(), method, path, None);
+    // Shorter than the time for which renewals are refused.
+    let renew = || send("PUT", "/v1/services/leased/10.0.0.1:80?ttl=8").status;
+    let instance = "serviceName=beating&ip=10.0.0.2&port=80";
+    let register = || send("POST", &format!("/nacos/v1/ns/instance?{instance}"));
+    let beat = || send("PUT", &format!("/nacos/v1/ns/instance/beat?{instance}"));
+    let poll = || send("GET", "/v1/services/leased?after=1").status;
+    assert_eq!(renew(), 200);
+
+    site.isolate();
+
+    eventually("renewals are refused", || renew() == 503);
+    assert_eq!(register().body, "ok", "first requests are served");
+    assert_eq!((beat().status, poll()), (503, 503));
+    eventually("renewals succeed again", || {
+        let list = send("GET", "/v1/services/leased").json();
+        assert_eq!(list["providers"][0]["value"], "10.0.0.1:80", "{list}");
+        beat();
+        renew() == 200
+    });
+    assert_eq!(beat().json()["code"], 10_200);
+    assert_eq!(poll(), 200);
+}
