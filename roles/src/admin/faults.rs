@@ -92,6 +92,9 @@ pub(super) fn of_cluster(
 
 fn describe(node: &UnhealthyNode) -> String {
     let (label, reasons) = (unhealthy_label(node), node.reasons.join("; "));
+    if node.is_down {
+        return format!("node {label} is down: it stopped responding and was removed");
+    }
     format!("node {label} is {}: {reasons}", state(node))
 }
 

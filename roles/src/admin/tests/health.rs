@@ -199,7 +199,7 @@ fn each_unhealthy_node_is_reported_once() {
     let faults = [
         "node n2 (10.0.0.2:9610) is unready: reason 2",
         "node n3 (10.0.0.3:9610) is unready: reason 3",
-        "node n5 (10.0.0.5:9610) is down: reason 5",
+        "node n5 (10.0.0.5:9610) is down: it stopped responding and was removed",
         "node n6 (10.0.0.6:9610) is degraded: reason 6",
         "meta node n4 (10.0.0.4:9610) is down: start it, or remove it with `rollcall meta remove 0000000000000004`",
     ];
