@@ -125,13 +125,13 @@ impl Health {
             .is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }
 
-    /// Whether links have failed while this node ran and reached the leader.
+    /// Whether links have failed while this node ran and reached the leader, for about as long as
+    /// the leader tolerates. The other end may have heard its last heartbeat earlier.
     pub(super) fn has_link_fault(&self, time: SteadyTime) -> bool {
+        let duration = limits::LINK_FAULT_TIMEOUT - limits::LINK_CHECK_INTERVAL;
         !self.is_unfit()
-            && self
-                .with_leader
-                .has_lasted(time, limits::LINK_SUSPECT_AFTER)
-            && !self.silent_peers(time).is_empty()
+            && self.with_leader.has_lasted(time, duration)
+            && !self.links.silent(time, duration).is_empty()
     }
 
     /// Whether the cluster is better off without this node. For broken links the leader decides,
