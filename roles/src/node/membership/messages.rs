@@ -5,6 +5,7 @@ use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 
 /// A long poll: [`FollowRequest`], answered by [`FollowResponse`] on a change or after a timeout.
 pub(super) const FOLLOW: LinkTopic = LinkTopic(1);
@@ -14,6 +15,8 @@ pub(super) const PROPOSE: LinkTopic = LinkTopic(2);
 pub(super) const NODE_REQUEST: LinkTopic = LinkTopic(3);
 /// A [`LeaseRenewal`], without a response.
 pub(super) const RENEW: LinkTopic = LinkTopic(4);
+/// A [`TransferRequest`], answered by [`TransferResponse`]. Since protocol 2.
+pub(super) const TRANSFER: LinkTopic = LinkTopic(7);
 
 /// A node's heartbeat to the leader.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -51,3 +54,68 @@ pub(super) enum ClusterChanges {
 
 /// A log index at or after the command, and the command's outcome.
 pub(super) type ProposeResponse = Result<(LogIndex, CommandResult), NotCommitted>;
+
+/// A request for changes, or for a piece of one. No response is much larger than `bytes_max`, so
+/// none holds up the link for long.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct TransferRequest {
+    pub(super) wanted: Wanted,
+    pub(super) bytes_max: usize,
+}
+
+/// What a [`TransferRequest`] asks for.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Wanted {
+    /// A long poll, like [`FOLLOW`].
+    Changes(FollowRequest),
+    /// The bytes of a parcel from this offset on.
+    Piece(Parcel, usize),
+}
+
+/// The response to a [`TransferRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum TransferResponse {
+    /// The next commands in log order; empty if there are none, or if a snapshot is not ready yet.
+    Commands {
+        commands: Vec<(LogIndex, ClusterCommand)>,
+        /// The follower is still behind after these commands.
+        has_more: bool,
+    },
+    /// The next change must be fetched in pieces.
+    Offer(Parcel),
+    /// The requested bytes.
+    Piece(ByteBuf),
+    /// The meta node no longer has the requested parcel.
+    Gone,
+}
+
+/// Identifies an encoded change that is fetched in pieces. Equal parcels have the same bytes on
+/// every meta node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Parcel {
+    pub(super) content: ParcelContent,
+    pub(super) index: LogIndex,
+    pub(super) bytes: usize,
+    /// The CRC-32 of the bytes.
+    pub(super) checksum: u32,
+}
+
+/// What a [`Parcel`] decodes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum ParcelContent {
+    /// The [`ClusterState`] at the parcel's index.
+    State,
+    /// The [`ClusterCommand`] at that index.
+    Command,
+}
+
+impl Parcel {
+    pub(super) fn of(content: ParcelContent, index: LogIndex, encoded: &[u8]) -> Self {
+        Self {
+            content,
+            index,
+            bytes: encoded.len(),
+            checksum: crc32fast::hash(encoded),
+        }
+    }
+}
