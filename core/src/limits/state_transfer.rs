@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::admin::SETTINGS_BYTES_MAX;
-use super::link::{LINK_FRAME_BYTES_MAX, LINK_HELLO_BYTES_MAX};
+use super::link::LINK_HELLO_BYTES_MAX;
 use super::membership::NODES_MAX;
 
 /// Maximum number of commands retained for nodes that follow the meta nodes. A node that is further
@@ -17,13 +17,9 @@ pub const META_CATCH_UP_BYTES_MAX: usize = 128 << 20;
 /// A meta node frees its encoded snapshot and the longer backlog when no node has used them for this
 /// long. It outlasts the redial of a lost link.
 pub const META_CATCH_UP_IDLE: Duration = Duration::from_secs(15);
-/// Maximum number of nodes that long-poll one meta node for new commands.
-pub const META_FOLLOWERS_MAX: usize = NODES_MAX;
-/// Timeout of that long poll. The node then polls again.
+/// Timeout of a long poll for new commands. The node then polls again.
 pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum size of a standalone node's state that its cluster adopts. It is sent in one frame.
-pub const ADOPTED_BYTES_MAX: usize = LINK_FRAME_BYTES_MAX / 2;
-/// A meta node that has not answered a poll in this time no longer counts as a witness of a leader.
+/// If a meta node does not answer a poll in this time, the leader that it reported is forgotten.
 pub const META_POLL_SILENCE_MAX: Duration = Duration::from_millis(2_500);
 /// Maximum encoded size of a cluster state within the limits: the admin settings, the nodes, and the
 /// slot table, whose rows take less than 256 bytes.

@@ -138,6 +138,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         raft: None,
         cluster: None,
         tls_expires_ms: None,
+        refused_settings: 0,
     };
     FakeNode {
         facts: RefCell::new(facts),

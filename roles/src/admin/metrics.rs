@@ -36,6 +36,7 @@ pub(crate) fn exposition(
     let mut text = Exposition::default();
     node_metrics(&mut text, facts, push_stopped, responses);
     health_metrics(&mut text, facts);
+    settings_metrics(&mut text, facts);
     if let Some(cluster) = &facts.cluster {
         links::write(&mut text, cluster.link_table());
     }
@@ -160,6 +161,13 @@ fn node_metrics(
     }
 }
 
+fn settings_metrics(text: &mut Exposition, facts: &NodeFacts) {
+    let help =
+        "Changes of stored values, persistent instances or client lists that exceeded a limit.";
+    text.family("settings_refused_total", help, "counter");
+    text.sample("settings_refused_total", "", facts.refused_settings);
+}
+
 fn times(text: &mut Exposition, family: &MetricFamily<Histogram>, total: &Stats, cores: &[Stats]) {
     text.family(family.name, family.help, "histogram");
     for sample in family.samples {
@@ -265,6 +273,7 @@ mod tests {
             raft: None,
             cluster: None,
             tls_expires_ms: None,
+            refused_settings: 0,
         }
     }
 

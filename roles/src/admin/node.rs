@@ -149,6 +149,8 @@ pub struct NodeFacts {
     pub cluster: Option<Arc<LinkEndpoint>>,
     /// The expiry of the TLS certificate in Unix milliseconds, if there is one.
     pub tls_expires_ms: Option<u64>,
+    /// How many changes of the admin settings through this node have exceeded a limit.
+    pub refused_settings: u64,
 }
 
 /// The configured address for clients.
@@ -306,4 +308,19 @@ pub enum ProposalError {
     /// The command was not processed in time.
     #[error("{0}")]
     NoResponse(QueryError),
+}
+
+impl ProposalError {
+    /// Whether the command was refused because of a size or count limit.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        matches!(
+            self,
+            Self::Oversized(_)
+                | Self::Refused(
+                    MetaRefusal::TooManyValues { .. }
+                        | MetaRefusal::TooManyBytes { .. }
+                        | MetaRefusal::TooManyAddresses { .. }
+                )
+        )
+    }
 }

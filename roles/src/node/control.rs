@@ -56,6 +56,8 @@ pub(crate) struct Control {
     /// When the cores were last probed for systemd's watchdog.
     probed_at: Cell<Instant>,
     whole_answer: LargeResponsePermit,
+    /// The changes of the admin settings that exceeded a limit.
+    refused_settings: Rc<Cell<u64>>,
     tls: Rc<NodeTls>,
     /// Set in cluster mode, where Raft orders the admin commands.
     member: OnceCell<Rc<ClusterMember>>,
@@ -79,6 +81,7 @@ impl Control {
             drain,
             probed_at: Cell::default(),
             whole_answer: LargeResponsePermit::default(),
+            refused_settings: Rc::default(),
             tls,
             member: OnceCell::new(),
         })

@@ -1,6 +1,7 @@
 //! Cluster mode: the node's id, its peer listener and links, and its membership.
 
 mod actions;
+mod change_signal;
 mod client_balance;
 mod exits;
 mod follower;
@@ -13,6 +14,7 @@ mod notices;
 mod recent;
 mod service;
 mod sources;
+mod state_server;
 mod status;
 mod voters;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::clock::Clock;
@@ -82,7 +83,7 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse,
 /// The values in the order in which they can be restored. Switches and the replica count are
 /// accepted beyond the limits, so they come last.
 fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
-    let all = meta.all_provided();
+    let all = meta.all_provided().filter(|(id, _)| !is_record(id));
     let mut values: Vec<_> = all
         .filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?)))
         .collect();
@@ -167,7 +168,8 @@ fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, Ap
     for value in backup.values {
         let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
         let before = state.provided(&id);
-        if before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
+        // Each cluster has its own records, but an earlier release includes them in a backup.
+        if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
             continue;
         }
         // The version must exceed any that clients may have seen.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
@@ -206,8 +207,15 @@ impl StoredValueRequest {
                 .filter(|text| !text.trim().is_empty())
                 .ok_or(ApiError::missing(name))
         };
+        let id = DataInfoId::new(&name("dataId")?, &name("instanceId")?, &name("group")?);
+        if is_record(&id) {
+            let why = format!(
+                "{id} is a cluster-wide setting: change it in the configuration of all nodes"
+            );
+            return Err(ApiError::Invalid { why });
+        }
         Ok(Self {
-            id: DataInfoId::new(&name("dataId")?, &name("instanceId")?, &name("group")?),
+            id,
             version: version_field(fields)?,
             data: text_field(fields, "data")?.map(Into::into),
         })

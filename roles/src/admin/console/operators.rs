@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::limits;
 use rollcall_core::meta::centers::Center;
+use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::state::OffSince;
 use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
@@ -171,7 +172,9 @@ fn is_shown_elsewhere(id: &DataInfoId) -> bool {
 fn provided(meta_state: &MetaState) -> Markup {
     let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
-    let values: Vec<_> = values.filter(|(id, _)| !is_shown_elsewhere(id)).collect();
+    let values: Vec<_> = values
+        .filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id))
+        .collect();
     let content = html! {
         @if values.is_empty() { p.none { "None." } }
         @for (id, value) in values.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { details {

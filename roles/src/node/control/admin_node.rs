@@ -58,6 +58,7 @@ impl admin::AdminNode for Control {
             preference,
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
+            refused_settings: self.refused_settings.get(),
             tls_expires_ms: self.tls.expires_at_ms(),
             ..self.facts.clone()
         }
@@ -179,10 +180,20 @@ impl admin::AdminNode for Control {
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        match self.member.get() {
-            Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
-            None => Rc::clone(&self.settings).propose_standalone(command),
-        }
+        let admitted = self.settings.state().admit(&command);
+        let result: Pending<_> = match (admitted, self.member.get()) {
+            (Err(why), _) => Box::pin(ready(Err(ProposalError::Oversized(why)))),
+            (Ok(()), Some(member)) => Box::pin(Rc::clone(member).commit_admin_command(command)),
+            (Ok(()), None) => Rc::clone(&self.settings).propose_standalone(command),
+        };
+        let refused = Rc::clone(&self.refused_settings);
+        Box::pin(async move {
+            let result = result.await;
+            if result.as_ref().is_err_and(ProposalError::is_over_limit) {
+                refused.update(|count| count + 1);
+            }
+            result
+        })
     }
 }
 
@@ -222,6 +233,7 @@ pub(crate) fn initial_facts(
         peers: Vec::new(),
         raft: None,
         cluster,
+        refused_settings: 0,
         tls_expires_ms: None,
     }
 }

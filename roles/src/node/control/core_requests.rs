@@ -46,7 +46,9 @@ impl Control {
     ) -> Result<(), String> {
         let stored = {
             let meta = self.settings.state();
-            persistent::check_write(&meta, client, &id, value.as_deref())?;
+            persistent::check_client(&meta, client)?;
+            persistent::check_room(&meta, &id, value.as_deref())
+                .inspect_err(|_| self.refused_settings.update(|count| count + 1))?;
             meta.provided(&id).map(|stored| stored.version)
         };
         let now = i64::try_from(Clock::now().wall_ms).unwrap_or(i64::MAX);

@@ -34,8 +34,8 @@ impl ClusterMember {
             } => self.submit(source, proposal, command, None),
             Action::StartFollowing(after) => self.start_following(after),
             Action::StopFollowing => self.stop_following(),
-            Action::Applied(index, command) => self.recent.borrow_mut().add(index, command),
-            Action::Restored(index) => self.recent.borrow_mut().reset(index),
+            Action::Applied(index, command) => self.state_server.on_committed(index, &command),
+            Action::Restored(index) => self.state_server.on_snapshot(index),
             Action::SetCluster(parameters, generation) => {
                 self.local
                     .set_cluster(parameters.cluster.0, u64::from(generation));
@@ -107,6 +107,7 @@ impl ClusterMember {
         for node in others().filter(|node| node.roles.meta && !self.links.is_up(node.id)) {
             self.links.maintain(&node.advertised.links);
         }
+        self.name_meta_nodes();
         let peers = others().filter(|node| node.roles.session || node.roles.data);
         let labels = state.nodes().map(|node| (node.id, node.label()));
         let topology = Arc::new(ClusterTopology {

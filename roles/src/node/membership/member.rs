@@ -21,9 +21,9 @@ use rollcall_io::signal::Signals;
 
 use super::client_balance::ClientCounts;
 use super::local_node::LocalNode;
-use super::messages::{FollowRequest, FollowResponse, LeaseRenewal};
-use super::recent::RecentCommands;
+use super::messages::LeaseRenewal;
 use super::sources::ConsensusSources;
+use super::state_server::StateServer;
 use crate::admin::SlotFacts;
 use crate::meta::raft::{RaftHandle, RaftOptions};
 use crate::runtime::systemd;
@@ -50,7 +50,7 @@ pub(crate) struct ClusterMember {
     pub(super) raft_options: RaftOptions,
     /// The meta role is being started or stopped.
     pub(super) is_changing_roles: Cell<bool>,
-    pub(super) recent: RefCell<RecentCommands>,
+    pub(super) state_server: StateServer,
     pub(super) clients: ClientCounts,
     /// The cached slot statistics, with the version of their table.
     pub(super) slot_stats: RefCell<(TableVersion, SlotFacts)>,
@@ -71,7 +71,7 @@ impl ClusterMember {
             sources: ConsensusSources::default(),
             raft_options: options.raft_options,
             is_changing_roles: Cell::default(),
-            recent: RefCell::default(),
+            state_server: StateServer::default(),
             slot_stats: RefCell::default(),
             timer: Cell::default(),
             waiters: RefCell::default(),
@@ -110,6 +110,7 @@ impl ClusterMember {
                 .borrow_mut()
                 .handle_timeout(Clock::now(), &mut actions);
             actions.into_iter().for_each(|action| self.perform(action));
+            self.state_server.on_leader(self.machine().raft_leader());
             // This also drops the wakers of waits that have timed out.
             self.waiters.take().into_iter().for_each(Waker::wake);
             let deadline = due_at();
@@ -222,18 +223,6 @@ impl ClusterMember {
         true
     }
 
-    /// Serves a long poll: responds as soon as there is a new command or another leader.
-    pub(super) async fn on_follow(&self, follow: FollowRequest) -> FollowResponse {
-        let leader = || self.machine().raft_leader();
-        let has_changed = || self.last_index() > follow.after || leader() != follow.leader;
-        let _ = rt::timeout(limits::META_POLL_TIMEOUT, self.wait_until(has_changed)).await;
-        let recent = self.recent.borrow();
-        FollowResponse {
-            leader: leader(),
-            changes: recent.changes_after(follow.after, self.last_index(), &self.state()),
-        }
-    }
-
     /// Renews the lease of a node.
     pub(super) fn on_lease_renewal(self: &Rc<Self>, node: NodeId, renewal: LeaseRenewal) {
         self.clients.record(node, renewal.clients);
@@ -247,7 +236,7 @@ impl ClusterMember {
             if condition() {
                 return Poll::Ready(());
             }
-            // Bounded by the waiting tasks: the polling nodes and a few admin requests.
+            // Bounded by the waiting tasks: startup and a few admin requests.
             self.waiters.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })

@@ -9,7 +9,7 @@ use rollcall_io::links::{LinkService, ReplyFuture};
 
 use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
-use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW};
+use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW, TRANSFER};
 use crate::meta::database::{decode, encode};
 
 /// Serves peer requests once the member exists.
@@ -18,14 +18,18 @@ pub(super) struct MembershipService {
 }
 
 impl LinkService for MembershipService {
-    fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
+    fn answer(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         let member = self.member.get().cloned();
         let to_meta = member.clone().filter(|member| member.runs_meta());
         match topic {
-            FOLLOW => Box::pin(async move {
-                let response = to_meta?.on_follow(decode(&body)?).await;
-                Some(encode(&response))
-            }),
+            FOLLOW | TRANSFER => {
+                let from = Rc::clone(from);
+                Box::pin(async move {
+                    let member = to_meta?;
+                    let state = || (member.last_index(), member.state().clone());
+                    member.state_server.answer(&from, topic, &body, state).await
+                })
+            }
             PROPOSE => Box::pin(async move {
                 let placed = to_meta?.on_propose(decode(&body)?).await;
                 Some(encode(&placed))

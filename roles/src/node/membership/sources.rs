@@ -132,25 +132,29 @@ impl ClusterMember {
     }
 
     /// Starts polling the meta nodes.
-    pub(super) fn start_following(self: &Rc<Self>, _after: LogIndex) {
-        let follower = match MetaFollower::start(self.links.clone()) {
-            Ok(follower) => follower,
-            Err(error) => {
-                tracing::error!(target: "rollcall::cluster::member", %error, "cannot follow the meta nodes; raise the limit of open files and restart the node");
-                return;
-            }
-        };
+    pub(super) fn start_following(self: &Rc<Self>, after: LogIndex) {
+        let follower = MetaFollower::start(self.links.clone(), after);
         self.sources.follower.replace(Some(follower.clone()));
+        self.name_meta_nodes();
         let member = Rc::clone(self);
         rt::spawn(async move {
-            loop {
-                for event in follower.next().await {
+            while let Some(events) = follower.next().await {
+                for event in events {
                     let current = member.sources.follower.borrow().clone();
                     let is_current = current.is_some_and(|it| it.is_same(&follower));
                     member.on_consensus(Source::Links, is_current, event);
                 }
             }
         });
+    }
+
+    /// Passes the meta nodes of the member list to the follower, if one is running.
+    pub(super) fn name_meta_nodes(&self) {
+        if let Some(follower) = &*self.sources.follower.borrow() {
+            let state = self.state();
+            let metas = state.nodes().filter(|node| node.roles.meta);
+            follower.set_meta_nodes(metas.map(|node| node.id));
+        }
     }
 
     pub(super) fn stop_following(&self) {

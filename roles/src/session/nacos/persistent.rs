@@ -109,13 +109,6 @@ impl Nacos {
         value: Option<Arc<str>>,
         client: IpAddr,
     ) -> Result<(), String> {
-        let bytes_max = limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX;
-        // A removal has no value, but its id goes into the Raft log all the same.
-        if value.as_deref().unwrap_or(id.data_id()).len() > bytes_max {
-            return Err(format!(
-                "persistent instance or service settings too large: limit is {bytes_max} bytes"
-            ));
-        }
         let _permit = RequestPermit::acquire(
             &self.persistent_instances.running_writes,
             limits::NACOS_PERSISTENT_WRITES_MAX,
@@ -324,17 +317,27 @@ pub(crate) fn is_nacos_value(id: &DataInfoId) -> bool {
     PersistentInstance::is_stored_as(id) || ServiceSettings::service(id).is_some()
 }
 
-/// Checks that `client` may store or remove this value: it is not blocked, and the storage limits
-/// hold.
-pub(crate) fn check_write(
-    stored: &MetaState,
-    client: IpAddr,
-    id: &DataInfoId,
-    value: Option<&str>,
-) -> Result<(), String> {
+/// Checks that `client` may store and remove values.
+pub(crate) fn check_client(stored: &MetaState, client: IpAddr) -> Result<(), String> {
     let side = RegistrationSide::Publisher;
     if stored.is_blacklisted(side, client) || stored.is_client_off(side, client, "") {
         return Err(format!("an operator has disabled publishing from {client}"));
+    }
+    Ok(())
+}
+
+/// Checks that the storage limits hold if this value is stored, or removed if it is `None`.
+pub(crate) fn check_room(
+    stored: &MetaState,
+    id: &DataInfoId,
+    value: Option<&str>,
+) -> Result<(), String> {
+    let bytes_max = limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX;
+    // A removal has no value, but its id goes into the Raft log all the same.
+    if value.unwrap_or(id.data_id()).len() > bytes_max {
+        return Err(format!(
+            "persistent instance or service settings too large: limit is {bytes_max} bytes"
+        ));
     }
     let Some(value) = value else {
         return Ok(());
@@ -393,7 +396,7 @@ mod tests {
         for port in 0..limits::NACOS_PERSISTENT_MAX {
             let one = persistent(port);
             assert_eq!(
-                check_write(&MetaState::default(), client, &one.id(), Some("")),
+                check_room(&MetaState::default(), &one.id(), Some("")),
                 Ok(())
             );
             let put = MetaCommand::Put {
@@ -405,9 +408,10 @@ mod tests {
         }
         let (existing, other) = (persistent(0).id(), persistent(60_000).id());
 
-        assert_eq!(check_write(&stored, client, &existing, Some("")), Ok(()));
-        assert!(check_write(&stored, client, &other, Some("")).is_err());
-        assert_eq!(check_write(&stored, client, &existing, None), Ok(()));
+        assert_eq!(check_room(&stored, &existing, Some("")), Ok(()));
+        assert!(check_room(&stored, &other, Some("")).is_err());
+        assert_eq!(check_room(&stored, &existing, None), Ok(()));
+        assert_eq!(check_client(&stored, client), Ok(()));
         let off = OffClient {
             ip: client,
             publishers: true,
@@ -415,6 +419,6 @@ mod tests {
         };
         let off = MetaCommand::ClientsOff(vec![off]);
         stored.apply(off).expect("one client");
-        assert!(check_write(&stored, client, &existing, None).is_err());
+        assert!(check_client(&stored, client).is_err());
     }
 }
