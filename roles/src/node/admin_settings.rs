@@ -9,9 +9,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_channel::oneshot;
+use rollcall_core::cluster::link::Backoff;
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_io::executor::rt;
+use rollcall_io::host;
 
 use crate::admin::{Pending, ProposalError, ProposalOutcome, QueryError};
 use crate::meta::store::SettingsStore;
@@ -64,7 +66,7 @@ impl AdminSettings {
     }
 
     /// Saves the cluster's settings for the next start, in the background. Changes that arrive
-    /// during a write are merged into the next write.
+    /// during a write are merged into the next write. A failed write is retried until it succeeds.
     pub(crate) fn save(self: &Rc<Self>, cluster: ClusterId) {
         self.is_dirty.set(true);
         if self.is_saving.replace(true) {
@@ -72,6 +74,8 @@ impl AdminSettings {
         }
         let settings = Rc::clone(self);
         rt::spawn(async move {
+            // `Some` while writes fail.
+            let mut retries: Option<Backoff> = None;
             while settings.is_dirty.replace(false) {
                 let store = Arc::clone(&settings.store);
                 let state = settings.state().clone();
@@ -80,7 +84,14 @@ impl AdminSettings {
                     store.replace(&state, Some(cluster))
                 });
                 if let Ok(Err(error)) = written.await {
-                    tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
+                    let backoff = retries.get_or_insert_with(|| {
+                        tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
+                        Backoff::default()
+                    });
+                    settings.is_dirty.set(true);
+                    rt::sleep(backoff.next_delay(host::random())).await;
+                } else if retries.take().is_some() {
+                    tracing::info!(target: "rollcall::control", "saved the admin settings after an earlier failure");
                 }
             }
             settings.is_saving.set(false);
