@@ -15,28 +15,33 @@ const SERVICES: usize = 40;
 const DISK_BYTES: u64 = 4 << 20;
 
 /// A small file system that fills quickly. It is unmounted when dropped.
-struct SimDisk {
+pub(crate) struct SimDisk {
     folder: TempDir,
 }
 
 impl SimDisk {
     /// Mounts the file system.
     fn mount() -> Self {
+        Self::with_bytes(DISK_BYTES)
+    }
+
+    /// Mounts a file system of this size.
+    pub(crate) fn with_bytes(bytes: u64) -> Self {
         require_root("a full disk");
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let size = format!("size={DISK_BYTES}");
+        let size = format!("size={bytes}");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
         run(mount.arg(folder.path()));
         Self { folder }
     }
 
-    fn data_dir(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
     /// Fills all remaining space.
-    fn fill(&self) {
+    pub(crate) fn fill(&self) {
         let mut ballast = File::create(self.ballast()).expect("a folder of ours");
         let mut bytes = vec![0; 64 << 10];
         while !bytes.is_empty() {
@@ -46,7 +51,7 @@ impl SimDisk {
         }
     }
 
-    fn make_room(&self) {
+    pub(crate) fn make_room(&self) {
         fs::remove_file(self.ballast()).expect("it was filled");
     }
 

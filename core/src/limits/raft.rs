@@ -24,3 +24,13 @@ pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1_024;
 pub const CONSENSUS_EVENTS_MAX: usize = 4_096;
 /// Maximum number of meta nodes in the configured list.
 pub const META_NODES_MAX: usize = 9;
+/// How often a meta node checks whether its Raft disk is frozen, or works again.
+pub const RAFT_DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The lowest rate at which a working disk writes a snapshot. It counts as stalled only after that time.
+pub const RAFT_DISK_BYTES_PER_SECOND_MIN: usize = 16 << 20;
+/// Size of the file that a failed disk must write and sync before Raft restarts on it.
+pub const RAFT_DISK_PROBE_BYTES: usize = 256 << 10;
+/// Longest pause between two attempts to restart Raft after a disk failure.
+pub const RAFT_RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
+/// How long a meta node tries to join the Raft group before it logs the remedy.
+pub const RAFT_JOIN_WARNING_AFTER: Duration = Duration::from_secs(3);

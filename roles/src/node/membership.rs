@@ -109,7 +109,7 @@ impl ClusterSetup {
             cluster: cluster.name().into(),
             cluster_id: None,
             generation: 0,
-            node: node_id::load_or_create(directory)?,
+            node: node_id::load_or_create(directory, runs_meta)?,
             name: config.node.name().into(),
             incarnation,
             roles: Roles {

@@ -8,30 +8,71 @@ use std::time::Duration;
 use openraft::error::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, BasicNode};
 use rollcall_core::cluster::slots::SlotCount;
+use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::{BootstrapConfig, BootstrapStatus, BootstrapStep, next_step};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterParameters};
 use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::{Name, NodeId};
 use rollcall_io::host;
 
-use super::network::{RaftPeers, RaftRequest, RaftResponse, send_to_all};
+use super::network::{Declined, RaftPeers, RaftRequest, RaftResponse, send_to_all};
 use super::node::RaftNode;
-use super::types::Runtime;
+use super::types::{Instant, Runtime};
 
 /// How often the other nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Logs the remedy once a node has been declined for the same reason for some time.
+#[derive(Default)]
+struct JoinFailures {
+    /// Whether the group had no leader at the latest attempt, and since when attempts end like that.
+    streak: Option<(bool, Instant)>,
+    is_logged: bool,
+}
+
+impl JoinFailures {
+    fn record(&mut self, joined: Result<(), Declined>) {
+        let Err(why) = joined else {
+            *self = Self::default();
+            return;
+        };
+        let has_no_leader = matches!(why, Declined::NotLeader(_));
+        let Some((_, since)) = self.streak.filter(|(before, _)| *before == has_no_leader) else {
+            (self.streak, self.is_logged) = (Some((has_no_leader, Instant::now())), false);
+            return;
+        };
+        if self.is_logged || since.elapsed() < limits::RAFT_JOIN_WARNING_AFTER {
+            return;
+        }
+        self.is_logged = true;
+        if has_no_leader {
+            tracing::warn!(
+                target: "rollcall::meta::boot",
+                "cannot join the Raft group, which has no leader; start a majority of the meta nodes with their data, or, \
+                 if that is lost, run `rollcall meta recover` on a meta node that has its data"
+            );
+        } else {
+            tracing::warn!(
+                target: "rollcall::meta::boot",
+                %why,
+                "the Raft leader has not admitted this node yet; if it replaces a meta node that still runs, stop that node"
+            );
+        }
+    }
+}
 
 impl<P: RaftPeers> RaftNode<P> {
     /// Forms or joins the configured cluster as the member at `address`. Returns when this node is
     /// a voter, or Raft has stopped.
     pub async fn bootstrap(&self, address: &str) {
         let (mut metrics, mut logged) = (self.raft.metrics(), None);
+        let mut failures = JoinFailures::default();
         while !self.is_stopped.get() && !self.is_voter() {
             let listed = &self.charter.listed;
             let step = next_step(&self.introduction(), &self.introductions(listed).await);
             match &step {
                 BootstrapStep::Create(ids) => self.initialize_cluster(ids).await,
-                BootstrapStep::Join(via) => drop(self.join(*via, address).await),
+                BootstrapStep::Join(via) => failures.record(self.join(*via, address).await),
                 BootstrapStep::Wait(why) if logged.as_ref() != Some(&step) => {
                     tracing::info!(target: "rollcall::meta::boot", %why, "waiting to form or join the Raft group");
                 }
@@ -43,7 +84,9 @@ impl<P: RaftPeers> RaftNode<P> {
                 return;
             }
         }
-        self.warn_if_members_differ();
+        if !self.is_stopped.get() {
+            self.warn_if_members_differ();
+        }
     }
 
     /// Warns if the configured meta nodes differ from the Raft members, which take precedence.
@@ -80,14 +123,6 @@ impl<P: RaftPeers> RaftNode<P> {
     /// The cluster's founding record and generation, once the cluster has an id.
     pub fn founding(&self) -> Option<(ClusterParameters, u32)> {
         self.events.borrow().founding()
-    }
-
-    /// The addresses of the other meta nodes.
-    pub fn peer_addresses(&self) -> Vec<String> {
-        let (metrics, _) = &*self.metrics.borrow();
-        let nodes = metrics.membership_config.nodes();
-        let others = nodes.filter(|(id, _)| **id != self.me);
-        others.map(|(_, node)| node.addr.clone()).collect()
     }
 
     /// Whether this node was stopped.

@@ -1,5 +1,6 @@
 //! The ordered, bounded queue of consensus events. A consumer that falls behind receives the whole
-//! state instead of single commands.
+//! state instead of single commands. A node that restarts applies its log again, and the queue drops
+//! what it has had.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
@@ -29,6 +30,9 @@ pub(crate) struct ConsensusEventQueue {
 impl ConsensusEventQueue {
     /// Queues a committed command. `after` is the state with the command applied.
     pub(crate) fn commit(&mut self, index: u64, command: ClusterCommand, after: &ClusterState) {
+        if index <= self.last_index {
+            return;
+        }
         if self.events.len() >= limits::CONSENSUS_EVENTS_MAX {
             return self.replace_state(index, after);
         }
@@ -39,6 +43,9 @@ impl ConsensusEventQueue {
 
     /// Queues a whole state, which replaces the queued commands.
     pub(crate) fn replace_state(&mut self, index: u64, state: &ClusterState) {
+        if index <= self.last_index {
+            return;
+        }
         let is_retained = |event: &ConsensusEvent| {
             matches!(
                 event,
@@ -96,11 +103,19 @@ impl ConsensusEventQueue {
         self.wake();
     }
 
+    /// Reports the proposals that wait for their command as unknown, because this node cannot deliver it.
+    pub(crate) fn abandon_early_results(&mut self) {
+        let waiting = std::mem::take(&mut self.early_results);
+        for (proposal, _) in waiting.into_values().flatten() {
+            self.refuse(proposal, NotCommitted::Unknown);
+        }
+    }
+
     /// Records that commands up to `index` are queued, and releases their results.
     fn advance(&mut self, index: u64, after: &ClusterState) {
         let with_generation = |founding| (founding, after.generation());
         self.founding = after.parameters().map(with_generation);
-        self.last_index = self.last_index.max(index);
+        self.last_index = index;
         self.release();
     }
 
@@ -184,6 +199,33 @@ mod tests {
             ConsensusEvent::ProposalResult(ProposalId(7), Ok(outcome)),
         ];
         assert_eq!(all(&mut queue), event);
+    }
+
+    #[test]
+    fn a_log_that_is_applied_again_is_not_delivered_again() {
+        let mut queue = ConsensusEventQueue::default();
+        (1..=3).for_each(|index| commit(&mut queue, index));
+
+        queue.replace_state(2, &ClusterState::default());
+        (3..=4).for_each(|index| commit(&mut queue, index));
+
+        let committed = |index| ConsensusEvent::Committed(LogIndex(index), command(index));
+        assert_eq!(all(&mut queue), [1, 2, 3, 4].map(committed));
+    }
+
+    #[test]
+    fn an_abandoned_proposal_has_one_result() {
+        let mut queue = ConsensusEventQueue::default();
+        queue.complete(1, ProposalId(7), ClusterState::default().apply(command(1)));
+
+        queue.abandon_early_results();
+        commit(&mut queue, 1);
+
+        let events = [
+            ConsensusEvent::ProposalResult(ProposalId(7), Err(NotCommitted::Unknown)),
+            ConsensusEvent::Committed(LogIndex(1), command(1)),
+        ];
+        assert_eq!(all(&mut queue), events);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! It has its own links to the other meta nodes. The control executor sends it commands and
 //! receives its events through two mailboxes.
 
-use std::cell::RefCell;
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -16,18 +17,20 @@ use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, ProposalId};
+use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
 use rollcall_io::links::{LinkEndpoint, LinkService, Links, ReplyFuture};
 
 use super::file::RaftFile;
 use super::generation::RecoveryPoint;
+use super::member::RaftMember;
 use super::network::{RaftPeers, Unreachable};
-use super::node::{JOIN_TIMEOUT, RaftNode};
-use super::proposals::RaftConsensus;
+use super::node::{JOIN_TIMEOUT, RaftSetup};
 use super::status::RaftStatus;
+use super::storage::RaftDirectory;
 use super::timings::RaftTimings;
+use crate::meta::dialer::MetaDialer;
 
 /// The link topic of all requests between meta nodes.
 const RAFT: LinkTopic = LinkTopic(1);
@@ -76,6 +79,9 @@ enum RaftCommand {
 }
 
 /// A handle to the Raft thread for other executors. Clones refer to the same thread.
+///
+/// While the disk does not work, the handle reports no leader, fails all proposals, and has the cause in its status. Events continue after
+/// the last delivered index when Raft resumes.
 #[derive(Clone)]
 pub(crate) struct RaftHandle {
     commands: Mailbox<RaftCommand>,
@@ -162,132 +168,122 @@ impl RaftHandle {
     }
 }
 
-type LinkedRaftNode = RaftNode<LinkPeers>;
+type LinkedRaftMember = RaftMember<LinkPeers, RaftDirectory>;
 
-/// The state of the Raft thread that outlives a restart of its Raft node.
+/// The state of the Raft thread.
 struct RaftThread {
     options: RaftOptions,
     handle: RaftHandle,
-    service: Rc<RaftService>,
     links: Links,
+    member: Rc<LinkedRaftMember>,
 }
 
 async fn run(options: RaftOptions, handle: RaftHandle, ready: SyncSender<Result<(), String>>) {
-    let started = async {
-        let core = RaftThread::new(options, handle)?;
-        let node = core.start().await?;
-        Ok((core, node))
-    };
     // Sending fails only if startup has already failed elsewhere.
-    match started.await {
-        Ok((core, node)) => {
+    match RaftThread::start(options, handle).await {
+        Ok(thread) => {
             let _ = ready.send(Ok(()));
-            core.serve(node).await;
+            thread.serve().await;
         }
         Err(why) => drop(ready.send(Err(why))),
     }
 }
 
 impl RaftThread {
-    fn new(options: RaftOptions, handle: RaftHandle) -> Result<Self, String> {
+    /// Starts the member from the file's state, and then its links.
+    async fn start(options: RaftOptions, handle: RaftHandle) -> Result<Rc<Self>, String> {
         let raft_service = Rc::new(RaftService::default());
         let service = Rc::clone(&raft_service) as Rc<dyn LinkService>;
         let links = Links::start(&options.local, LinkPurpose::RAFT, service, Vec::new());
         let links =
             links.map_err(|error| format!("cannot start the links between meta nodes: {error}"))?;
-        Ok(Self {
+        let me = options.local.identity().node;
+        let setup = RaftSetup {
+            me,
+            charter: options.charter.clone(),
+            timings: options.timings,
+            peers: Rc::new(LinkPeers {
+                me,
+                local: Arc::clone(&options.local),
+                address: options.address.clone(),
+                links: links.clone(),
+            }),
+            events: Rc::default(),
+        };
+        let directory = RaftDirectory {
+            path: options.directory.clone(),
+            node: me,
+        };
+        let disk = directory.open().await?;
+        let member = RaftMember::start(disk, directory, setup, options.address.clone()).await;
+        let member = member.map_err(|error| error.to_string())?;
+        let _ = raft_service.0.set(Rc::clone(&member));
+        let thread = Rc::new(Self {
             options,
             handle,
-            service: raft_service,
             links,
-        })
+            member,
+        });
+        // Set before any link opens, because peers refuse a node of an earlier generation.
+        thread.set_cluster();
+        rt::spawn(Rc::clone(&thread).forward_events());
+        rt::spawn(Rc::clone(&thread).report_status());
+        Ok(thread)
     }
 
-    /// Starts a Raft node from the file's state.
-    async fn start(&self) -> Result<Rc<LinkedRaftNode>, String> {
-        let options = &self.options;
-        let me = options.local.identity().node;
-        let peers = LinkPeers {
-            me,
-            local: Arc::clone(&options.local),
-            address: options.address.clone(),
-            links: self.links.clone(),
-        };
-        let node = RaftNode::start(
-            &options.directory,
-            me,
-            options.charter.clone(),
-            options.timings,
-            peers,
-        )
-        .await;
-        let node = node.map_err(|error| error.to_string())?;
-        if let Some((founding, generation)) = node.founding() {
-            // Set before any link opens, because peers refuse a node of an earlier generation.
+    fn set_cluster(&self) {
+        if let Some((founding, generation)) = self.member.node().founding() {
             let cluster = founding.cluster.0;
-            options.local.set_cluster(cluster, u64::from(generation));
+            self.options
+                .local
+                .set_cluster(cluster, u64::from(generation));
         }
-        options
-            .others
-            .iter()
-            .for_each(|other| self.links.maintain(other));
-        self.service.0.replace(Some(Rc::clone(&node)));
-        let (booting, address) = (Rc::clone(&node), options.address.clone());
-        rt::spawn(async move { booting.bootstrap(&address).await });
-        rt::spawn(forward_events(Rc::clone(&node), self.handle.clone()));
-        rt::spawn(report_status(
-            Rc::clone(&node),
-            self.handle.clone(),
-            self.links.clone(),
-        ));
-        Ok(node)
     }
 
-    async fn serve(self, node: Rc<LinkedRaftNode>) {
-        let mut consensus = RaftConsensus(node);
+    async fn serve(self: Rc<Self>) {
+        let me = self.options.local.identity().node;
         loop {
             for raft_command in self.handle.commands.next().await {
-                let node = &consensus.0;
                 match raft_command {
-                    RaftCommand::Propose(proposal, command) => consensus.propose(proposal, command),
-                    RaftCommand::RemoveVoter(id, answer)
-                        if id == self.options.local.identity().node =>
-                    {
-                        let removed = node.remove_voter(id).await;
+                    RaftCommand::Propose(proposal, command) => {
+                        self.member.propose(proposal, command);
+                    }
+                    RaftCommand::RemoveVoter(id, answer) if id == me => {
+                        let removed = self.member.remove_voter(id).await;
                         let is_out = removed.is_ok();
                         if is_out {
-                            node.stop().await;
+                            self.member.stop().await;
                             self.delete_state();
                         }
-                        let _ = answer.send(removed.map_err(|why| why.to_string()));
+                        let _ = answer.send(removed);
                         if is_out {
                             return;
                         }
                     }
                     RaftCommand::RemoveVoter(id, answer) => {
-                        let node = Rc::clone(node);
+                        let member = Rc::clone(&self.member);
                         rt::spawn(async move {
-                            let removed = node.remove_voter(id).await;
-                            let _ = answer.send(removed.map_err(|why| why.to_string()));
+                            let _ = answer.send(member.remove_voter(id).await);
                         });
                     }
                     RaftCommand::Recover(answer) => {
-                        let mut recovered = node.recover(&self.options.address).await;
-                        match self.start().await {
-                            Ok(next) => consensus = RaftConsensus(next),
-                            Err(why) => recovered = Err(format!("cannot restart Raft: {why}")),
-                        }
-                        // Reconnecting refuses the peers of earlier generations.
-                        self.links.reset_all();
-                        let _ = answer.send(recovered);
+                        let thread = Rc::clone(&self);
+                        rt::spawn(async move {
+                            let _ = answer.send(thread.recover().await);
+                        });
                     }
-                    RaftCommand::Stop => {
-                        node.step_down().await;
-                        return node.stop().await;
-                    }
+                    RaftCommand::Stop => return self.member.stop().await,
                 }
             }
         }
+    }
+
+    async fn recover(&self) -> Result<RecoveryPoint, String> {
+        let recovered = self.member.recover().await;
+        self.set_cluster();
+        // Reconnecting refuses the peers of earlier generations.
+        self.links.reset_all();
+        recovered
     }
 
     fn delete_state(&self) {
@@ -296,43 +292,52 @@ impl RaftThread {
             tracing::warn!(target: "rollcall::meta::raft_core", %directory, %error, "cannot delete the Raft state; remove raft.redb and raft-owner manually");
         }
     }
-}
 
-/// Forwards events to the control executor. While its mailbox is full, events wait in the node's
-/// queue, which collapses into one state when it reaches its bound.
-async fn forward_events(node: Rc<LinkedRaftNode>, handle: RaftHandle) {
-    let mut consensus = RaftConsensus(node);
-    loop {
-        consensus.0.wait_for_event().await;
-        while let Some(mut event) = consensus.next() {
-            while let Err(back) = handle.events.put(event) {
+    /// Forwards events to the control executor. While its mailbox is full, events wait in the member's
+    /// queue, which collapses into one state when it reaches its bound.
+    async fn forward_events(self: Rc<Self>) {
+        loop {
+            let mut event = self.member.next_event().await;
+            if matches!(event, ConsensusEvent::Leadership(_)) {
+                self.handle.publish_status(self.member.status());
+            }
+            while let Err(back) = self.handle.events.put(event) {
                 event = back;
                 rt::sleep(MAILBOX_RETRY_INTERVAL).await;
             }
         }
     }
-}
 
-/// Publishes the node's status periodically and keeps links to all members.
-async fn report_status(node: Rc<LinkedRaftNode>, handle: RaftHandle, links: Links) {
-    while !node.is_stopped() {
-        handle.publish_status(node.status());
-        for address in node.peer_addresses() {
-            links.maintain(&address);
+    /// Publishes the member's status periodically and keeps links to all members.
+    async fn report_status(self: Rc<Self>) {
+        let me = self.options.local.identity().node;
+        let mut dialer = MetaDialer::start(self.links.clone(), self.options.others.clone());
+        loop {
+            let status = self.member.status();
+            let others: BTreeSet<_> = status
+                .voter_addresses
+                .iter()
+                .filter(|(id, address)| **id != me && **address != self.options.address)
+                .map(|(_, address)| address.clone())
+                .collect();
+            others.iter().for_each(|other| self.links.maintain(other));
+            let has_leader = status.leadership != Leadership::NoLeader;
+            dialer.update(&others, has_leader && status.voters.contains(&me));
+            self.handle.publish_status(status);
+            rt::sleep_aligned(REPORT_EVERY).await;
         }
-        rt::sleep_aligned(REPORT_EVERY).await;
     }
 }
 
 /// Serves the requests of other meta nodes.
 #[derive(Default)]
-struct RaftService(RefCell<Option<Rc<LinkedRaftNode>>>);
+struct RaftService(OnceCell<Rc<LinkedRaftMember>>);
 
 impl LinkService for RaftService {
     fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
-        let node = self.0.borrow().clone();
+        let node = self.0.get().map(|member| member.node());
         Box::pin(async move {
-            let node = node.filter(|_| topic == RAFT)?;
+            let node = node.filter(|node| topic == RAFT && !node.is_stopped())?;
             node.serve(&body).await.ok()
         })
     }

@@ -99,26 +99,38 @@ impl RaftFile {
         let is_marked = read_if_exists(&owner).map_err(failed)? == Some(mark.clone().into_bytes());
         let path = directory.join(SPEC.file);
         if is_marked && !path.exists() {
-            return Err(SPEC.damaged(
-                &path,
-                format_args!(
-                    "the file is missing, but this node (id {node:016x}) has voted with it"
-                ),
-            ));
+            return Err(missing(&path, node));
         }
         let opened = SPEC.open(directory, |write| prepare(write, node))?;
         let file = Self {
             path: opened.path,
             database: opened.database,
         };
-        match file.check(node) {
-            Ok(()) if is_marked => Ok(file),
-            Ok(()) => replace(&owner, mark.as_bytes())
-                .map(|()| file)
-                .map_err(|error| failed(io::Error::other(error.to_string()))),
-            Err(RaftStorageFault::Store(error)) => Err(SPEC.classify_error(&file.path, error)),
-            Err(RaftStorageFault::Record(what)) => Err(SPEC.damaged(&file.path, what)),
+        file.verify(node)?;
+        if !is_marked {
+            replace(&owner, mark.as_bytes())
+                .map_err(|error| failed(io::Error::other(error.to_string())))?;
         }
+        Ok(file)
+    }
+
+    /// Opens the file again after a failure. It is never created, even if the whole directory is empty: this node has voted with it.
+    pub(crate) fn reopen(directory: &Path, node: u64) -> Result<Self, OpenError> {
+        let path = directory.join(SPEC.file);
+        if !path.exists() {
+            return Err(missing(&path, node));
+        }
+        let database = SPEC.reopen(&path);
+        let database = database.map_err(|error| SPEC.classify_error(&path, error))?;
+        let file = Self { path, database };
+        file.verify(node).map(|()| file)
+    }
+
+    fn verify(&self, node: u64) -> Result<(), OpenError> {
+        self.check(node).map_err(|fault| match fault {
+            RaftStorageFault::Store(error) => SPEC.classify_error(&self.path, error),
+            RaftStorageFault::Record(what) => SPEC.damaged(&self.path, what),
+        })
     }
 
     /// The path of the file.
@@ -317,6 +329,13 @@ impl RaftFile {
         directory.join(OWNER_FILE).exists()
     }
 
+    /// Whether the directory has no Raft state at all, so that a start creates an empty one.
+    pub(crate) fn is_absent_from(directory: &Path) -> bool {
+        // A file that cannot be examined is not absent.
+        let is_absent = |name| matches!(directory.join(name).try_exists(), Ok(false));
+        [OWNER_FILE, SPEC.file].into_iter().all(is_absent)
+    }
+
     fn read_value<T: DeserializeOwned>(
         &self,
         metadata_key: RaftValueKey,
@@ -352,6 +371,11 @@ impl RaftFile {
             what: fault.to_string(),
         })
     }
+}
+
+fn missing(path: &Path, node: u64) -> OpenError {
+    let what = format!("the file is missing, but this node (id {node:016x}) has voted with it");
+    SPEC.damaged(path, what)
 }
 
 fn put_snapshot(

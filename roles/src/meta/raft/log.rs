@@ -86,7 +86,7 @@ fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
     }
 }
 
-/// Converts a file error for openraft, which then stops and leaves the node not ready.
+/// Converts a file error for openraft, which then stops.
 pub(crate) fn storage_error(
     subject: ErrorSubject<u64>,
     verb: ErrorVerb,

@@ -9,7 +9,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::poll_fn;
-use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +17,11 @@ use openraft::{AsyncRuntime, BasicNode, Config, RaftMetrics, ServerState, Snapsh
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
-use rollcall_io::executor::rt;
 
 use super::acknowledgements::Acknowledgements;
 use super::ballot::Ballot;
 use super::disk::RaftDisk;
 use super::event_queue::ConsensusEventQueue;
-use super::file::RaftFile;
 use super::incoming_snapshot::IncomingSnapshot;
 use super::log::RaftLog;
 use super::network::{
@@ -32,6 +29,7 @@ use super::network::{
     send_request,
 };
 use super::state_machine::ClusterStateMachine;
+use super::succession::MemberNames;
 use super::timings::RaftTimings;
 use super::types::{Instant, LogId, Runtime, TypeConfig, Vote};
 use super::validation::Recipient;
@@ -50,7 +48,16 @@ type RaftNodeMetrics = RaftMetrics<u64, BasicNode>;
 #[error("{0}")]
 pub struct RaftStartError(String);
 
-/// One meta node. It runs until [`Self::stop`].
+/// What a node is started with, apart from its disk.
+pub(super) struct RaftSetup<P> {
+    pub(super) me: NodeId,
+    pub(super) charter: BootstrapConfig,
+    pub(super) timings: RaftTimings,
+    pub(super) peers: Rc<P>,
+    pub(super) events: Rc<RefCell<ConsensusEventQueue>>,
+}
+
+/// One run of openraft on a meta node. It lasts until [`Self::stop`] or the first disk error.
 pub struct RaftNode<P> {
     pub(super) me: u64,
     pub(super) charter: BootstrapConfig,
@@ -60,6 +67,7 @@ pub struct RaftNode<P> {
     pub(super) log: RaftLog,
     pub(super) peers: Rc<P>,
     pub(super) events: Rc<RefCell<ConsensusEventQueue>>,
+    pub(super) names: Rc<RefCell<MemberNames>>,
     incoming_snapshot: RefCell<IncomingSnapshot>,
     /// The last contact with a leader, or the start of this node.
     pub(super) leader_contact_at: Cell<Instant>,
@@ -81,7 +89,8 @@ pub struct RaftNode<P> {
     pub(super) proposals: Cell<usize>,
     pub(super) is_changing_voters: Cell<bool>,
     pub(super) is_proposing_cluster_id: Cell<bool>,
-    has_logged_fatal_error: Cell<bool>,
+    /// The node was stopped because of its disk.
+    has_failed: Cell<bool>,
     /// The node has stepped down and does not campaign again.
     pub(super) is_leaving: Cell<bool>,
     pub(super) is_stopped: Cell<bool>,
@@ -107,36 +116,25 @@ fn config(timings: RaftTimings) -> Config {
 }
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Starts from the Raft file in `directory`. An empty directory must come with a new node id.
-    pub async fn start(
-        directory: &Path,
-        me: NodeId,
-        charter: BootstrapConfig,
-        timings: RaftTimings,
-        peers: P,
+    /// Starts from an open Raft file, which is closed if that fails.
+    pub(super) async fn start(
+        disk: RaftDisk,
+        setup: &RaftSetup<P>,
     ) -> Result<Rc<Self>, RaftStartError> {
-        let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
-        let directory = directory.to_owned();
-        let opened = rt::spawn_blocking(move || RaftFile::open(&directory, me.0)).await;
-        let opened = opened.map_err(|_| {
-            RaftStartError("the thread that opens the Raft log panicked".to_owned())
-        })?;
-        let file = opened.map_err(|error| failed(&error))?;
-        let disk = RaftDisk::start(file).map_err(|error| failed(&error))?;
-        Self::start_on(disk, me, charter, timings, peers).await
+        let started = Self::load(disk.clone(), setup).await;
+        if started.is_err() {
+            disk.close().await;
+        }
+        started
     }
 
-    /// Starts from an open Raft file.
-    pub(super) async fn start_on(
-        disk: RaftDisk,
-        me: NodeId,
-        charter: BootstrapConfig,
-        timings: RaftTimings,
-        peers: P,
-    ) -> Result<Rc<Self>, RaftStartError> {
+    async fn load(disk: RaftDisk, setup: &RaftSetup<P>) -> Result<Rc<Self>, RaftStartError> {
         let failed = |error: &dyn fmt::Display| RaftStartError(error.to_string());
-        let (log, events, peers) = (RaftLog::new(disk.clone()), Rc::default(), Rc::new(peers));
-        let replica = ClusterStateMachine::load(disk.clone(), Rc::clone(&events)).await;
+        let (me, timings) = (setup.me, setup.timings);
+        let (events, peers) = (Rc::clone(&setup.events), Rc::clone(&setup.peers));
+        let (log, names) = (RaftLog::new(disk.clone()), Rc::default());
+        let replica =
+            ClusterStateMachine::load(disk.clone(), Rc::clone(&events), Rc::clone(&names)).await;
         let replica = replica.map_err(|error| failed(&error))?;
         let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
         let network = RaftClientFactory::new(Rc::clone(&peers), timings);
@@ -153,13 +151,14 @@ impl<P: RaftPeers> RaftNode<P> {
         let metrics = raft.metrics().borrow().clone();
         let node = Rc::new(Self {
             me: me.0,
-            charter,
+            charter: setup.charter.clone(),
             timings,
             raft,
             disk,
             log,
             peers,
             events,
+            names,
             incoming_snapshot: RefCell::default(),
             leader_contact_at: Cell::new(Instant::now()),
             leader_vote: Cell::default(),
@@ -173,7 +172,7 @@ impl<P: RaftPeers> RaftNode<P> {
             proposals: Cell::new(0),
             is_changing_voters: Cell::new(false),
             is_proposing_cluster_id: Cell::new(false),
-            has_logged_fatal_error: Cell::new(false),
+            has_failed: Cell::new(false),
             is_leaving: Cell::new(false),
             is_stopped: Cell::new(false),
         });
@@ -195,6 +194,20 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
+    /// Takes the node out of service at once, without waiting for its disk: it knows no leader, and no proposal waits for it.
+    pub(super) fn fail(&self) {
+        self.is_stopped.set(true);
+        self.has_failed.set(true);
+        let mut events = self.events.borrow_mut();
+        events.set_leadership(Leadership::NoLeader);
+        events.abandon_early_results();
+    }
+
+    /// Whether the disk has failed, so that this node applies nothing more.
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.get() || self.fatal_error().is_some()
+    }
+
     /// The leader, as far as this node knows.
     pub fn leadership(&self) -> Leadership {
         self.current_leadership()
@@ -207,9 +220,9 @@ impl<P: RaftPeers> RaftNode<P> {
         // Raft has stopped, there is nothing to wait for.
         let newest = self.raft.metrics();
         let newest = newest.borrow();
-        let is_running = !self.is_stopped.get();
-        let fatal_error = newest.running_state.as_ref().err();
-        fatal_error.filter(|_| is_running).map(ToString::to_string)
+        let of_raft = || newest.running_state.as_ref().err().map(ToString::to_string);
+        let of_disk = self.disk.first_error().map(|error| error.to_string());
+        of_disk.or_else(of_raft).filter(|_| !self.is_stopped.get())
     }
 
     /// Serves a request from another meta node.
@@ -320,7 +333,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Acts on the current leadership and logs changes and fatal errors.
+    /// Acts on the current leadership and logs its changes.
     fn on_metrics(self: &Rc<Self>) {
         let leadership = self.current_leadership();
         let has_changed = self.events.borrow_mut().set_leadership(leadership);
@@ -332,15 +345,6 @@ impl<P: RaftPeers> RaftNode<P> {
         }
         self.finish_change(leadership);
         self.propose_cluster_id(leadership);
-        if let Some(fatal_error) = self.fatal_error()
-            && !self.has_logged_fatal_error.replace(true)
-        {
-            tracing::error!(
-                target: "rollcall::meta::raft",
-                trouble = fatal_error,
-                "Raft stopped on this node; fix the cause and restart the node"
-            );
-        }
     }
 
     fn log_leadership(&self, leadership: Leadership) {
@@ -398,10 +402,13 @@ impl<P: RaftPeers> RaftNode<P> {
 
     fn current_leadership(&self) -> Leadership {
         let (metrics, _) = &*self.metrics.borrow();
-        if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
+        if self.is_stopped.get() || self.has_failed() {
+            return Leadership::NoLeader;
+        }
+        if metrics.state != ServerState::Leader {
             // Follow a new leader before its vote is written, or it would miss this node's lease renewals.
             let contacted_by = self.leader_vote.get();
-            let leader = if contacted_by > metrics.vote && metrics.running_state.is_ok() {
+            let leader = if contacted_by > metrics.vote {
                 Some(contacted_by.leader_id.node_id)
             } else {
                 metrics.current_leader

@@ -43,6 +43,9 @@ impl<P: RaftPeers> Consensus for RaftConsensus<P> {
                 Ok((index, outcome)) => events.complete(index, proposal, outcome),
                 Err(why) => events.refuse(proposal, why),
             }
+            if node.has_failed() {
+                events.abandon_early_results();
+            }
         });
     }
 
@@ -97,8 +100,8 @@ impl<P: RaftPeers> RaftNode<P> {
         let mut metrics = self.raft.metrics();
         loop {
             let committed = match self.leadership() {
+                _ if self.has_failed() => return Err(NotCommitted::LogFailed),
                 _ if self.is_stopped.get() => return Err(NotCommitted::NoLeader),
-                _ if self.fatal_error().is_some() => return Err(NotCommitted::LogFailed),
                 Leadership::Leader { .. } => self.commit_as_leader(command.clone()).await,
                 Leadership::Follower(NodeId(leader)) => {
                     let request = RaftRequest::Propose(command.clone());

@@ -13,6 +13,7 @@ use super::disk::RaftDisk;
 use super::event_queue::ConsensusEventQueue;
 use super::file::{RaftFile, RaftFileError};
 use super::log::storage_error;
+use super::succession::MemberNames;
 use super::types::{
     LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
 };
@@ -66,19 +67,22 @@ pub(crate) struct ClusterStateMachine {
     disk: RaftDisk,
     applied: AppliedState,
     events: Rc<RefCell<ConsensusEventQueue>>,
+    names: Rc<RefCell<MemberNames>>,
 }
 
 impl ClusterStateMachine {
-    /// Loads the latest snapshot. `feed` receives that state and every later change.
+    /// Loads the latest snapshot. `events` receives that state and every later change.
     pub(crate) async fn load(
         disk: RaftDisk,
         events: Rc<RefCell<ConsensusEventQueue>>,
+        names: Rc<RefCell<MemberNames>>,
     ) -> Result<Self, RaftFileError> {
         let stored = disk.run(AppliedState::load).await?;
         let mut replica = Self {
             disk,
             applied: AppliedState::default(),
             events,
+            names,
         };
         if let Some(applied) = stored {
             replica.replace(applied);
@@ -88,6 +92,7 @@ impl ClusterStateMachine {
 
     fn replace(&mut self, applied: AppliedState) {
         self.applied = applied;
+        self.update_names();
         let index = self.applied.last.map_or(0, |last| last.index);
         self.events
             .borrow_mut()
@@ -96,11 +101,17 @@ impl ClusterStateMachine {
 
     fn apply_entry(&mut self, entry: LogEntry) -> Option<CommandResult> {
         let outcome = self.applied.apply(&entry);
+        self.update_names();
         if let EntryPayload::Normal(command) = entry.payload {
             let mut feed = self.events.borrow_mut();
             feed.commit(entry.log_id.index, command, &self.applied.state);
         }
         outcome
+    }
+
+    fn update_names(&self) {
+        let mut names = self.names.borrow_mut();
+        names.update(&self.applied.membership, &self.applied.state);
     }
 }
 
@@ -157,7 +168,8 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     ) -> Result<(), StorageError> {
         let meta = meta.clone();
         let signature = meta.signature();
-        let installed = self.disk.run(move |file| {
+        self.disk.snapshot_size().set(snapshot.len());
+        let installed = self.disk.run_on_snapshot(move |file| {
             let applied = decode_snapshot(file, meta.clone(), &snapshot)?;
             file.save_snapshot(&meta, &snapshot)?;
             Ok(applied)
@@ -171,9 +183,11 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let stored = self.disk.run(|file| file.snapshot()).await;
+        let stored = self.disk.run_on_snapshot(|file| file.snapshot()).await;
         let stored =
             stored.map_err(storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read))?;
+        let bytes = stored.as_ref().map_or(0, |(_, data)| data.len());
+        self.disk.snapshot_size().set(bytes);
         Ok(stored.map(|(meta, data)| snapshot(meta, data)))
     }
 }
@@ -187,9 +201,10 @@ pub(crate) struct ClusterSnapshotBuilder {
 
 impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let applied = self.applied.clone();
-        let written = self.disk.run(move |file| {
+        let (applied, size) = (self.applied.clone(), self.disk.snapshot_size().clone());
+        let written = self.disk.run_on_snapshot(move |file| {
             let (meta, data) = (applied.meta(), encode(&applied.state));
+            size.set(data.len());
             file.save_snapshot(&meta, &data)?;
             Ok(snapshot(meta, data))
         });

@@ -47,7 +47,7 @@ pub struct RaftStatus {
     pub voter_addresses: BTreeMap<NodeId, String>,
     /// The latency of disk operations.
     pub disk: LatencyTotals,
-    /// The error that stopped Raft on this node.
+    /// Why Raft does not run on this node, until it has resumed.
     pub fatal_error: Option<String>,
 }
 

@@ -27,7 +27,7 @@ impl StoreBuilder<TypeConfig, RaftLog, ClusterStateMachine, TempDir> for Stores 
         let file = RaftFile::open(directory.path(), 1).expect("a new file");
         let disk = RaftDisk::start(file).expect("a thread");
         let feed = Rc::new(RefCell::new(ConsensusEventQueue::default()));
-        let replica = ClusterStateMachine::load(disk.clone(), feed)
+        let replica = ClusterStateMachine::load(disk.clone(), feed, Rc::default())
             .await
             .expect("an empty file");
         Ok((directory, RaftLog::new(disk), replica))

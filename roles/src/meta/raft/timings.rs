@@ -41,6 +41,11 @@ impl RaftTimings {
         self.election_timeout * 6 / 7
     }
 
+    /// A node whose disk completes nothing for this long has failed; 4 s by default.
+    pub(super) fn frozen_after(self) -> Duration {
+        self.write_timeout * 2
+    }
+
     /// The upper bound of the random delay before a campaign; 200 ms by default.
     pub(super) fn campaign_spread(self) -> Duration {
         self.election_timeout * 2 / 7

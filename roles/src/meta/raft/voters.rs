@@ -1,10 +1,10 @@
-//! Raft membership changes, one at a time: adds meta nodes, replaces wiped ones, and removes voters
-//! at an operator's request.
+//! Raft membership changes, one at a time: adds meta nodes, replaces dead ones, records changed
+//! addresses, and removes voters at an operator's request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use openraft::{AsyncRuntime, BasicNode};
+use openraft::{AsyncRuntime, BasicNode, ChangeMembers};
 use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
 
@@ -13,21 +13,22 @@ use super::node::{JOIN_TIMEOUT, RaftNode};
 use super::types::{Instant, Runtime};
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Asks to join the cluster of `via` at `address`. Returns whether it succeeded; the caller may
-    /// retry.
-    pub async fn join(&self, via: NodeId, address: &str) -> bool {
-        let (mut to, mut hops) = (via.0, 0);
-        // A follower names the leader, which may have changed again.
-        while hops < 3 {
+    /// Asks to be a voter at `address` in the cluster of `via`. The caller may retry.
+    pub(super) async fn join(&self, via: NodeId, address: &str) -> Result<(), Declined> {
+        let (mut to, mut joined) = (via.0, Err(Declined::Unknown));
+        // A follower may name the leader, which may have changed again.
+        for _ in 0..3 {
             let request = RaftRequest::Join(self.me, BasicNode::new(address));
             match send_request(&*self.peers, to, &request, JOIN_TIMEOUT).await {
-                Ok(RaftResponse::Join(Ok(()))) => return true,
-                Ok(RaftResponse::Join(Err(Declined::NotLeader(Some(leader))))) => to = leader,
-                _ => return false,
+                Ok(RaftResponse::Join(response)) => joined = response,
+                _ => break,
             }
-            hops += 1;
+            match joined {
+                Err(Declined::NotLeader(Some(leader))) if leader != self.me => to = leader,
+                _ => break,
+            }
         }
-        false
+        joined
     }
 
     /// Has the leader remove a voter. A node that removes itself hands over leadership first.
@@ -60,10 +61,17 @@ impl<P: RaftPeers> RaftNode<P> {
         removed
     }
 
-    /// On the leader, adds a node as a learner and promotes it once it has caught up. It replaces
-    /// any member with the same address.
+    /// Makes a node a voter at this address. A follower forwards the request, because the node may not know the leader's address.
     pub(super) async fn on_join(&self, id: u64, node: BasicNode) -> Result<(), Declined> {
-        self.one_at_a_time(self.add_voter(id, node)).await
+        let leader = match self.leadership() {
+            Leadership::Follower(NodeId(leader)) if leader != id => leader,
+            _ => return self.one_at_a_time(self.add_voter(id, node)).await,
+        };
+        let request = RaftRequest::Join(id, node);
+        match send_request(&*self.peers, leader, &request, JOIN_TIMEOUT).await {
+            Ok(RaftResponse::Join(joined)) => joined,
+            _ => Err(Declined::NotLeader(Some(leader))),
+        }
     }
 
     /// On the leader, removes a voter. The leader itself is never removed.
@@ -105,25 +113,29 @@ impl<P: RaftPeers> RaftNode<P> {
         changed.unwrap_or(Err(Declined::Unknown))
     }
 
+    /// Adds a node as a learner, and promotes it once it has caught up. Its predecessor leaves in the same change.
     async fn add_voter(&self, id: u64, node: BasicNode) -> Result<(), Declined> {
         let current = self.metrics.borrow().0.membership_config.clone();
-        let is_same =
-            |(other, current): &(&u64, &BasicNode)| **other != id && current.addr == node.addr;
-        let replaced: BTreeSet<_> = current.nodes().filter(is_same).map(|(id, _)| *id).collect();
-        // The joining node claims the leader's address, and the leader is never removed.
-        if replaced.contains(&self.me) {
-            return Err(Declined::Unknown);
-        }
-        let mut voters: BTreeSet<_> = current
-            .voter_ids()
-            .filter(|id| !replaced.contains(id))
-            .collect();
+        let mut voters: BTreeSet<_> = current.voter_ids().collect();
         if voters.contains(&id) {
-            return Ok(());
+            return self.set_address(id, node).await;
         }
-        let (address, replaced) = (node.addr.clone(), self.describe(&replaced));
+        let address = node.addr.clone();
+        self.predecessor_of(id, &address).await?;
+        // Changes run one at a time, so any other learner is left from an interrupted one.
+        let learners = current.membership().learner_ids();
+        let abandoned: BTreeSet<_> = learners.filter(|learner| *learner != id).collect();
+        if !abandoned.is_empty() {
+            let removal = ChangeMembers::RemoveNodes(abandoned);
+            let removed = self.raft.change_membership(removal, true).await;
+            removed.map_err(|_| Declined::Unknown)?;
+        }
         let added = self.raft.add_learner(id, node, true).await;
         added.map_err(|_| Declined::Unknown)?;
+        // Decided again: the predecessor may have returned, and the learner's name may have been unknown.
+        let predecessor = BTreeSet::from_iter(self.predecessor_of(id, &address).await?);
+        let replaced = self.describe(&predecessor);
+        voters.retain(|voter| !predecessor.contains(voter));
         voters.insert(id);
         let promoted = self.raft.change_membership(voters, false).await;
         tracing::info!(
@@ -136,6 +148,26 @@ impl<P: RaftPeers> RaftNode<P> {
             "adding a meta node to the Raft group"
         );
         promoted.map(drop).map_err(|_| Declined::Unknown)
+    }
+
+    /// Records the address of a voter. Messages are routed by id, so this cannot give one node two votes.
+    async fn set_address(&self, id: u64, node: BasicNode) -> Result<(), Declined> {
+        let (address, previous) = (node.addr.clone(), self.address_of(id));
+        if previous.as_ref() == Some(&address) {
+            return Ok(());
+        }
+        let change = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
+        let changed = self.raft.change_membership(change, true).await;
+        tracing::info!(
+            target: "rollcall::meta::voters",
+            node = format!("{id:016x}"),
+            name = self.peers.name_of(NodeId(id)),
+            address,
+            previous,
+            is_done = changed.is_ok(),
+            "changing the address of a meta node in the Raft group"
+        );
+        changed.map(drop).map_err(|_| Declined::Unknown)
     }
 
     /// Completes a membership change that a previous leader left in the joint configuration.

@@ -7,6 +7,8 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::file::{check_regular_file, read_if_exists, replace};
 use rollcall_io::host::random_bytes;
 
+use crate::meta::raft::RaftFile;
+
 /// The file with the id and its checksum, in hexadecimal.
 const FILE: &str = "node";
 
@@ -19,7 +21,9 @@ pub(crate) struct NodeIdError {
 }
 
 /// Reads the id from `directory`. If there is none, generates one and fsyncs it before use.
-pub(super) fn load_or_create(directory: &Path) -> Result<NodeId, NodeIdError> {
+///
+/// A meta node without any Raft state also gets a new id. With its old one, it could vote again after it has lost its vote and its log.
+pub(super) fn load_or_create(directory: &Path, runs_meta: bool) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError {
         file: file.clone(),
@@ -27,7 +31,8 @@ pub(super) fn load_or_create(directory: &Path) -> Result<NodeId, NodeIdError> {
     };
     let stored = check_regular_file(&file).and_then(|()| read_if_exists(&file));
     let stored = stored.map_err(|error| wrong(format!("cannot be read: {error}")))?;
-    if let Some(stored) = stored {
+    let keeps_id = !(runs_meta && RaftFile::is_absent_from(directory));
+    if let Some(stored) = stored.filter(|_| keeps_id) {
         return parse(&stored).ok_or_else(|| wrong("is damaged".to_owned()));
     }
     let node = NodeId((u64::from_le_bytes(random_bytes()) >> 1).max(1));
@@ -54,10 +59,13 @@ mod tests {
     #[test]
     fn an_id_stays_with_its_directory_and_a_damaged_one_is_refused() {
         let [one, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder"));
-        let id = load_or_create(one.path()).expect("a folder of ours");
+        let id = load_or_create(one.path(), false).expect("a folder of ours");
 
-        assert_eq!(load_or_create(one.path()).expect("written"), id);
-        assert_ne!(load_or_create(other.path()).expect("a folder of ours"), id);
+        assert_eq!(load_or_create(one.path(), false).expect("written"), id);
+        assert_ne!(
+            load_or_create(other.path(), false).expect("a folder of ours"),
+            id
+        );
         assert!(id.0 > 0 && id.0 < 1 << 63);
         let file = one.path().join(FILE);
         let sound = std::fs::read(&file).expect("written");
@@ -65,13 +73,28 @@ mod tests {
             let mut damaged = sound.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             std::fs::write(&file, damaged).expect("a folder of ours");
-            assert!(load_or_create(one.path()).is_err(), "bit {bit}");
+            assert!(load_or_create(one.path(), false).is_err(), "bit {bit}");
         }
         std::fs::write(&file, &sound[..20]).expect("a folder of ours");
-        let refused = load_or_create(one.path()).expect_err("cut").to_string();
+        let refused = load_or_create(one.path(), false)
+            .expect_err("cut")
+            .to_string();
         assert!(
             refused.contains("is damaged; restore the file"),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn a_meta_node_keeps_its_id_only_with_its_raft_state() {
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let load = || load_or_create(directory.path(), true).expect("a folder of ours");
+        let id = load();
+        drop(RaftFile::open(directory.path(), id.0).expect("a new file"));
+        assert_eq!(load(), id);
+
+        RaftFile::remove(directory.path()).expect("both files exist");
+
+        assert_ne!(load(), id);
     }
 }

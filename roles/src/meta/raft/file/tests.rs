@@ -135,6 +135,20 @@ fn an_older_snapshot_never_replaces_a_newer_one() {
 }
 
 #[test]
+fn a_file_is_reopened_with_its_content_but_never_created() {
+    let (directory, empty) = (directory(), directory());
+    drop(filled(&directory));
+
+    let reopened = RaftFile::reopen(directory.path(), NODE).expect("a sound file");
+    let refused = RaftFile::reopen(empty.path(), NODE).expect_err("the vote is lost");
+
+    assert_eq!(reopened.last(), Ok(Some(log_id(9))));
+    assert!(refused.to_string().contains("is missing"), "{refused}");
+    assert!(RaftFile::is_absent_from(empty.path()));
+    assert!(!RaftFile::is_absent_from(directory.path()));
+}
+
+#[test]
 fn the_file_of_another_node_is_refused() {
     let directory = directory();
     drop(filled(&directory));

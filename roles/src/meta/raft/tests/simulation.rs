@@ -9,8 +9,10 @@
 mod disk;
 pub(super) mod executor;
 mod faults;
+mod identity;
 mod invariants;
 mod network;
+mod recovery;
 mod slowness;
 mod storage;
 mod world;
@@ -25,10 +27,12 @@ use openraft::AsyncRuntime;
 use rollcall_core::meta::consensus::{Leadership, NotCommitted};
 
 use super::runtime::Runtime;
-use world::{NODE_COUNT, World};
+use world::{NODE_COUNT, SimRaftProcess, World};
 
 /// The default number of seeds.
 const SEEDS: u64 = 30;
+/// The number of seeds for a scripted scenario.
+const SCRIPTED_SEEDS: u64 = 2;
 /// The number of faults in one run.
 const FAULTS: usize = 25;
 /// A leader must exist within this time after the last fault.
@@ -59,6 +63,21 @@ fn run_seed(seed: u64, disks_lie: bool) -> Vec<String> {
     run.1.trace.take()
 }
 
+/// Runs a scripted scenario with a few seeds.
+fn for_each_seed<F: Future<Output = ()> + 'static>(scenario: impl Fn(Rc<World>) -> F) {
+    for seed in 0..SCRIPTED_SEEDS {
+        let run = SeededRun(seed, World::new(seed, false));
+        run.1.run(scenario(Rc::clone(&run.1)));
+    }
+}
+
+/// Forms a cluster without any fault, and returns its leader.
+async fn start_fast_cluster(world: &Rc<World>) -> u64 {
+    (1..=NODE_COUNT).for_each(|position| world.start(position));
+    settle(world).await;
+    world.leader().expect("a settled cluster")
+}
+
 async fn run_scenario(world: Rc<World>) {
     (1..=NODE_COUNT).for_each(|position| world.start(position));
     settle(&world).await;
@@ -76,27 +95,27 @@ async fn run_scenario(world: Rc<World>) {
         .until("an end", minute, |_| active_faults.get() == 0)
         .await;
     settle(&world).await;
-    // Acknowledged commands survive a power loss of all nodes at once.
-    (1..=NODE_COUNT).for_each(|position| world.lose_power(world.node_ids.borrow()[&position]));
-    (1..=NODE_COUNT).for_each(|position| world.start(position));
-    settle(&world).await;
+    restart_all(&world).await;
 }
 
-/// Waits until all nodes know the leader and a command from each has reached all.
+/// Checks that acknowledged commands survive a power loss of all nodes at once.
+async fn restart_all(world: &Rc<World>) {
+    (1..=NODE_COUNT).for_each(|position| world.lose_power(world.node_ids.borrow()[&position]));
+    (1..=NODE_COUNT).for_each(|position| world.start(position));
+    settle(world).await;
+}
+
+/// Waits until all nodes work, vote and know the leader, and a command from each has reached all.
 async fn settle(world: &Rc<World>) {
-    let is_leading = |leadership| matches!(leadership, Leadership::Leader { .. });
-    let is_led = |world: &World| {
-        let processes = world.processes.borrow();
-        processes
-            .values()
-            .any(|process| is_leading(process.machine.leadership))
-    };
+    let is_led = |world: &World| world.leader().is_some();
     world.until("a leader", LEADER_TIMEOUT, is_led).await;
     let knows = |world: &World| {
-        let processes = world.processes.borrow();
-        processes
-            .values()
-            .all(|process| process.machine.leadership != Leadership::NoLeader)
+        let is_ready = |process: &SimRaftProcess| {
+            let status = process.member.as_ref().map(|member| member.status());
+            status.is_some_and(|status| status.is_ready())
+                && process.machine.leadership != Leadership::NoLeader
+        };
+        world.is_membership_current() && world.processes.borrow().values().all(is_ready)
     };
     world.until("who leads", CATCH_UP_TIMEOUT, knows).await;
     let nodes: Vec<_> = world.node_ids.borrow().values().copied().collect();

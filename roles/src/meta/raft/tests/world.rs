@@ -20,6 +20,8 @@ use rollcall_io::executor::{WakeHandle, rt, run_control};
 use rollcall_io::raft_runtime::ExecutorRuntime;
 use tempfile::TempDir;
 
+use super::super::node::RaftSetup;
+use super::super::storage::RaftDirectory;
 use super::super::{RaftConsensus, RaftNode, RaftPeers, RaftTimings, Unreachable};
 
 /// The timeout of every wait.
@@ -125,17 +127,19 @@ impl World {
             let disk = disks.entry(id);
             Rc::clone(disk.or_insert_with(|| Rc::new(tempfile::tempdir().expect("a directory"))))
         };
-        let peer = TestRaftPeers(id, Rc::clone(self));
-        let charter = self.charter.borrow().clone();
-        let node = RaftNode::start(
-            disk.path(),
-            NodeId(id),
-            charter,
-            RaftTimings::default(),
-            peer,
-        )
-        .await;
-        let node = node.expect("a sound file");
+        let setup = RaftSetup {
+            me: NodeId(id),
+            charter: self.charter.borrow().clone(),
+            timings: RaftTimings::default(),
+            peers: Rc::new(TestRaftPeers(id, Rc::clone(self))),
+            events: Rc::default(),
+        };
+        let directory = RaftDirectory {
+            path: disk.path().to_owned(),
+            node: NodeId(id),
+        };
+        let disk = directory.open().await.expect("a sound file");
+        let node = RaftNode::start(disk, &setup).await.expect("a sound file");
         self.nodes.borrow_mut().insert(id, Rc::clone(&node));
         self.machines
             .borrow_mut()

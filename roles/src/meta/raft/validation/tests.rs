@@ -13,7 +13,8 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{WakeHandle, run_control};
 
 use super::super::network::{InvalidRaftMessage, RaftClientFactory, RaftPeers, Unreachable};
-use super::super::node::RaftNode;
+use super::super::node::{RaftNode, RaftSetup};
+use super::super::storage::RaftDirectory;
 use super::super::timings::RaftTimings;
 use super::super::types::{LogEntry, RaftSnapshotMeta};
 use super::*;
@@ -152,15 +153,19 @@ fn impossible_requests() -> Vec<(&'static str, RaftRequest)> {
 fn a_follower_drops_impossible_requests_and_keeps_replicating() {
     run(async {
         let directory = tempfile::tempdir().expect("a directory");
-        let charter = BootstrapConfig::new("prod", [""; 0]);
-        let node = RaftNode::start(
-            directory.path(),
-            NodeId(ME),
-            charter,
-            RaftTimings::default(),
-            Scripted::default(),
-        );
-        let node = node.await.expect("a new file");
+        let directory = RaftDirectory {
+            path: directory.path().to_owned(),
+            node: NodeId(ME),
+        };
+        let setup = RaftSetup {
+            me: NodeId(ME),
+            charter: BootstrapConfig::new("prod", [""; 0]),
+            timings: RaftTimings::default(),
+            peers: Rc::new(Scripted::default()),
+            events: Rc::default(),
+        };
+        let disk = directory.open().await.expect("a new file");
+        let node = RaftNode::start(disk, &setup).await.expect("a new file");
         let send = async |request| {
             let reply = node.serve(&encode(&RaftRequest::Append(request))).await;
             match decode(&reply.expect("a possible request")) {

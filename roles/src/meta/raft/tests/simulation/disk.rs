@@ -8,19 +8,25 @@ use std::time::Duration;
 
 use super::super::super::disk::{RaftDisk, RaftDiskCommand};
 use super::super::super::file::RaftFile;
+use super::super::super::storage::RaftStorage;
 use super::executor::Executor;
 use super::storage::SimStorage;
+use super::world::World;
 
 /// The duration of a write, in microseconds.
 const WRITE_MICROS: std::ops::Range<u64> = 200..6_000;
+/// How often a frozen disk checks whether it still is.
+const THAW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The disk of a running node.
 pub(super) struct SimRaftDisk {
     pub(super) storage: SimStorage,
     /// `None` after a close or a power loss.
     pub(super) file: RefCell<Option<RaftFile>>,
-    commands: Receiver<RaftDiskCommand>,
+    commands: RefCell<Option<Receiver<RaftDiskCommand>>>,
     is_busy: Cell<bool>,
+    /// No job completes.
+    pub(super) is_frozen: Cell<bool>,
     /// The extra delay of each write.
     pub(super) stall: Cell<Duration>,
     /// A storage failure also cuts the power, in the middle of a write.
@@ -36,7 +42,8 @@ impl SimRaftDisk {
         let drive = Self {
             storage,
             file: RefCell::new(Some(file)),
-            commands,
+            commands: RefCell::new(Some(commands)),
+            is_frozen: Cell::default(),
             is_busy: Cell::default(),
             stall: Cell::default(),
             loses_power_on_failure: Cell::default(),
@@ -46,8 +53,9 @@ impl SimRaftDisk {
 
     /// The next command, unless one is running.
     pub(super) fn next(&self) -> Option<RaftDiskCommand> {
-        let command = (!self.is_busy.get()).then(|| self.commands.try_recv().ok());
-        command.flatten().inspect(|_| self.is_busy.set(true))
+        let commands = self.commands.borrow();
+        let commands = commands.as_ref().filter(|_| !self.is_busy.get())?;
+        commands.try_recv().ok().inspect(|_| self.is_busy.set(true))
     }
 
     /// Runs a command after its delay, unless the power fails first. Each of its fsyncs delays the result.
@@ -59,6 +67,9 @@ impl SimRaftDisk {
     ) {
         let delay = self.stall.get() + executor.time(WRITE_MICROS);
         Rc::clone(executor).sleep(delay).await;
+        while self.is_frozen.get() {
+            Rc::clone(executor).sleep(THAW_CHECK_INTERVAL).await;
+        }
         match command {
             RaftDiskCommand::Run(work) => {
                 let syncs_before = self.storage.syncs();
@@ -73,6 +84,7 @@ impl SimRaftDisk {
             }
             RaftDiskCommand::Close(closed) => {
                 self.file.take();
+                self.commands.take();
                 // The waiting task may have been killed.
                 let _ = closed.send(());
             }
@@ -91,5 +103,31 @@ impl SimRaftDisk {
         let left = self.storage.after_power_failure(executor);
         self.file.take();
         left
+    }
+}
+
+/// The storage of the running node with this id.
+pub(super) struct SimRaftStorage(pub(super) u64, pub(super) Rc<World>);
+
+impl RaftStorage for SimRaftStorage {
+    async fn reopen(&self) -> Result<RaftDisk, String> {
+        let Self(id, world) = self;
+        let drive = world.disk(*id).expect("a running node");
+        assert!(drive.file.borrow().is_none(), "the file is still open");
+        let file = RaftFile::open_on(drive.storage.clone(), *id);
+        if !drive.storage.is_faulty() {
+            let file = file.as_ref().expect("a repaired disk has a valid file");
+            world.invariants.borrow_mut().check_start(*id, file);
+        }
+        world.note(format_args!("{id} reopens: {:?}", file.as_ref().err()));
+        let file = file?;
+        // Like the probe of a real directory.
+        if drive.storage.is_full() {
+            return Err("the disk is full".to_owned());
+        }
+        let (disk, commands) = RaftDisk::new(file.path().to_owned());
+        drive.file.replace(Some(file));
+        drive.commands.replace(Some(commands));
+        Ok(disk)
     }
 }

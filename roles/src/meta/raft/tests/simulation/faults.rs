@@ -10,6 +10,7 @@ use rollcall_core::meta::consensus::Leadership;
 
 use super::super::runtime::Runtime;
 use super::network::HEALTHY_LATENCY_MICROS;
+use super::storage::StorageFault;
 use super::world::{NODE_COUNT, World};
 
 /// One fault. A number is the position of a node, from 1.
@@ -18,8 +19,12 @@ enum RaftSimFault {
     PowerFails(u64),
     /// The power fails after this many storage calls.
     PowerFailsInWrite(u64, usize),
-    /// The storage fails after this many calls, and the node runs on until it is restarted.
-    DiskFails(u64, usize),
+    /// The storage fails, and is repaired while the node runs.
+    DiskFails(u64, StorageFault),
+    /// The disk completes nothing, for up to 9 s.
+    DiskFreezes(u64),
+    /// The node restarts with its data at another address.
+    Moves(u64),
     DiskStalls(u64),
     /// Each fsync takes up to 500 ms.
     SyncsAreSlow(u64),
@@ -53,10 +58,10 @@ impl World {
     fn random_fault(&self) -> RaftSimFault {
         let below = |end| self.executor.below(end);
         let position = || 1 + below(3) as u64;
-        match below(13) {
+        match below(18) {
             0 => RaftSimFault::PowerFails(position()),
             1 => RaftSimFault::PowerFailsInWrite(position(), below(60)),
-            2 => RaftSimFault::DiskFails(position(), below(60)),
+            2 => RaftSimFault::DiskFails(position(), StorageFault::FailsAfter(below(60))),
             3 => RaftSimFault::DiskStalls(position()),
             4 => RaftSimFault::DiskIsLost(position()),
             5 => RaftSimFault::Freezes(position()),
@@ -69,6 +74,11 @@ impl World {
             9 => RaftSimFault::Stops(position()),
             10 => RaftSimFault::SyncsAreSlow(position()),
             11 => RaftSimFault::LinksAreSlow,
+            12 => RaftSimFault::DiskFails(position(), StorageFault::Full),
+            13 => RaftSimFault::DiskFails(position(), StorageFault::Tears),
+            14 => RaftSimFault::DiskFails(position(), StorageFault::LosesSyncs),
+            15 => RaftSimFault::DiskFreezes(position()),
+            16 => RaftSimFault::Moves(position()),
             _ => RaftSimFault::PurgesLog(position()),
         }
     }
@@ -82,28 +92,20 @@ impl World {
                 lasts().await;
                 self.start(position);
             }
-            RaftSimFault::PowerFailsInWrite(position, calls)
-            | RaftSimFault::DiskFails(position, calls) => {
-                if let Some(process) = self.processes.borrow().get(&id(position)) {
-                    let is_power = matches!(fault, RaftSimFault::PowerFailsInWrite(..));
-                    process.disk.loses_power_on_failure.set(is_power);
-                    process.disk.storage.fail_after(calls);
+            RaftSimFault::PowerFailsInWrite(position, calls) => {
+                if let Some(drive) = self.disk(id(position)) {
+                    drive.loses_power_on_failure.set(true);
+                    drive.storage.fail_after(calls);
                 }
                 lasts().await;
                 self.lose_power(id(position));
                 self.start(position);
             }
-            RaftSimFault::DiskStalls(position) => {
-                let process = self
-                    .processes
-                    .borrow()
-                    .get(&id(position))
-                    .map(|it| Rc::clone(&it.disk));
-                let Some(drive) = process else { return };
-                drive.stall.set(self.executor.time(5_000..800_000));
-                lasts().await;
-                drive.stall.take();
+            RaftSimFault::DiskFails(position, fault) => {
+                self.fail_disk(id(position), fault, time).await
             }
+            RaftSimFault::DiskFreezes(position) => self.freeze_disk(id(position), 3 * time).await,
+            RaftSimFault::DiskStalls(position) => self.stall_disk(id(position), time).await,
             RaftSimFault::SyncsAreSlow(position) => self.slow_syncs(id(position), time).await,
             RaftSimFault::LinksAreSlow => self.slow_links(time).await,
             RaftSimFault::DiskIsLost(position) if self.may_lose_a_disk() => {
@@ -111,7 +113,13 @@ impl World {
                 lasts().await;
                 self.start(position);
             }
-            RaftSimFault::DiskIsLost(_) => {}
+            RaftSimFault::Moves(position) if self.may_lose_a_disk() => {
+                self.lose_power(id(position));
+                self.change_address(position);
+                lasts().await;
+                self.start(position);
+            }
+            RaftSimFault::DiskIsLost(_) | RaftSimFault::Moves(_) => {}
             RaftSimFault::Freezes(position) => {
                 let id = id(position);
                 self.executor.freeze(id, true);
@@ -128,10 +136,10 @@ impl World {
             RaftSimFault::NetworkIsBad => self.degrade_network(time).await,
             RaftSimFault::Stops(position) => {
                 let id = id(position);
-                self.at_node(id, |node| async move {
-                    node.step_down().await;
-                    node.stop().await;
-                });
+                if let Some(member) = self.member(id) {
+                    self.executor
+                        .spawn_at(id, async move { member.stop().await });
+                }
                 lasts().await;
                 self.lose_power(id);
                 self.start(position);
@@ -141,7 +149,7 @@ impl World {
     }
 
     /// Makes a node take a snapshot and purge its log up to the last applied entry.
-    fn purge_log(&self, id: u64) {
+    pub(super) fn purge_log(&self, id: u64) {
         self.at_node(id, |node| async move {
             let applied = node.raft.metrics().borrow().last_applied;
             let trigger = node.raft.trigger();
@@ -151,6 +159,27 @@ impl World {
                 .purge_log(applied.map_or(0, |applied| applied.index))
                 .await;
         });
+    }
+
+    async fn fail_disk(&self, id: u64, fault: StorageFault, time: Duration) {
+        let Some(drive) = self.disk(id) else { return };
+        drive.storage.set_fault(Some(fault));
+        Runtime::sleep(time).await;
+        drive.storage.set_fault(None);
+    }
+
+    async fn freeze_disk(&self, id: u64, time: Duration) {
+        let Some(drive) = self.disk(id) else { return };
+        drive.is_frozen.set(true);
+        Runtime::sleep(time).await;
+        drive.is_frozen.set(false);
+    }
+
+    async fn stall_disk(&self, id: u64, time: Duration) {
+        let Some(drive) = self.disk(id) else { return };
+        drive.stall.set(self.executor.time(5_000..800_000));
+        Runtime::sleep(time).await;
+        drive.stall.take();
     }
 
     async fn slow_syncs(&self, id: u64, time: Duration) {
@@ -190,17 +219,10 @@ impl World {
 
     /// Raft tolerates a lost disk only after the previous one has been replaced.
     fn may_lose_a_disk(&self) -> bool {
-        let present: BTreeSet<_> = self.node_ids.borrow().values().copied().collect();
-        let processes = self.processes.borrow();
-        let mut nodes = processes
-            .values()
-            .filter_map(|process| process.node.as_ref());
-        let all_vote = nodes.clone().all(|node| {
-            let metrics = node.raft.metrics();
-            let known = metrics.borrow().membership_config.clone();
-            *known.membership().get_joint_config() == [present.clone()]
-        });
-        let is_led = nodes.any(|node| matches!(node.leadership(), Leadership::Leader { .. }));
-        all_vote && is_led && processes.len() == present.len()
+        let leads = |id: &u64| {
+            let leadership = self.node(*id).map(|node| node.leadership());
+            matches!(leadership, Some(Leadership::Leader { .. }))
+        };
+        self.is_membership_current() && self.node_ids.borrow().values().any(leads)
     }
 }

@@ -17,7 +17,7 @@ use rollcall_core::model::names::NodeId;
 use super::super::super::{RaftPeers, Unreachable};
 use super::super::runtime::Runtime;
 use super::executor::{Executor, WORLD};
-use super::world::World;
+use super::world::{World, name};
 
 /// The current network conditions.
 pub(super) struct Network {
@@ -91,5 +91,9 @@ impl RaftPeers for SimRaftPeers {
 
     fn node_at(&self, address: &str) -> Option<NodeId> {
         self.1.node_at(address).map(NodeId)
+    }
+
+    fn name_of(&self, node: NodeId) -> Option<String> {
+        self.1.node(node.0).map(|_| name(node.0))
     }
 }

@@ -9,18 +9,10 @@ use rollcall_core::meta::consensus::Leadership;
 use super::super::super::RaftTimings;
 use super::super::runtime::Runtime;
 use super::world::{NODE_COUNT, World};
-use super::{SeededRun, settle};
+use super::{for_each_seed, start_fast_cluster};
 
-const SEEDS: u64 = 2;
 /// The limit for an election or a few commands. An election takes up to six writes in sequence.
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-fn for_each_seed<F: Future<Output = ()> + 'static>(scenario: impl Fn(Rc<World>) -> F) {
-    for seed in 0..SEEDS {
-        let run = SeededRun(seed, World::new(seed, false));
-        run.1.run(scenario(Rc::clone(&run.1)));
-    }
-}
 
 fn set_round_trip(world: &World, round_trip_ms: u64) {
     let one_way_micros = round_trip_ms * 500;
@@ -43,16 +35,11 @@ fn leaderships(world: &World) -> Vec<(u64, Leadership)> {
         .collect()
 }
 
-fn leader(world: &World) -> Option<u64> {
-    let mut all = leaderships(world).into_iter();
-    all.find_map(|(id, it)| matches!(it, Leadership::Leader { .. }).then_some(id))
-}
-
 /// Waits for a leader. It must then stay, on all nodes, while they propose at once and while they are idle.
 async fn assert_steady_progress(world: &World) -> u64 {
     let is_led = |world: &World| {
         let all = leaderships(world);
-        leader(world).is_some() && all.iter().all(|(_, it)| *it != Leadership::NoLeader)
+        world.leader().is_some() && all.iter().all(|(_, it)| *it != Leadership::NoLeader)
     };
     world.until("a leader", TIMEOUT, is_led).await;
     let before = leaderships(world);
@@ -74,7 +61,7 @@ async fn assert_steady_progress(world: &World) -> u64 {
             assert_eq!(leaderships(world), before);
         }
     }
-    leader(world).expect("the leader is unchanged")
+    world.leader().expect("the leader is unchanged")
 }
 
 /// Forms a cluster, replaces its leader and takes the former leader back.
@@ -122,12 +109,6 @@ fn a_longer_election_timeout_allows_a_longer_round_trip() {
     });
 }
 
-async fn start_fast_cluster(world: &Rc<World>) -> u64 {
-    (1..=NODE_COUNT).for_each(|position| world.start(position));
-    settle(world).await;
-    leader(world).expect("a settled cluster")
-}
-
 #[test]
 fn a_leader_stays_when_links_and_disks_become_slow() {
     for_each_seed(|world| async move {
@@ -148,7 +129,7 @@ fn a_silent_leader_is_replaced_within_a_second_on_a_fast_network() {
 
         world.lose_power(first);
 
-        let is_led = |world: &World| leader(world).is_some();
+        let is_led = |world: &World| world.leader().is_some();
         world
             .until("a new leader", Duration::from_secs(1), is_led)
             .await;
@@ -164,7 +145,7 @@ fn a_leader_whose_disk_hangs_is_replaced() {
         world.sync_durations.borrow_mut().insert(first, hour);
         world.propose(first);
 
-        let is_replaced = |world: &World| leader(world).is_some_and(|id| id != first);
+        let is_replaced = |world: &World| world.leader().is_some_and(|id| id != first);
         world
             .until("a new leader", Duration::from_secs(4), is_replaced)
             .await;

@@ -12,6 +12,22 @@ use super::executor::Executor;
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimStorage(Arc<Mutex<SimStorageContent>>);
 
+/// How a disk fails until it is repaired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StorageFault {
+    /// All calls fail after this many more.
+    FailsAfter(usize),
+    /// Reads work, and so do writes of the file's header. Other writes fail.
+    Full,
+    /// A write stores its first sectors and fails.
+    Tears,
+    /// A sync fails. As on Linux, reads still return its data, but no later sync writes it.
+    LosesSyncs,
+}
+
+/// The unit that a disk writes completely or not at all.
+const SECTOR_BYTES: usize = 512;
+
 #[derive(Debug, Default)]
 struct SimStorageContent {
     /// The bytes that reads return.
@@ -20,8 +36,7 @@ struct SimStorageContent {
     synced: Vec<u8>,
     /// The changes since the last sync, in order.
     changes: Vec<UnsyncedChange>,
-    /// The number of calls until the storage fails, if a failure is scheduled.
-    calls_left: Option<usize>,
+    fault: Option<StorageFault>,
     /// The number of syncs so far.
     syncs: u32,
     /// A planted bug: the bytes that survive instead, without the last sync.
@@ -56,7 +71,23 @@ impl SimStorage {
 
     /// Fails all calls after this many more.
     pub(super) fn fail_after(&self, calls: usize) {
-        self.content().calls_left = Some(calls);
+        self.set_fault(Some(StorageFault::FailsAfter(calls)));
+    }
+
+    /// Begins a fault, or repairs the storage.
+    pub(super) fn set_fault(&self, fault: Option<StorageFault>) {
+        self.content().fault = fault;
+    }
+
+    /// Whether a new file could not be written.
+    pub(super) fn is_full(&self) -> bool {
+        let fault = self.content().fault;
+        matches!(fault, Some(StorageFault::Full | StorageFault::Tears))
+    }
+
+    /// Whether any call may fail.
+    pub(super) fn is_faulty(&self) -> bool {
+        self.content().fault.is_some()
     }
 
     /// The number of syncs so far.
@@ -66,13 +97,13 @@ impl SimStorage {
 
     /// Whether the storage has failed.
     pub(super) fn has_failed(&self) -> bool {
-        self.content().calls_left == Some(0)
+        self.content().fault == Some(StorageFault::FailsAfter(0))
     }
 
     /// The storage after a power failure. Each unsynced write is kept, torn or lost.
     pub(super) fn after_power_failure(&self, chance: &Executor) -> Self {
         let mut content = self.content();
-        content.calls_left = Some(0);
+        content.fault = Some(StorageFault::FailsAfter(0));
         let mut visible = content.synced.clone();
         for change in mem::take(&mut content.changes) {
             match change {
@@ -99,10 +130,10 @@ impl SimStorage {
 
     fn call(&self) -> io::Result<MutexGuard<'_, SimStorageContent>> {
         let mut content = self.content();
-        match &mut content.calls_left {
-            Some(0) => return Err(io::Error::other("the medium fails")),
-            Some(left) => *left -= 1,
-            None => {}
+        match &mut content.fault {
+            Some(StorageFault::FailsAfter(0)) => return Err(io::Error::other("the medium fails")),
+            Some(StorageFault::FailsAfter(left)) => *left -= 1,
+            _ => {}
         }
         Ok(content)
     }
@@ -137,6 +168,11 @@ impl StorageBackend for SimStorage {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut content = self.call()?;
+        if content.fault == Some(StorageFault::LosesSyncs) {
+            let is_length = |change: &UnsyncedChange| matches!(change, UnsyncedChange::Length(_));
+            content.changes.retain(is_length);
+            return Err(io::Error::other("the sync fails"));
+        }
         content.syncs += 1;
         let SimStorageContent {
             synced,
@@ -154,6 +190,16 @@ impl StorageBackend for SimStorage {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(UnsyncedChange::Bytes(to_usize(offset), data.to_vec()))
+        let write =
+            |bytes: &[u8]| self.change(UnsyncedChange::Bytes(to_usize(offset), bytes.to_vec()));
+        let fault = self.content().fault;
+        match fault {
+            Some(StorageFault::Full) if offset > 0 => Err(io::ErrorKind::StorageFull.into()),
+            Some(StorageFault::Tears) if data.len() > SECTOR_BYTES => {
+                write(&data[..data.len() / 2 / SECTOR_BYTES * SECTOR_BYTES])?;
+                Err(io::Error::other("the write is torn"))
+            }
+            _ => write(data),
+        }
     }
 }

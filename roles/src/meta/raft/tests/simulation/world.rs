@@ -1,10 +1,10 @@
 //! Real meta nodes with simulated disks and a simulated network.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -12,14 +12,16 @@ use openraft::async_runtime::AsyncOneshotSendExt;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::consensus::{Consensus, ConsensusEvent, NotCommitted, ProposalId};
+use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, NotCommitted, ProposalId};
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
+use super::super::super::member::RaftMember;
 use super::super::super::network::RaftRequest;
-use super::super::super::{RaftConsensus, RaftNode, RaftTimings, Unreachable};
+use super::super::super::node::RaftSetup;
+use super::super::super::{RaftNode, RaftTimings, Unreachable};
 use super::super::runtime::Runtime;
 use super::super::world::{RecordedState, address};
-use super::disk::SimRaftDisk;
+use super::disk::{SimRaftDisk, SimRaftStorage};
 use super::executor::{Executor, WORLD};
 use super::invariants::RaftInvariants;
 use super::network::{Network, SimRaftPeers};
@@ -27,6 +29,7 @@ use super::storage::SimStorage;
 use crate::meta::database::decode;
 
 pub(super) type Node = RaftNode<SimRaftPeers>;
+pub(super) type Member = RaftMember<SimRaftPeers, SimRaftStorage>;
 
 /// The number of nodes. Each has its own address.
 pub(super) const NODE_COUNT: u64 = 3;
@@ -43,6 +46,8 @@ pub(super) struct World {
     fakes_syncs: bool,
     /// The id of the node at each position. It changes when the disk is lost.
     pub(super) node_ids: RefCell<BTreeMap<u64, u64>>,
+    /// The address of each position.
+    pub(super) addresses: RefCell<BTreeMap<u64, String>>,
     pub(super) processes: RefCell<BTreeMap<u64, SimRaftProcess>>,
     /// The storage of the nodes that are powered off.
     powered_off: RefCell<BTreeMap<u64, SimStorage>>,
@@ -54,7 +59,7 @@ pub(super) struct World {
 /// One run of a node.
 pub(super) struct SimRaftProcess {
     /// `None` until the node has read its disk.
-    pub(super) node: Option<Rc<Node>>,
+    pub(super) member: Option<Rc<Member>>,
     pub(super) disk: Rc<SimRaftDisk>,
     pub(super) machine: RecordedState,
 }
@@ -70,6 +75,11 @@ impl World {
             node_ids: RefCell::new(
                 (1..=NODE_COUNT)
                     .map(|position| (position, position))
+                    .collect(),
+            ),
+            addresses: RefCell::new(
+                (1..=NODE_COUNT)
+                    .map(|position| (position, address(position)))
                     .collect(),
             ),
             processes: RefCell::default(),
@@ -105,14 +115,14 @@ impl World {
                     }
                 });
             }
-            if let Some(node) = &process.node {
-                invariants.check_applied(*id, node, process.disk.file.borrow().as_ref());
+            // A read of this check must not be the one that fails.
+            if let Some(node) = self.node(*id).filter(|_| !process.disk.storage.is_faulty()) {
+                invariants.check_applied(*id, &node, process.disk.file.borrow().as_ref());
             }
         }
-        let nodes = processes.iter();
-        invariants.check_leaders(
-            nodes.filter_map(|(id, process)| Some((*id, &**process.node.as_ref()?))),
-        );
+        let running = |id: &u64| Some((*id, self.node(*id)?));
+        let nodes: Vec<_> = processes.keys().filter_map(running).collect();
+        invariants.check_leaders(nodes.iter().map(|(id, node)| (*id, &**node)));
     }
 
     pub(super) fn note(&self, what: fmt::Arguments<'_>) {
@@ -140,41 +150,40 @@ impl World {
         }
         self.note(format_args!("{id} starts"));
         let process = SimRaftProcess {
-            node: None,
+            member: None,
             disk: drive,
             machine: RecordedState::default(),
         };
         self.processes.borrow_mut().insert(id, process);
         let world = Rc::clone(self);
         self.executor.spawn_at(id, async move {
-            let charter = BootstrapConfig::new("prod", (1..=NODE_COUNT).map(address));
-            let peer = SimRaftPeers(id, Rc::clone(&world));
-            let node = match RaftNode::start_on(
-                disk,
-                NodeId(id),
-                charter,
-                world.timings.get(),
-                peer,
-            )
-            .await
-            {
-                Ok(node) => node,
-                Err(why) => return world.note(format_args!("{id} does not start: {why}")),
+            let addresses = world.addresses.borrow().clone();
+            let setup = RaftSetup {
+                me: NodeId(id),
+                charter: BootstrapConfig::new("prod", addresses.values()),
+                timings: world.timings.get(),
+                peers: Rc::new(SimRaftPeers(id, Rc::clone(&world))),
+                events: Rc::default(),
             };
-            let process = |process: &mut SimRaftProcess| process.node = Some(Rc::clone(&node));
+            let storage = SimRaftStorage(id, Rc::clone(&world));
+            let started = RaftMember::start(disk, storage, setup, addresses[&position].clone());
+            let member = match started.await {
+                Ok(member) => member,
+                Err(why) => {
+                    world.note(format_args!("{id} does not start: {why}"));
+                    // The process exits, and is started again.
+                    return Rc::clone(&world.executor).spawn_at(WORLD, async move {
+                        world.lose_power(id);
+                        world.start(position);
+                    });
+                }
+            };
+            let process = |process: &mut SimRaftProcess| process.member = Some(Rc::clone(&member));
             world.processes.borrow_mut().get_mut(&id).map(process);
-            Runtime::spawn(Self::listen(Rc::clone(&world), id, Rc::downgrade(&node)));
-            node.bootstrap(&address(position)).await;
-        });
-    }
-
-    async fn listen(self: Rc<Self>, id: u64, node: Weak<Node>) {
-        while let Some(mut consensus) = node.upgrade().map(RaftConsensus) {
-            consensus.0.wait_for_event().await;
-            while let Some(event) = consensus.next() {
-                self.on_event(id, event);
+            loop {
+                world.on_event(id, member.next_event().await);
             }
-        }
+        });
     }
 
     fn on_event(&self, id: u64, event: ConsensusEvent) {
@@ -221,16 +230,60 @@ impl World {
         }
     }
 
+    /// The node with this id, unless it is down or its disk has failed.
     pub(super) fn node(&self, id: u64) -> Option<Rc<Node>> {
-        self.processes.borrow().get(&id)?.node.clone()
+        let node = self.member(id)?.node();
+        (!node.is_stopped()).then_some(node)
+    }
+
+    pub(super) fn member(&self, id: u64) -> Option<Rc<Member>> {
+        self.processes.borrow().get(&id)?.member.clone()
+    }
+
+    pub(super) fn disk(&self, id: u64) -> Option<Rc<SimRaftDisk>> {
+        Some(Rc::clone(&self.processes.borrow().get(&id)?.disk))
+    }
+
+    /// The node that has told its consumer that it leads.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let processes = self.processes.borrow();
+        let mut all = processes.iter();
+        let leader = all.find(|(_, it)| matches!(it.machine.leadership, Leadership::Leader { .. }));
+        leader.map(|(id, _)| *id)
+    }
+
+    /// Whether all nodes run, and each knows exactly them as the voters, at their current addresses.
+    pub(super) fn is_membership_current(&self) -> bool {
+        let (node_ids, addresses) = (self.node_ids.borrow(), self.addresses.borrow());
+        let present: BTreeSet<_> = node_ids.values().copied().collect();
+        let is_current = |node: Rc<Node>| {
+            let known = node.raft.metrics().borrow().membership_config.clone();
+            let members = known.membership();
+            let has_address = |(position, id): (&u64, &u64)| {
+                let entry = members.get_node(id);
+                entry.is_some_and(|entry| entry.addr == addresses[position])
+            };
+            *members.get_joint_config() == [present.clone()] && node_ids.iter().all(has_address)
+        };
+        present
+            .iter()
+            .all(|id| self.node(*id).is_some_and(is_current))
+    }
+
+    /// Gives a position an address that no node has had. Its node must be down.
+    pub(super) fn change_address(&self, position: u64) {
+        let port = self.trace.borrow().len();
+        let changed = format!("127.0.1.{position}:{port}");
+        self.note(format_args!("position {position} moves to {changed}"));
+        self.addresses.borrow_mut().insert(position, changed);
     }
 
     /// The running node at this address.
     pub(super) fn node_at(&self, at: &str) -> Option<u64> {
-        let node_ids = self.node_ids.borrow();
+        let (node_ids, addresses) = (self.node_ids.borrow(), self.addresses.borrow());
         let (_, id) = node_ids
             .iter()
-            .find(|(position, _)| address(**position) == at)?;
+            .find(|(position, _)| addresses[*position] == at)?;
         self.node(*id).map(|_| *id)
     }
 
@@ -266,16 +319,25 @@ impl World {
     /// Proposes a unique command at a node.
     pub(super) fn propose(&self, at: u64) -> ProposalId {
         let number = self.proposed.get() + 1;
-        self.proposed.set(number);
-        let proposal = ProposalId(number.unsigned_abs());
         let command = ClusterCommand::Admin(MetaCommand::Put {
             data_info_id: DataInfoId::new(&format!("value-{}", number % 8), "", ""),
             version: number,
             value: format!("of node {at}").into(),
         });
-        self.at_node(at, |node| async move {
-            RaftConsensus(node).propose(proposal, command);
-        });
+        self.propose_command(at, command)
+    }
+
+    /// Proposes this command at a node.
+    pub(super) fn propose_command(&self, at: u64, command: ClusterCommand) -> ProposalId {
+        let proposal = ProposalId(
+            self.proposed
+                .replace(self.proposed.get() + 1)
+                .unsigned_abs(),
+        );
+        if let Some(member) = self.member(at) {
+            self.executor
+                .spawn_at(at, async move { member.propose(proposal, command) });
+        }
         proposal
     }
 
@@ -302,6 +364,11 @@ impl World {
             Runtime::sleep(Duration::from_millis(20)).await;
         }
     }
+}
+
+/// The name of a node. A successor has the name of its predecessor.
+pub(super) fn name(id: u64) -> String {
+    format!("n{}", id % 10)
 }
 
 /// openraft may retry an append after its leader was deposed, and then reads what the next leader wrote. The recipient drops that request.
