@@ -8,6 +8,7 @@ mod follower;
 mod local_node;
 mod member;
 mod messages;
+mod meta_links;
 mod node_id;
 mod node_requests;
 mod notices;
@@ -37,6 +38,7 @@ use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Link
 use rollcall_io::tls::LinkTls;
 
 use crate::config::Config;
+use crate::meta::dialer::MetaDialer;
 use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use crate::node::cores::Recovered;
 
@@ -216,8 +218,7 @@ impl ClusterSetup {
             has_previous_data: self.recovered.is_complete,
         };
         PeerListener::open(&self.local, self.listeners)?;
-        let others = &self.raft_options.others;
-        others.iter().for_each(|other| links.maintain(other));
+        let dialer = MetaDialer::start(links.clone(), self.raft_options.others.clone());
         let machine = Membership::new(MembershipOptions {
             me,
             settings: self.settings,
@@ -234,6 +235,7 @@ impl ClusterSetup {
         // No request can have been served yet.
         let _ = peer_service.member.set(Rc::clone(&member));
         member.run(self.raft);
+        executor::rt::spawn(Rc::clone(&member).track_meta_addresses(dialer));
         Ok(member)
     }
 }
