@@ -17,6 +17,7 @@ use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
+use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
 use serde::de::DeserializeOwned;
@@ -106,7 +107,12 @@ fn snapshot() -> String {
 fn added_in(protocol: u8) -> Json {
     match protocol {
         1 => json!({ "links": links(), "commands": commands(), "snapshot": snapshot() }),
-        2 => json!({ "links": Layouts::new().with::<LinkNotice>().listed() }),
+        2 => {
+            let health = Layouts::new()
+                .with::<HealthReport>()
+                .with::<HealthSummary>();
+            json!({ "links": health.with::<LinkNotice>().listed() })
+        }
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

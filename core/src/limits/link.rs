@@ -17,8 +17,11 @@ pub const LINK_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of nodes asked to relay to an unreachable node before it is dialed again.
 pub const LINK_RELAY_ATTEMPTS_MAX: usize = 2;
-/// Silence after which the path to a node is probed. A heartbeat is due at every link check.
-pub const LINK_HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1_200);
+/// Interval between heartbeats on a presence link. It is shorter than on other links, so that a
+/// relay replaces a cut path to the leader before the node's lease expires.
+pub const LINK_PRESENCE_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The path to a node is probed when a heartbeat is this late.
+pub const LINK_HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(200);
 /// Number of direct connection attempts in a probe of a path. Tolerates one lost SYN.
 pub const LINK_PROBE_CONNECTS: usize = 2;
 /// Time that a probe waits after each direct connection attempt. The sum exceeds the longest

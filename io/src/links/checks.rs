@@ -4,11 +4,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
 use super::link::{LinkEnd, NodeLink};
-use super::liveness::SILENCE_MAX;
+use super::liveness::{SILENCE_MAX, heartbeat_interval};
 use super::{Links, cluster_id, cut};
 use crate::clock::Clock;
 use crate::executor::rt;
@@ -19,9 +18,10 @@ const CHECK_DELAY_MIN: Duration = Duration::from_millis(20);
 /// Checks the links whenever a heartbeat or a deadline is due. Heartbeats are aligned to the wall
 /// clock, so that those of all peers arrive together.
 pub(super) async fn run(links: Links) {
-    let period_ms = u64::try_from(limits::LINK_CHECK_INTERVAL.as_millis()).unwrap_or(u64::MAX);
+    let period = heartbeat_interval(links.0.purpose);
+    let period_ms = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
     let mut checked = Clock::now();
-    let mut next_deadline = limits::LINK_CHECK_INTERVAL;
+    let mut next_deadline = period;
     loop {
         let next_heartbeat = Duration::from_millis(period_ms - checked.wall_ms % period_ms);
         let due = checked.monotonic + next_heartbeat.min(next_deadline.max(CHECK_DELAY_MIN));
@@ -30,7 +30,7 @@ pub(super) async fn run(links: Links) {
         let now = Clock::now();
         let is_heartbeat_due = now.wall_ms / period_ms != checked.wall_ms / period_ms;
         checked = now;
-        next_deadline = limits::LINK_CHECK_INTERVAL;
+        next_deadline = period;
         // A timeout must not expire merely because this executor was not running.
         let stall = now.monotonic.since(due);
         for link in links.all() {
@@ -59,7 +59,7 @@ fn check_liveness(link: &NodeLink, now: Instant) {
         link.end(failure);
     } else if silence >= SILENCE_MAX && link.is_bypassed() {
         link.end(LinkEnd::Silent(silence));
-    } else if silence >= limits::LINK_HEARTBEAT_OVERDUE {
+    } else if link.liveness().is_overdue(now) {
         cut::suspect(link, now);
     }
 }

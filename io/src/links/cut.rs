@@ -67,23 +67,33 @@ impl RecentCuts {
         is_due
     }
 
-    fn insert(&mut self, cut: Cut) {
+    /// Records a cut. Returns false if it is known already, because both ends have found it.
+    fn insert(&mut self, cut: Cut) -> bool {
         self.cuts.retain(|_, other| other.is_recent(cut.at));
-        self.cuts.insert(cut.peer.node, cut);
+        let is_unknown = !self.cuts.contains_key(&cut.peer.node);
+        self.cuts.entry(cut.peer.node).or_insert(cut);
+        is_unknown
     }
 }
 
 /// Probes the path to the peer of a link whose heartbeat is overdue.
 pub(super) fn suspect(link: &NodeLink, now: Instant) {
     let (local, node) = (link.local(), link.peer().hello.identity.node);
+    // One data core is often silent while it is busy, so the other links must have missed a
+    // heartbeat too. The executor behind a presence link does no long-running work.
+    let silent_since = match link.peer().hello.purpose {
+        LinkPurpose::PRESENCE => now - limits::LINK_HEARTBEAT_DELAY_MAX,
+        _ => now - (limits::LINK_CHECK_INTERVAL + limits::LINK_HEARTBEAT_DELAY_MAX),
+    };
     if link.is_direct()
-        && local.link_table().is_silent(node, now)
+        && local.link_table().is_silent(node, silent_since)
         && local.recent_cuts().begin_probe(node, now)
         && let Some(link) = link.info()
     {
         let probe = PathProbe {
             local: Arc::clone(local),
             link,
+            silent_since,
             is_answered: Cell::default(),
         };
         rt::spawn(Rc::new(probe).run());
@@ -92,17 +102,20 @@ pub(super) fn suspect(link: &NodeLink, now: Instant) {
 
 /// Closes the direct links of all executors to `peer`, and makes their dialers ask `relay` first.
 pub(super) fn on_path_cut(local: &LinkEndpoint, peer: &NodeIdentity, relay: Box<str>) {
+    let cut = Cut {
+        peer: peer.clone(),
+        relay: relay.clone(),
+        at: Clock::monotonic(),
+    };
+    if !local.recent_cuts().insert(cut) {
+        return;
+    }
     tracing::warn!(
         target: "rollcall_io::links::dial",
         peer = &*peer.name,
         relay = &*relay,
         "the direct path to a peer is cut; switching to a relay"
     );
-    local.recent_cuts().insert(Cut {
-        peer: peer.clone(),
-        relay,
-        at: Clock::monotonic(),
-    });
     local.link_table().mark_cut(peer.node);
     local.recheck_links();
 }
@@ -112,6 +125,8 @@ pub(super) fn on_path_cut(local: &LinkEndpoint, peer: &NodeIdentity, relay: Box<
 struct PathProbe {
     local: Arc<LinkEndpoint>,
     link: LinkInfo,
+    /// Anything that a direct link receives after this clears the suspicion.
+    silent_since: Instant,
     /// The peer's host has accepted or refused a direct connection.
     is_answered: Cell<bool>,
 }
@@ -153,7 +168,7 @@ impl PathProbe {
 
     fn is_suspected(&self) -> bool {
         let (table, node) = (self.local.link_table(), self.link.hello.identity.node);
-        !self.is_answered.get() && table.is_silent(node, Clock::monotonic())
+        !self.is_answered.get() && table.is_silent(node, self.silent_since)
     }
 
     async fn try_direct(self: Rc<Self>, address: SocketAddr) {

@@ -173,11 +173,15 @@ impl Dialer {
                     }
                     self.link.replace(Some(Rc::clone(&link)));
                     let since = Clock::monotonic();
+                    let end = links.run_link(link).await;
                     // A link that was refused right after its handshake does not count as lost.
-                    is_lost = !matches!(links.run_link(link).await, LinkEnd::Refused(_));
+                    is_lost = !matches!(end, LinkEnd::Refused(_));
                     self.link.take();
                     if Clock::monotonic().since(since) >= limits::LINK_HEALTHY_AFTER {
                         backoff.reset();
+                    }
+                    if end == LinkEnd::Cut {
+                        continue;
                     }
                 }
                 Err(failure) => {

@@ -12,8 +12,16 @@ use super::link::LinkEnd;
 /// The heartbeat timeout for a peer that does no long-running work.
 pub(super) const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
 
-/// On protocol 1, a data core may skip the heartbeat at two of three checks.
-const SKIPPED_HEARTBEATS: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(2);
+/// On protocol 1, a data core may send a heartbeat only at every third check.
+const SPARSE_HEARTBEAT_INTERVAL: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
+
+/// The interval at which this node sends heartbeats on the links of a purpose.
+pub(super) fn heartbeat_interval(purpose: LinkPurpose) -> Duration {
+    match purpose {
+        LinkPurpose::PRESENCE => limits::LINK_PRESENCE_HEARTBEAT_INTERVAL,
+        _ => limits::LINK_CHECK_INTERVAL,
+    }
+}
 
 /// The timers of one link.
 pub(super) struct Liveness {
@@ -22,23 +30,24 @@ pub(super) struct Liveness {
     is_paused: Cell<bool>,
     full_since: Cell<Option<Instant>>,
     timeout: Duration,
-    /// How much longer than a check interval a healthy peer may be silent.
-    allowance: Duration,
+    /// The longest interval between the peer's heartbeats.
+    peer_interval: Duration,
 }
 
 impl Liveness {
     pub(super) fn new(purpose: LinkPurpose, protocol: u8, now: Instant) -> Self {
-        let (timeout, allowance) = match (purpose.data_core(), protocol) {
-            (Some(_), 1) => (limits::LINK_STALL_TIMEOUT, SKIPPED_HEARTBEATS),
-            (Some(_), _) => (limits::LINK_STALL_TIMEOUT, Duration::ZERO),
-            (None, _) => (SILENCE_MAX, Duration::ZERO),
+        let (timeout, peer_interval) = match (purpose.data_core(), protocol) {
+            (Some(_), 1) => (limits::LINK_STALL_TIMEOUT, SPARSE_HEARTBEAT_INTERVAL),
+            (Some(_), _) => (limits::LINK_STALL_TIMEOUT, heartbeat_interval(purpose)),
+            (None, 1) => (SILENCE_MAX, limits::LINK_CHECK_INTERVAL),
+            (None, _) => (SILENCE_MAX, heartbeat_interval(purpose)),
         };
         Self {
             timer: Cell::new(SilenceTimer::new(now)),
             is_paused: Cell::default(),
             full_since: Cell::default(),
             timeout,
-            allowance,
+            peer_interval,
         }
     }
 
@@ -78,7 +87,19 @@ impl Liveness {
 
     /// The peer's silence. On a healthy link of any protocol it stays within a check interval.
     pub(super) fn silence(&self, now: Instant) -> Duration {
-        self.full_silence(now).saturating_sub(self.allowance)
+        let allowance = self
+            .peer_interval
+            .saturating_sub(limits::LINK_CHECK_INTERVAL);
+        self.full_silence(now).saturating_sub(allowance)
+    }
+
+    /// Whether the peer's heartbeat is late enough for a probe of the path.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        self.full_silence(now) >= self.overdue_after()
+    }
+
+    fn overdue_after(&self) -> Duration {
+        self.peer_interval + limits::LINK_HEARTBEAT_DELAY_MAX
     }
 
     /// Why the link must be closed, if it must.
@@ -94,7 +115,7 @@ impl Liveness {
     /// The time until further silence makes the heartbeat overdue, or else closes the link.
     pub(super) fn next_deadline(&self, now: Instant) -> Duration {
         let silence = self.full_silence(now);
-        let overdue = limits::LINK_HEARTBEAT_OVERDUE + self.allowance;
+        let overdue = self.overdue_after();
         let deadline = if silence < overdue {
             overdue
         } else {
@@ -151,7 +172,9 @@ mod tests {
     fn the_next_deadline_is_the_overdue_heartbeat_and_then_the_timeout() {
         let link = Liveness::new(LinkPurpose::PRESENCE, 2, at(0));
 
-        assert_eq!(link.next_deadline(at(1_000)), Duration::from_millis(200));
+        assert_eq!(link.next_deadline(at(500)), Duration::from_millis(200));
+        assert!(!link.is_overdue(at(699)) && link.is_overdue(at(700)));
+        assert!(!Liveness::new(LinkPurpose::PRESENCE, 1, at(0)).is_overdue(at(1_199)));
         assert_eq!(link.next_deadline(at(2_500)), Duration::from_millis(500));
     }
 

@@ -133,13 +133,13 @@ impl LinkTable {
         self.lock().to(node).next().is_some()
     }
 
-    /// Whether there are direct links to `node`, and the heartbeat is overdue on all of them.
-    pub(super) fn is_silent(&self, node: NodeId, now: Instant) -> bool {
+    /// Whether there are direct links to `node`, and none has received anything after `since`.
+    pub(super) fn is_silent(&self, node: NodeId, since: Instant) -> bool {
         let links = self.lock();
         let direct = links.to(node).filter(|record| record.is_direct());
         let received_at = direct.map(|record| record.received_at.load(Ordering::Relaxed));
         let last = received_at.max().map(Instant);
-        last.is_some_and(|last| now.since(last) >= limits::LINK_HEARTBEAT_OVERDUE)
+        last.is_some_and(|last| last <= since)
     }
 
     /// Marks the direct links to `node`, so that their executors close them.
