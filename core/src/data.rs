@@ -219,6 +219,18 @@ impl Data {
         cluster.is_none_or(|cluster| cluster.is_complete(data_info_id))
     }
 
+    /// Whether this shard owns or replicates all of a service's slot, so that a missing datum means
+    /// an empty list.
+    pub(crate) fn has_whole_slot(&self, data_info_id: &DataInfoId) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_none_or(|cluster| cluster.has_whole_slot(data_info_id))
+    }
+
+    /// The size limit of a pushed list.
+    pub(crate) fn list_bytes_max(&self) -> usize {
+        self.state.capacity.list_bytes_max
+    }
+
     /// The shard's journal.
     pub fn journal(&self) -> &Journal {
         &self.state.journal

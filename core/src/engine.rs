@@ -226,8 +226,12 @@ impl<O: Observer> Engine<O> {
         self.enqueue(session::Event::Linked(node));
     }
 
-    /// Sets the nodes that this isolated node cannot reach. An empty list ends the isolation.
-    pub fn set_unreachable(&mut self, _nodes: &[NodeId]) {
+    /// Sets the nodes that this isolated node cannot reach. The slots that depend on them are served
+    /// in degraded mode. An empty list ends the isolation.
+    pub fn set_unreachable(&mut self, nodes: &[NodeId]) {
+        self.settle();
+        self.session
+            .set_unreachable(self.now, nodes, &mut self.session_effects);
         self.settle();
     }
 
@@ -296,6 +300,8 @@ impl<O: Observer> Engine<O> {
         self.observer.after_data_step(&self.data);
         self.route_data_effects();
         self.settle();
+        self.session
+            .serve_degraded(self.now, &self.data, &mut self.session_effects);
         self.session
             .handle_timeout(self.now, &mut self.session_effects);
         self.settle();

@@ -50,7 +50,7 @@ const _: () = {
     assert!(PROPOSALS_IN_FLIGHT_MAX < CONSENSUS_EVENTS_MAX);
     assert!(HTTP_ORDINARY_MAX < HTTP_CONNECTIONS_MAX);
     assert!(HTTP_ORDINARY_PER_ADDRESS_MAX < HTTP_CONNECTIONS_PER_ADDRESS_MAX);
-    assert!(REGISTRATION_RESPONSE_TIMEOUT.as_millis() < 1000);
+    assert!(REGISTRATION_RESPONSE_TIMEOUT.as_secs() < CLIENT_RESPONSE_TIMEOUT.as_secs());
     assert!(CATCH_UP_QUIET.as_millis() < CATCH_UP_MAX.as_millis());
     assert!(CATCH_UP_MAX.as_secs() < GRACE.as_secs());
     assert!(PUSH_TIMEOUT.as_secs() < WRITE_STALL_MAX.as_secs());

@@ -26,10 +26,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::slots::SlotTable;
+use crate::data::Data;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
 use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, Scope};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, Scope};
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
 use crate::query::{self, CoreCounts, Query};
@@ -95,6 +96,16 @@ impl Session {
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.context.identity.incarnation = incarnation.0;
         self.service_side.set_incarnation(incarnation.0);
+    }
+
+    /// Sets the nodes that this isolated node cannot reach, and with them the degraded slots.
+    pub(crate) fn set_unreachable(&mut self, now: Now, nodes: &[NodeId], out: &mut Vec<Effect>) {
+        self.services(now, out).set_unreachable(nodes);
+    }
+
+    /// Refreshes the degraded lists that are due. They build on the copies in this core's shard.
+    pub(crate) fn serve_degraded(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
+        self.services(now, out).serve_degraded(shard);
     }
 
     /// The core of this node that holds the state of a service.
@@ -305,11 +316,18 @@ impl Session {
         {
             self.forward(now, message, out);
         }
+        let arrived = request.versioned_service();
+        let arrived = arrived.filter(|_| self.service_side.expects_arrivals(now.monotonic));
+        let arrived = arrived.cloned();
         let response = self
             .connection_side
             .on_subscription(now, &mut self.context.stats, request);
         out.push(Effect::respond(origin, response));
         self.perform_push_actions(now, out);
+        if let Some(data_info_id) = arrived {
+            let home = self.home(&data_info_id);
+            self.send_to_home(now, home, ToHome::SubscriberArrived { data_info_id }, out);
+        }
     }
 
     fn on_closed(

@@ -168,10 +168,12 @@ stats! {
         }
         /// Publishers kept for a grace period after the server closed their connection.
         Gauge "publishers_in_grace" { publishers_in_grace }
+        /// Subscribed services that are served in degraded mode, from their last known list and this node's own clients.
+        Gauge "services_degraded" { services_degraded }
         /// Publishers restored from the journal whose clients have not registered again.
         Gauge "publishers_awaiting" { publishers_awaiting }
 
-        /// Cores that push without waiting for the journal because the disk is slow or failing.
+        /// Cores whose disk is failing, or has been slow for several seconds.
         Gauge "journal_degraded" { journal_degraded }
         /// Bytes written to the journal.
         Counter "journal_written_bytes_total" { journal_written_bytes }
@@ -233,6 +235,8 @@ stats! {
         Counter "registrations_denied_total" { refused_denied }
         /// Registrations refused because a newer version was already unregistered.
         Counter "registrations_superseded_total" { refused_superseded }
+        /// Registrations answered with a failure because the owner of their slot did not confirm them in time.
+        Counter "registrations_unconfirmed_total" { refused_unconfirmed }
         /// Registrations that had no effect because a newer version was already stored.
         Counter "registrations_stale_total" { registrations_stale }
         /// Tombstones evicted early because there were too many. A delayed older registration may then reappear.

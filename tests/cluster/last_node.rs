@@ -1,1 +1,227 @@
-//! The last node of a cluster keeps serving after the others have died.
+//! The last node of a cluster keeps serving after the others have died, and a registration is
+//! accepted only if somebody can see it.
+
+use std::collections::BTreeMap;
+use std::thread;
+
+use rollcall_tests::cluster_checks::{assert_all_receive, publisher, services, wait_until_settled};
+use rollcall_tests::heartbeats::Heartbeats;
+use rollcall_tests::program::freeze;
+use rollcall_tests::{Cluster, List, RawClient, Registration, Rollcall, Text, eventually, http};
+
+const DEGRADED: &str = "rollcall_services_degraded";
+
+fn subscriber(node: &Rollcall, services: &[String]) -> RawClient {
+    let mut client = node.client();
+    client.subscribe_all(services);
+    client
+}
+
+/// Sends a registration for each service without waiting, and returns the request ids.
+fn send_all(client: &mut RawClient, name: &str) -> Vec<u32> {
+    let send = |service: String| {
+        let registration = Registration::new(&service, &format!("{name} of {service}"));
+        client.send(&registration.publish(Some(&[name.into()])))
+    };
+    services().into_iter().map(send).collect()
+}
+
+/// Whether a one-off query of the `/v1` API shows this text.
+fn shows(node: &Rollcall, service: &str, text: &str) -> bool {
+    let reply = http::get(node.addresses.session, &format!("/v1/services/{service}"));
+    reply.status == 200 && reply.body.contains(text)
+}
+
+fn assert_versions_grow(lists: &[List]) {
+    let mut versions = BTreeMap::new();
+    for list in lists {
+        let previous = versions.insert(&list.data_id, list.version);
+        assert!(previous < Some(list.version), "{list:?} after {previous:?}");
+    }
+}
+
+#[test]
+fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
+    let cluster = Cluster::new().set("session.grace_ms", 1_000);
+    let mut nodes = cluster.start_all();
+    wait_until_settled(&nodes);
+    let (stays, leaves) = (
+        publisher(&nodes[0], "stays"),
+        publisher(&nodes[0], "leaves"),
+    );
+    let _remote = [publisher(&nodes[1], "dies"), publisher(&nodes[2], "moves")];
+    let _heartbeats = Heartbeats::start(&stays);
+    let all = services();
+    // Nobody on the last node subscribes to the other half.
+    let watched = &all[..all.len() / 2];
+    let mut early = subscriber(&nodes[0], watched);
+    let mut seen = early.lists_until(watched, &["stays", "leaves", "dies", "moves"]);
+    eventually("the last node has every publisher", || {
+        nodes[0].metric("rollcall_stored_publishers") == 4 * all.len() as u64
+    });
+
+    // Both stop together. Otherwise the second could still vote for the removal of the first.
+    for node in &nodes[1..] {
+        freeze(node.pid());
+    }
+    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    eventually("the last node is degraded", || {
+        nodes[0].metric(DEGRADED) > 0
+    });
+    leaves.close();
+    let _local = [publisher(&nodes[0], "moves"), publisher(&nodes[0], "new")];
+
+    let degraded = ["stays", "dies", "moves", "new"];
+    seen.extend(early.lists_until(watched, &degraded));
+    subscriber(&nodes[0], &all).lists_until(&all, &degraded);
+
+    nodes[1..].iter_mut().for_each(Rollcall::restart);
+
+    let living = ["stays", "moves", "new"];
+    let healing = early.lists_until(watched, &living);
+    for list in &healing {
+        let strings = list.strings();
+        assert!(
+            living.iter().all(|&it| strings.contains(&Text::from(it))),
+            "{list:?}"
+        );
+    }
+    seen.extend(healing);
+    assert_versions_grow(&seen);
+    subscriber(&nodes[1], &all).lists_until(&all, &living);
+    eventually("no service is degraded", || nodes[0].metric(DEGRADED) == 0);
+}
+
+#[test]
+fn the_last_node_serves_nacos_and_v1_clients() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
+    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    let last = &nodes[0];
+
+    for service in &services()[..8] {
+        let provider = format!("/v1/services/{service}/10.0.0.7:80");
+        let v1 = |method| http::request(last.addresses.session, method, &provider, None).status;
+        eventually("the provider is accepted", || v1("PUT") == 200);
+        assert!(shows(last, service, "10.0.0.7:80"));
+        assert_eq!(v1("DELETE"), 200);
+        eventually("the provider is gone", || {
+            !shows(last, service, "10.0.0.7:80")
+        });
+
+        let nacos = |method, suffix| {
+            let query = format!("serviceName=nacos-{service}&ip=10.0.0.8&port=80");
+            let path = format!("/nacos/v1/ns/instance{suffix}?{query}");
+            http::request(last.nacos(), method, &path, None).body
+        };
+        eventually("the instance is accepted", || nacos("POST", "") == "ok");
+        assert!(nacos("GET", "/list").contains("10.0.0.8"));
+        assert_eq!(nacos("DELETE", ""), "ok");
+        eventually("the instance is gone", || {
+            nacos("GET", "/list").contains(r#""hosts":[]"#)
+        });
+    }
+}
+
+#[test]
+fn one_of_two_nodes_shows_what_it_accepts() {
+    let cluster = Cluster::new();
+    let metas = format!(
+        "{},{}",
+        cluster.peer_addresses[0], cluster.peer_addresses[1]
+    );
+    let start = |index| Rollcall::with(cluster.options(index).set("cluster.meta", &metas));
+    let mut nodes = thread::scope(|scope| {
+        let second = scope.spawn(|| start(1));
+        [start(0), second.join().expect("it starts")]
+    });
+    eventually("both nodes hold every slot", || {
+        let status = http::get(nodes[0].addresses.session, "/api/cluster").json();
+        let listed = status["nodes"].as_array().map(Vec::len);
+        let rest = ["moving", "incomplete", "notLevel"];
+        listed == Some(2) && rest.iter().all(|what| status["slots"][what] == 0)
+    });
+    let _remote = publisher(&nodes[1], "remote");
+    let mut watcher = [subscriber(&nodes[0], &services())];
+    watcher[0].lists_until(&services(), &["remote"]);
+
+    nodes[1].kill();
+    let mut local = nodes[0].client();
+    let requests = send_all(&mut local, "local");
+
+    for (service, request) in services().iter().zip(requests) {
+        // On a slow machine, the response may time out before the node finds itself isolated.
+        if local.registered(request).success {
+            assert!(shows(&nodes[0], service, "local"), "{service}");
+        }
+    }
+    assert_all_receive(&mut watcher, &["local", "remote"]);
+}
+
+#[test]
+fn a_registration_that_nobody_can_see_fails_and_is_delivered_later() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_single_role_nodes(3, 1);
+    let session = nodes.pop().expect("a session node");
+    eventually("all slots are in place", || {
+        let status = http::get(session.addresses.session, "/api/cluster").json();
+        let listed = status["nodes"].as_array().map(Vec::len);
+        let rest = ["moving", "incomplete", "notLevel", "short"];
+        listed == Some(7) && rest.iter().all(|what| status["slots"][what] == 0)
+    });
+    let mut watcher = subscriber(&session, &services());
+    watcher.lists_until(&services(), &[]);
+    // No leader replaces the data node, but most owners are reachable.
+    nodes[1..4].iter_mut().for_each(Rollcall::kill);
+
+    let mut client = session.client();
+    let requests = send_all(&mut client, "bolt");
+    let put = |service: &String| {
+        let path = format!("/v1/services/v1-{service}/plain?ttl=600");
+        http::request(session.addresses.session, "PUT", &path, None).status
+    };
+    let some = &services()[..12];
+    let statuses: Vec<_> = thread::scope(|scope| {
+        let puts: Vec<_> = some.iter().map(|it| scope.spawn(|| put(it))).collect();
+        puts.into_iter()
+            .map(|it| it.join().expect("a status"))
+            .collect()
+    });
+
+    let responses: Vec<_> = requests.iter().map(|&id| client.registered(id)).collect();
+    assert!(responses.iter().any(|it| !it.success) && responses.iter().all(|it| !it.refused));
+    for (service, response) in services().iter().zip(&responses) {
+        assert!(!response.success || shows(&session, service, "bolt"));
+    }
+    assert!(statuses.contains(&503), "{statuses:?}");
+    for (service, status) in some.iter().zip(statuses) {
+        assert!(status == 503 || shows(&session, &format!("v1-{service}"), "plain"));
+    }
+
+    nodes[1].restart();
+    watcher.lists_until(&services(), &["bolt"]);
+    for service in some {
+        eventually("a retry succeeds", || put(service) == 200);
+        assert!(shows(&session, &format!("v1-{service}"), "plain"));
+    }
+}
+
+#[test]
+fn a_failover_fails_no_registration() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all();
+    wait_until_settled(&nodes);
+    let mut watcher = subscriber(&nodes[0], &services());
+
+    freeze(nodes[2].pid());
+    let mut client = nodes[0].client();
+    let requests = send_all(&mut client, "during");
+
+    for (service, request) in services().iter().zip(requests) {
+        assert!(client.registered(request).success, "{service}");
+        assert!(shows(&nodes[0], service, "during"), "{service}");
+    }
+    watcher.lists_until(&services(), &["during"]);
+    nodes[2].kill();
+}

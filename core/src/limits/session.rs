@@ -58,9 +58,39 @@ pub const PUSH_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 pub const PUSH_RETRY_MIN: Duration = Duration::from_millis(500);
 /// Maximum delay between push retries.
 pub const PUSH_RETRY_MAX: Duration = Duration::from_secs(30);
-/// A registration is answered after this long even if its owner has not responded. Clients give up
-/// after 1,000 ms.
-pub const REGISTRATION_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the response to a registration waits for the owner before it reports a failure. This
+/// outlasts a failover and the detection of isolation. Clients that give up earlier retry, and an
+/// early failure would make them retry without a pause or use up their attempts.
+pub const REGISTRATION_RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Number of unconfirmed changes per core above which responses wait for only one resend interval,
+/// and removals in degraded slots are left to the next resync.
+pub const UNCONFIRMED_CHANGES_MAX: usize = 256 << 10;
+/// Minimum time between two rebuilds of a degraded list.
+pub const DEGRADED_MERGE_INTERVAL: Duration = Duration::from_millis(20);
+/// That time grows by one millisecond per this many publishers.
+pub const DEGRADED_PUBLISHERS_PER_MS: usize = 128;
+/// Number of publishers in the degraded lists that one round of timeouts rebuilds.
+pub const DEGRADED_PUBLISHERS_PER_TURN: usize = 1024;
+/// Interval at which degraded lists are compared with the shard's copies and the owners' lists.
+pub const DEGRADED_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// An owner that has answered for this long replaces a degraded list even if it lacks a local
+/// change.
+pub const DEGRADED_AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A session node that left the slot table may serve degraded lists after this long. The clients of
+/// a killed node mostly reconnect earlier, and cause no renewal.
+pub const MISSING_NODE_DELAY: Duration = Duration::from_secs(2);
+/// A session node that has been missing for this long is assumed to be gone.
+pub const MISSING_NODE_TTL: Duration = Duration::from_secs(24 * 3_600);
+/// Maximum number of missing session nodes that are remembered.
+pub const MISSING_NODES_MAX: usize = 64;
+/// Delay between a subscriber that may hold a degraded version and the renewal of its list. Clocks
+/// must differ by less than this.
+pub const RENEWAL_DELAY: Duration = Duration::from_secs(2);
+/// The time between such renewals of one list grows to this during an outage.
+pub const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// A renewal raises a version by at least this much time. Versions that are ahead of the clock
+/// advance by one millisecond per degraded list.
+pub const RENEWAL_STEP_MS: u64 = 64;
 /// Delay before an unconfirmed change or an unanswered interest is resent to the owner.
 pub const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// After this many resend intervals, a change is resent even while owners are confirming other

@@ -3,12 +3,13 @@
 //! The format is `(milliseconds since 2019-01-01 00:00 Beijing time) << 15 | sequence`, because a
 //! client that migrates from the Java server compares our versions with those it has. The lowest
 //! three bits come from the slot's ownership epoch, so that two owners of one shard never issue the
-//! same version.
+//! same version. The last eighth of each millisecond's sequence belongs to isolated nodes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::machine::Now;
+use crate::model::names::NodeId;
 
 /// 2019-01-01 00:00 Beijing time, in Unix milliseconds.
 const BASE_TIME_MS: u64 = 1_546_272_000_000;
@@ -21,6 +22,13 @@ const OBSERVED_MAX: u64 = 1 << 61;
 /// worth.
 const VERSIONS_RESERVED_BITS: u32 = 30;
 const OWNERSHIP_MASK: u64 = (1 << OWNERSHIP_BITS) - 1;
+const SEQUENCE_MASK: u64 = (1 << SEQUENCE_BITS) - 1;
+/// The bits of a degraded version that identify its node, above the ownership bits.
+const NODE_BITS: u32 = 9;
+/// The highest sequence bits. All are set in a degraded version, and never in an owner's.
+const DEGRADED_MARK: u64 = SEQUENCE_MASK & !((1 << (NODE_BITS + OWNERSHIP_BITS)) - 1);
+/// The clock of partial lists runs this many times slower, which keeps it years behind.
+const PARTIAL_SLOWDOWN: u64 = 16;
 
 /// The version of a datum. Clients accept a list only if its version is higher than the one they
 /// hold.
@@ -55,6 +63,16 @@ impl DatumVersion {
     /// Returns the lowest version above this one.
     pub fn successor(self) -> Self {
         Self(self.0.saturating_add(1))
+    }
+
+    /// Returns the version that a clock reaches this many milliseconds after this one.
+    pub(crate) fn later_by_ms(self, ms: u64) -> Self {
+        Self(self.0.saturating_add(ms << SEQUENCE_BITS))
+    }
+
+    /// Returns whether the version is in the range of isolated nodes.
+    pub fn is_degraded(self) -> bool {
+        self.0 & DEGRADED_MARK == DEGRADED_MARK
     }
 
     /// Returns the number.
@@ -102,7 +120,10 @@ impl VersionClock {
     /// previous owner.
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
-        let by_sequence = (self.highest | OWNERSHIP_MASK).saturating_add(1);
+        let mut by_sequence = (self.highest | OWNERSHIP_MASK).saturating_add(1);
+        if DatumVersion(by_sequence).is_degraded() {
+            by_sequence = (by_sequence | SEQUENCE_MASK).saturating_add(1);
+        }
         let next = if by_clock < clock_max.0 {
             by_clock.max(by_sequence)
         } else {
@@ -141,6 +162,54 @@ impl VersionClock {
     /// large.
     pub fn raise(&mut self, observed: DatumVersion) {
         self.highest = self.highest.max(observed.0.min(OBSERVED_MAX));
+    }
+}
+
+/// Issues the versions of the lists that an isolated node builds for one slot.
+///
+/// They carry the node's id, so two isolated nodes issue different ones. Owners of earlier releases
+/// do not skip the degraded range, so they also carry the ownership bits of a distant epoch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DegradedIssuer {
+    sequence: u64,
+}
+
+impl DegradedIssuer {
+    /// Creates the issuer of a node, for a slot that was last seen in this ownership epoch.
+    pub(crate) fn new(node: NodeId, ownership: u64) -> Self {
+        let node = node.0 % (1 << NODE_BITS);
+        // Neither the previous owner nor the next five have these bits.
+        let ownership = ownership.wrapping_sub(2) & OWNERSHIP_MASK;
+        Self {
+            sequence: DEGRADED_MARK | node << OWNERSHIP_BITS | ownership,
+        }
+    }
+
+    /// The version of a list with local changes. It follows the clock, so that it exceeds the
+    /// versions that clients bring from failed nodes.
+    pub(crate) fn edited(self, previous: DatumVersion, now: Now) -> DatumVersion {
+        self.above(previous, by_clock(now.wall_ms))
+    }
+
+    /// The version of an unchanged copy. Any later list of the owner exceeds it.
+    pub(crate) fn unedited(self, previous: DatumVersion) -> DatumVersion {
+        self.above(previous, 0)
+    }
+
+    /// The version of a list that has only local publishers. A client that holds a whole list
+    /// ignores it.
+    pub(crate) fn partial(self, previous: DatumVersion, now: Now) -> DatumVersion {
+        self.above(previous, by_clock(now.wall_ms) / PARTIAL_SLOWDOWN)
+    }
+
+    fn above(self, previous: DatumVersion, floor: u64) -> DatumVersion {
+        let next = previous.0.max(floor) & !SEQUENCE_MASK | self.sequence;
+        // Nacos clients compare versions without the ownership bits.
+        if next > previous.0 | OWNERSHIP_MASK {
+            DatumVersion(next)
+        } else {
+            DatumVersion(next.saturating_add(1 << SEQUENCE_BITS))
+        }
     }
 }
 
@@ -214,6 +283,41 @@ mod tests {
                 assert!(clock.next(rested, renew_at) < version_limit);
             }
         }
+    }
+
+    #[test]
+    fn an_owner_never_issues_a_degraded_version() {
+        let now = at(BASE_TIME_MS + 5);
+        let degraded = DegradedIssuer::new(NodeId(3), 1).edited(DatumVersion::UNKNOWN, now);
+        let mut clock = VersionClock::new(degraded, 1);
+
+        assert!(degraded.is_degraded());
+        assert!((0..20_000).all(|_| !clock.next(now, DatumVersion::MAX).is_degraded()));
+    }
+
+    #[test]
+    fn degraded_versions_grow_and_differ_between_nodes_and_from_nearby_epochs() {
+        let now = at(BASE_TIME_MS + 5);
+        let base = DatumVersion::new(1 << 50);
+        let [one, other] = [1, 2].map(|node| DegradedIssuer::new(NodeId(node), 9));
+
+        let first = one.edited(base, now);
+
+        assert!(base < first && first < one.edited(first, now));
+        assert_ne!(first, other.edited(base, now));
+        assert!((8..=14).all(|epoch| first.0 & OWNERSHIP_MASK != epoch & OWNERSHIP_MASK));
+        assert_eq!(one.unedited(DatumVersion::MAX), DatumVersion::MAX);
+    }
+
+    #[test]
+    fn a_partial_list_ranks_below_a_whole_list_that_is_years_old() {
+        let year_ms = 365 * 24 * 3_600_000;
+        let old = DatumVersion::new(by_clock(BASE_TIME_MS + 2 * year_ms));
+        let issuer = DegradedIssuer::new(NodeId(1), 1);
+
+        let partial = issuer.partial(DatumVersion::UNKNOWN, at(BASE_TIME_MS + 20 * year_ms));
+
+        assert!(DatumVersion::UNKNOWN < partial && partial < old);
     }
 
     #[test]

@@ -175,10 +175,8 @@ impl ConnectionSide {
         }
         if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
             let bytes_max = limits::PUBLISHER_BYTES_MAX;
-            let refusal = ServiceRefusal {
-                data_info_id: info.data_info_id,
-                refusal: RefusalReason::PublisherTooLarge { bytes_max },
-            };
+            let refusal = RefusalReason::PublisherTooLarge { bytes_max };
+            let refusal = ServiceRefusal::new(info.data_info_id, refusal);
             let refused = self.describe(
                 origin.connect_id,
                 RegistrationKind::Publisher,
@@ -375,6 +373,7 @@ impl ConnectionSide {
                         )
                     }
                     Err(refusal) => {
+                        self.count_publisher(origin.connect_id, refusal.count_change);
                         self.raise_stamp(origin.connect_id, &refusal.refusal);
                         let refused = self.describe(
                             origin.connect_id,

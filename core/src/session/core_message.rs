@@ -110,6 +110,11 @@ pub enum ToHome {
         /// The service.
         data_info_id: DataInfoId,
     },
+    /// A client subscribed that may hold a version from an isolated node.
+    SubscriberArrived {
+        /// The service.
+        data_info_id: DataInfoId,
+    },
     /// The sender needs the latest body again. It dropped the body when all subscribers had
     /// received it.
     RequestBody {
@@ -153,6 +158,19 @@ pub struct ServiceRefusal {
     pub data_info_id: DataInfoId,
     /// The reason.
     pub refusal: RefusalReason,
+    /// The effect that the request has all the same.
+    pub count_change: CountChange,
+}
+
+impl ServiceRefusal {
+    /// A refusal of a request that has no effect.
+    pub(super) fn new(data_info_id: DataInfoId, refusal: RefusalReason) -> Self {
+        Self {
+            data_info_id,
+            refusal,
+            count_change: CountChange::Unchanged,
+        }
+    }
 }
 
 /// A message to the socket's core.
@@ -187,6 +205,6 @@ pub enum ToSocket {
         /// The number of dropped publishers.
         publishers: usize,
     },
-    /// Returns the credit of this many watch requests.
+    /// Returns the credit of watch requests, and of requests whose response is delayed.
     Credit(u32),
 }

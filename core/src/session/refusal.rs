@@ -104,6 +104,10 @@ pub enum RefusalReason {
         /// The precedence of the removal. Later requests of the connection rank above it.
         by: Precedence,
     },
+    /// The owner of the slot did not confirm the request in time. The session keeps the
+    /// registration, so it may still take effect.
+    #[error("the node that stores this service has not confirmed the request; retry")]
+    Unconfirmed,
 }
 
 impl RefusalReason {
@@ -122,7 +126,8 @@ impl RefusalReason {
             | Self::TooManyClaims
             | Self::ListTooLong { .. }
             | Self::PermissionDenied(_)
-            | Self::Superseded { .. } => false,
+            | Self::Superseded { .. }
+            | Self::Unconfirmed => false,
         }
     }
 
@@ -140,6 +145,7 @@ impl RefusalReason {
             Self::PublisherTooLarge { .. } => "publisher_bytes",
             Self::PermissionDenied(_) => "denied",
             Self::Superseded { .. } => "superseded",
+            Self::Unconfirmed => "unconfirmed",
         }
     }
 
@@ -157,6 +163,7 @@ impl RefusalReason {
             }
             Self::PermissionDenied(_) => stats.refused_denied += 1,
             Self::Superseded { .. } => stats.refused_superseded += 1,
+            Self::Unconfirmed => stats.refused_unconfirmed += 1,
         }
     }
 }

@@ -4,9 +4,12 @@
 //! other direction it follows the owner's changes, and sends encoded bodies to the cores that have
 //! subscribers.
 
+mod arrivals;
 mod centers;
 mod cluster;
+mod degraded;
 mod interests;
+mod prefetch;
 mod queries;
 mod registrations;
 mod service_index;
@@ -17,6 +20,7 @@ use std::sync::Arc;
 use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::slots::{Slot, SlotTable};
+use crate::data::Data;
 use crate::machine::{Instant, Now};
 use crate::model::clients::ClientSelector;
 use crate::model::memory;
@@ -32,12 +36,13 @@ use super::context::SessionContext;
 use super::core_message::{CoreMessage, RequestOrigin, ToHome, ToSocket};
 use super::event::{CenterList, Effect, Event};
 use super::options::SessionOptions;
-use super::request::ClientRequest;
+use arrivals::Arrivals;
 use centers::RemoteCenters;
 use cluster::{SessionCluster, SessionClusterHandler};
+use degraded::{DegradedHandler, DegradedMode};
 use interests::Interests;
 use queries::ServiceQueries;
-use registrations::{PREFETCH_BATCH, PendingResponse, PrefetchTarget, SessionRegistrations};
+use registrations::{PendingResponse, SessionRegistrations};
 
 /// The state of the services whose home is this core.
 #[derive(Debug)]
@@ -47,7 +52,10 @@ pub(super) struct ServiceSide {
     centers: RemoteCenters,
     /// `None` on a standalone node.
     cluster: Option<Box<SessionCluster>>,
-    /// The credit of the watch requests handled in this turn, by sending core.
+    degraded: DegradedMode,
+    arrivals: Arrivals,
+    /// The credit of the watch requests handled and the responses delayed in this turn, by sending
+    /// core.
     credit_owed: Vec<u32>,
     /// The highest version of an empty list that any core has pushed to a blocked client.
     empty_version: DatumVersion,
@@ -73,6 +81,8 @@ impl ServiceSide {
             interests: Interests::new(seed, options),
             centers: RemoteCenters::new(seed, options),
             cluster: None,
+            degraded: DegradedMode::default(),
+            arrivals: Arrivals::default(),
             credit_owed: vec![0; usize::from(cores)],
             empty_version: DatumVersion::UNKNOWN,
             registration_actions: Vec::new(),
@@ -104,17 +114,7 @@ impl ServiceSide {
     }
 
     pub(super) fn prefetch(&self, events: &[Event]) {
-        // During a fan-out, batches hold only acknowledgements.
-        if !events.iter().any(|event| prefetch_target(event).is_some()) {
-            return;
-        }
-        for events in events.chunks(PREFETCH_BATCH) {
-            let mut publishes = [None; PREFETCH_BATCH];
-            for (publish, event) in publishes.iter_mut().zip(events) {
-                *publish = prefetch_target(event);
-            }
-            self.registrations.prefetch(publishes);
-        }
+        prefetch::registrations_of(events, &self.registrations);
     }
 
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
@@ -123,6 +123,11 @@ impl ServiceSide {
 
     pub(super) fn drain(&mut self) {
         self.registrations.drain();
+    }
+
+    /// Whether new subscribers must be reported to the home core of their service.
+    pub(super) fn expects_arrivals(&self, now: Instant) -> bool {
+        self.arrivals.are_expected(now)
     }
 
     pub(super) fn forget_idle_centers(&mut self) {
@@ -139,7 +144,7 @@ impl ServiceSide {
         }
     }
 
-    /// Returns the credit of this turn's watch requests, in one message per core.
+    /// Returns the credit owed in this turn, in one message per core.
     pub(super) fn return_credit(&mut self, local: CoreId, out: &mut Vec<Effect>) {
         for (owed, core) in self.credit_owed.iter_mut().zip((0..).map(CoreId)) {
             let owed = std::mem::take(owed);
@@ -157,6 +162,8 @@ impl ServiceSide {
             self.interests.next_timeout(),
             self.centers.next_timeout(),
             self.cluster.as_ref().map(|it| it.next_timeout()),
+            self.degraded.next_timeout(),
+            self.arrivals.next_timeout(),
             owes_credit.then(Instant::default),
         ];
         parts.into_iter().flatten().min()
@@ -176,6 +183,7 @@ impl ServiceSide {
         let claim_bytes = registrations.count() * memory::SESSION_ENTRY_BYTES;
         stats.publishers = registrations.count() as u64;
         stats.publishers_in_grace = registrations.in_grace() as u64;
+        stats.services_degraded = self.degraded.served_count(&self.interests) as u64;
         stats.published_bytes += registrations.bytes() as u64;
         stats.bodies_bytes = (self.interests.cached_bytes() + self.centers.cached_bytes()) as u64;
         stats.memory_publishers =
@@ -252,12 +260,16 @@ impl ServiceHandler<'_> {
                 self.side.empty_version = self.side.empty_version.max(version);
             }
             ToHome::ClientUnblocked { data_info_id } => self.raise_above_empty_lists(data_info_id),
+            ToHome::SubscriberArrived { data_info_id } => self.on_arrival(data_info_id),
         }
     }
 
     /// Handles a message from the data shard that owns a service.
     pub(super) fn on_owner_message(&mut self, message: ToSession) {
         let (now, side) = (self.now.monotonic, &mut *self.side);
+        if let Some(data_info_id) = message.data_info_id() {
+            side.degraded.on_owner_message(data_info_id);
+        }
         match message {
             ToSession::Done { token, refused } => {
                 side.registrations
@@ -321,6 +333,8 @@ impl ServiceHandler<'_> {
 
     pub(super) fn join(&mut self, seed: Seed, table: Arc<SlotTable>) {
         self.context.identity.set_slot_count(table.count());
+        self.side.degraded.slots.table = Some(Arc::clone(&table));
+        self.update_degraded_slots();
         self.side.cluster = Some(Box::new(SessionCluster::new(seed, table)));
         if let Some(slots) = self.cluster().map(|mut it| it.resync_all()) {
             self.resume_streams(&slots);
@@ -328,13 +342,50 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_table(&mut self, table: Arc<SlotTable>) {
-        let Some(installed) = self.cluster().and_then(|mut it| it.install(table)) else {
+        let install = |mut it: SessionClusterHandler<'_>| it.install(Arc::clone(&table));
+        let Some(mut installed) = self.cluster().and_then(install) else {
             return;
         };
+        if let Some(previous) = self.side.degraded.slots.table.replace(Arc::clone(&table)) {
+            self.side
+                .arrivals
+                .on_table(self.now.monotonic, &previous, &table);
+        }
+        installed.restarted.extend(self.update_degraded_slots());
         self.resume_streams(&installed.restarted);
         for (node, message) in installed.released {
             self.on_peer_message(node, message);
         }
+    }
+
+    pub(super) fn set_unreachable(&mut self, nodes: &[NodeId]) {
+        let side = &mut *self.side;
+        side.degraded.slots.unreachable = nodes.iter().copied().collect();
+        side.arrivals
+            .set_isolated(self.now.monotonic, !nodes.is_empty());
+        let healed = self.update_degraded_slots();
+        self.resume_streams(&healed);
+    }
+
+    /// Refreshes the degraded lists that are due.
+    pub(super) fn serve_degraded(&mut self, shard: &Data) {
+        let side = &mut *self.side;
+        if side.degraded.next_timeout().is_none() {
+            return;
+        }
+        let mut handler = DegradedHandler {
+            now: self.now,
+            mode: &mut side.degraded,
+            identity: &self.context.identity,
+            shard,
+            registrations: &mut side.registrations,
+            interests: &mut side.interests,
+            registration_actions: &mut side.registration_actions,
+            interest_actions: &mut side.interest_actions,
+        };
+        handler.handle_timeout();
+        self.perform_registration_actions();
+        self.perform_interest_actions(None);
     }
 
     /// Restarts the streams to a node after messages to or from it may have been lost.
@@ -355,14 +406,19 @@ impl ServiceHandler<'_> {
         if let Some(mut cluster) = self.cluster() {
             cluster.handle_timeout();
         }
-        self.side
-            .registrations
-            .handle_timeout(now, &mut self.side.registration_actions);
+        let side = &mut *self.side;
+        let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
+        side.registrations
+            .handle_timeout(now, is_degraded, &mut side.registration_actions);
         self.perform_registration_actions();
+        let side = &mut *self.side;
+        let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
         let SessionContext { meta, stats, .. } = &mut *self.context;
-        self.side
-            .interests
-            .handle_timeout(now, meta, stats, &mut self.side.interest_actions);
+        side.interests
+            .handle_timeout(now, is_degraded, meta, stats, &mut side.interest_actions);
+        let (degraded, actions) = (&mut side.degraded, &mut side.interest_actions);
+        side.arrivals
+            .renew_due(now.monotonic, &side.interests, degraded, actions);
         self.perform_interest_actions(None);
         for center in self.side.centers.due(now.monotonic) {
             let SessionContext {
@@ -372,7 +428,7 @@ impl ServiceHandler<'_> {
                 ..
             } = &mut *self.context;
             let interests = self.side.centers.interests(&center, options);
-            interests.handle_timeout(now, meta, stats, &mut self.side.interest_actions);
+            interests.handle_timeout(now, |_| false, meta, stats, &mut self.side.interest_actions);
             self.perform_interest_actions(Some(&center));
         }
     }
@@ -480,6 +536,14 @@ impl ServiceHandler<'_> {
         self.perform_interest_actions(center.as_ref());
     }
 
+    fn on_arrival(&mut self, data_info_id: DataInfoId) {
+        if self.side.interests.is_watched(&data_info_id) {
+            self.side
+                .arrivals
+                .on_arrival(self.now.monotonic, data_info_id);
+        }
+    }
+
     /// Makes the owner raise the version of a service above every empty list pushed so far.
     fn raise_above_empty_lists(&mut self, data_info_id: DataInfoId) {
         let empty_version = self.side.empty_version;
@@ -487,6 +551,13 @@ impl ServiceHandler<'_> {
             let have = empty_version.successor();
             self.send_to_owner(ToData::Interest { data_info_id, have });
         }
+    }
+
+    /// Starts to serve the slots that have become degraded, and returns those that have healed.
+    fn update_degraded_slots(&mut self) -> BTreeSet<Slot> {
+        let (side, identity) = (&mut *self.side, &self.context.identity);
+        side.degraded
+            .update_slots(identity, &mut side.registrations, &side.interests)
     }
 
     /// Sends what follows the resync in the streams of these slots: the unconfirmed changes, then
@@ -515,6 +586,13 @@ impl ServiceHandler<'_> {
         for action in actions.drain(..) {
             match action {
                 registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
+                registrations::RegistrationAction::ReturnCredit { core, credit } => {
+                    self.side.credit_owed[core.index()] += u32::from(credit);
+                }
+                registrations::RegistrationAction::AnswerWhenVisible {
+                    data_info_id,
+                    token,
+                } => self.side.degraded.answer_when_visible(&data_info_id, token),
                 registrations::RegistrationAction::Respond {
                     pending: request,
                     outcome,
@@ -568,6 +646,10 @@ impl ServiceHandler<'_> {
     }
 
     fn send_to_owner(&mut self, message: ToData) {
+        if self.side.degraded.slots.contains(message.data_info_id()) {
+            // The message is still sent, because the owner may be able to store it.
+            self.side.degraded.on_request(&message);
+        }
         match self.cluster() {
             Some(mut cluster) => cluster.send_to_owner(message),
             None => self.out.push(Effect::ToData { message }),
@@ -605,33 +687,5 @@ impl ServiceHandler<'_> {
             self.context
                 .send_to_core(core, CoreMessage::ToSocket(message), self.out);
         }
-    }
-}
-
-/// The registration that this event will change, if any.
-fn prefetch_target(event: &Event) -> Option<PrefetchTarget<'_>> {
-    match event {
-        Event::Request {
-            request: ClientRequest::Publisher { info, .. },
-            ..
-        } => Some(PrefetchTarget {
-            data_info_id: &info.data_info_id,
-            register_id: &info.register_id,
-            from_core: None,
-        }),
-        Event::FromCore {
-            message:
-                CoreMessage::ToHome(ToHome::Register {
-                    data_info_id,
-                    publisher,
-                    ..
-                }),
-            ..
-        } => Some(PrefetchTarget {
-            data_info_id,
-            register_id: &publisher.register_id,
-            from_core: Some(publisher),
-        }),
-        _ => None,
     }
 }

@@ -5,6 +5,7 @@ mod centers;
 mod closes;
 mod cluster;
 mod compression;
+mod degraded;
 mod flow_control;
 mod groups;
 mod interests;

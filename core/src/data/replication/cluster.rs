@@ -103,6 +103,18 @@ impl ShardCluster {
         self.identity.incarnation = incarnation;
     }
 
+    /// Whether this shard has received or owns the whole slot of a service.
+    pub(in crate::data) fn has_whole_slot(&self, data_info_id: &DataInfoId) -> bool {
+        let slot = self.table.slot_of(data_info_id);
+        if !self.is_local(slot) {
+            return false;
+        }
+        let SlotRoles { owned, replica, .. } = self.roles(slot);
+        let owned = owned.as_ref();
+        owned.is_some_and(|it| it.is_complete() || it.was_first_replica && it.is_resyncing())
+            || replica.as_ref().is_some_and(|it| it.progress().is_some())
+    }
+
     /// The number of messages to sessions that wait for a replica.
     pub(in crate::data) fn unreplicated_count(&self) -> usize {
         let owned = self.roles.iter().filter_map(|it| it.owned.as_ref());

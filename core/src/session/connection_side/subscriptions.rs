@@ -44,6 +44,18 @@ impl SubscriptionRequest {
             registers,
         }
     }
+
+    /// The service, if the request starts a subscription whose client may ignore lower versions.
+    pub(in crate::session) fn versioned_service(&self) -> Option<&DataInfoId> {
+        let compares_versions = matches!(
+            self.group.topic.projection,
+            Projection::All
+                | Projection::Zone(_)
+                | Projection::Compressed(_)
+                | Projection::Instances(_)
+        );
+        (self.registers && compares_versions).then_some(&self.info.data_info_id)
+    }
 }
 
 /// Borrows the parts of the connection side that subscriptions change.
@@ -70,12 +82,7 @@ impl SubscriptionHandler<'_> {
             app,
             ..
         } = info;
-        let denied = |refusal| {
-            Err(ServiceRefusal {
-                data_info_id,
-                refusal,
-            })
-        };
+        let denied = |refusal| Err(ServiceRefusal::new(data_info_id, refusal));
         let index = group.connection;
         let is_known = self.pushes.contains(&group, &register_id);
         let connection = self.connections.get_mut(index);

@@ -6,6 +6,7 @@
 //! projection, however many subscribers and cores wait for it.
 
 mod view;
+mod watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -24,7 +25,6 @@ use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::Visibility;
-use crate::protocol::sofa::packed;
 use crate::stats::Stats;
 use crate::support::tables::{Seed, SeededMap};
 
@@ -32,36 +32,7 @@ use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
 use crate::session::options::SessionOptions;
 use view::DatumView;
-
-/// A service with subscribers on this node.
-#[derive(Debug)]
-struct WatchedService {
-    view: Option<DatumView>,
-    interested: BTreeMap<Projection, BTreeSet<CoreId>>,
-    bodies: BTreeMap<Projection, CachedBody>,
-    /// The cores that wait for a first body, or for one that they dropped.
-    waiting: BTreeSet<(Projection, CoreId)>,
-    is_changed: bool,
-    /// Changes are merged until this time, because of the minimum push interval or the size of the
-    /// last bodies.
-    merges_until: Option<Instant>,
-    /// The service changed again too soon. Its bodies are sent at this time, unless a core requests
-    /// one earlier.
-    postponed_until: Option<Instant>,
-    /// A request to the owner is unanswered.
-    is_awaiting_owner: bool,
-    /// When the entry expires, if it has no subscribers.
-    expires_at: Option<Instant>,
-}
-
-#[derive(Debug)]
-struct CachedBody {
-    version: DatumVersion,
-    /// `None` after eviction. The entry stays to record that this version was already sent.
-    bytes: Option<Bytes>,
-    /// The size before compression.
-    uncompressed_bytes: usize,
-}
+use watched::{CachedBody, WatchedService, merge_delay};
 
 /// Work that the interests leave to the service side.
 #[derive(Debug)]
@@ -179,6 +150,66 @@ impl Interests {
         Some(view.version)
     }
 
+    /// The watched services in this range of ring hashes.
+    pub(super) fn services_within(
+        &self,
+        hashes: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = &DataInfoId> {
+        self.index.within(hashes)
+    }
+
+    pub(super) fn is_watched(&self, data_info_id: &DataInfoId) -> bool {
+        self.watched.contains_key(data_info_id)
+    }
+
+    /// Whether a request for the list of a service is unanswered.
+    pub(super) fn is_awaiting_owner(&self, data_info_id: &DataInfoId) -> bool {
+        let watched = self.watched.get(data_info_id);
+        watched.is_some_and(|watched| watched.is_awaiting_owner)
+    }
+
+    /// The list that subscribers get: the overlay, or else the view.
+    pub(super) fn shown(&self, data_info_id: &DataInfoId) -> Option<&DatumView> {
+        self.watched.get(data_info_id)?.shown()
+    }
+
+    pub(super) fn overlay(&self, data_info_id: &DataInfoId) -> Option<&DatumView> {
+        self.watched.get(data_info_id)?.overlay.as_deref()
+    }
+
+    /// Gives subscribers this list instead of the view.
+    pub(super) fn set_overlay(
+        &mut self,
+        data_info_id: &DataInfoId,
+        version: DatumVersion,
+        publishers: Publishers,
+        is_partial: bool,
+    ) {
+        let overlay = DatumView::of_list(version, publishers, is_partial);
+        self.replace_overlay(data_info_id, Some(Box::new(overlay)));
+    }
+
+    /// Gives subscribers the view again. Its version must not be below the overlay's.
+    pub(super) fn clear_overlay(&mut self, data_info_id: &DataInfoId) {
+        self.replace_overlay(data_info_id, None);
+    }
+
+    fn replace_overlay(&mut self, data_info_id: &DataInfoId, overlay: Option<Box<DatumView>>) {
+        let Some(watched) = self.watched.get_mut(data_info_id) else {
+            return;
+        };
+        if let Some(overlay) = &overlay {
+            self.viewed.add(&overlay.publishers);
+        }
+        if let Some(replaced) = std::mem::replace(&mut watched.overlay, overlay) {
+            self.viewed.subtract(&replaced.publishers);
+        }
+        if let Some(view) = &mut watched.view {
+            view.renew_zones();
+        }
+        self.mark_changed(data_info_id.clone());
+    }
+
     /// Records that a core has subscribers of a topic.
     pub(super) fn watch(
         &mut self,
@@ -205,9 +236,11 @@ impl Interests {
             self.idle.remove(&(until, data_info_id.clone()));
         }
         watched.waiting.insert((projection, core));
+        // An empty partial list is only for the subscribers that saw its last publisher.
+        let is_known = |list: &DatumView| !list.is_partial || !list.publishers.is_empty();
         if is_unknown {
             self.send_interest(now, data_info_id, actions);
-        } else if watched.view.is_some() {
+        } else if watched.shown().is_some_and(is_known) {
             self.mark_changed(data_info_id);
         }
     }
@@ -223,7 +256,7 @@ impl Interests {
             return;
         };
         watched.waiting.insert((projection, core));
-        if watched.view.is_some() {
+        if watched.shown().is_some() {
             self.mark_changed(data_info_id);
         }
     }
@@ -365,9 +398,12 @@ impl Interests {
         [unanswered, idle, postponed].into_iter().flatten().min()
     }
 
+    /// Sends the bodies and retries that are due. `is_degraded` selects the services whose owner
+    /// cannot answer.
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
+        is_degraded: impl Fn(&DataInfoId) -> bool,
         meta: &MetaState,
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
@@ -388,8 +424,8 @@ impl Interests {
             }
         }
         self.evict();
-        self.retry_unanswered(now.monotonic, actions);
-        self.drop_idle(now.monotonic, actions);
+        self.retry_unanswered(now.monotonic, &is_degraded, actions);
+        self.drop_idle(now.monotonic, &is_degraded, actions);
     }
 
     /// Postpones a service whose bodies were sent too recently, unless a core is waiting for one.
@@ -407,7 +443,8 @@ impl Interests {
         until.is_some()
     }
 
-    fn send_interest(
+    /// Requests the list of a service, in a version that subscribers accept.
+    pub(super) fn send_interest(
         &mut self,
         now: Instant,
         data_info_id: DataInfoId,
@@ -416,10 +453,9 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
-        let have = watched
-            .view
-            .as_ref()
-            .map_or(DatumVersion::UNKNOWN, |view| view.version);
+        let lists = [watched.view.as_ref(), watched.overlay.as_deref()];
+        let have = lists.into_iter().flatten().map(|it| it.version).max();
+        let have = have.unwrap_or(DatumVersion::UNKNOWN);
         if !watched.is_awaiting_owner {
             watched.is_awaiting_owner = true;
             // Bounded by the watched services: each has at most one pending request.
@@ -465,7 +501,7 @@ impl Interests {
             return;
         };
         watched.is_changed = false;
-        let Some(view) = &watched.view else {
+        let Some(view) = watched.overlay.as_deref().or(watched.view.as_ref()) else {
             return;
         };
         let waiting = std::mem::take(&mut watched.waiting);
@@ -544,7 +580,12 @@ impl Interests {
         }
     }
 
-    fn retry_unanswered(&mut self, now: Instant, actions: &mut Vec<InterestAction>) {
+    fn retry_unanswered(
+        &mut self,
+        now: Instant,
+        is_degraded: impl Fn(&DataInfoId) -> bool,
+        actions: &mut Vec<InterestAction>,
+    ) {
         while let Some((at, _)) = self.unanswered.front()
             && *at <= now
         {
@@ -554,21 +595,45 @@ impl Interests {
             if let Some(watched) = self.watched.get_mut(&data_info_id)
                 && watched.is_awaiting_owner
             {
+                if is_degraded(&data_info_id) {
+                    // Bounded by the previous length: the request was just taken from this queue.
+                    self.unanswered
+                        .push_back((now + limits::RESEND_AFTER, data_info_id));
+                    continue;
+                }
                 watched.is_awaiting_owner = false;
                 self.send_interest(now, data_info_id, actions);
             }
         }
     }
 
-    fn drop_idle(&mut self, now: Instant, actions: &mut Vec<InterestAction>) {
+    fn drop_idle(
+        &mut self,
+        now: Instant,
+        is_degraded: impl Fn(&DataInfoId) -> bool,
+        actions: &mut Vec<InterestAction>,
+    ) {
         while let Some((at, _)) = self.idle.first()
             && (*at <= now || self.idle.len() > limits::IDLE_INTERESTS_MAX)
             && let Some((_, data_info_id)) = self.idle.pop_first()
         {
+            // A last known list cannot be requested again, and the owner must learn the version of
+            // an overlay.
+            if self.idle.len() < limits::IDLE_INTERESTS_MAX
+                && let Some(watched) = self.watched.get_mut(&data_info_id)
+                && watched.shown().is_some()
+                && (watched.overlay.is_some() || is_degraded(&data_info_id))
+            {
+                let until = now + limits::IDLE_INTEREST_TTL;
+                watched.expires_at = Some(until);
+                self.idle.insert((until, data_info_id));
+                continue;
+            }
             let dropped = self.watched.remove(&data_info_id);
             let bodies = dropped.iter().flat_map(|watched| watched.bodies.values());
             self.cached_bytes -= bodies.map(CachedBody::len).sum::<usize>();
-            if let Some(view) = dropped.and_then(|watched| watched.view) {
+            let lists = dropped.iter();
+            for view in lists.flat_map(|it| it.view.iter().chain(it.overlay.as_deref())) {
                 self.viewed.subtract(&view.publishers);
             }
             self.index.remove(&data_info_id);
@@ -577,84 +642,7 @@ impl Interests {
     }
 }
 
-impl CachedBody {
-    fn new(version: DatumVersion, bytes: Bytes, uncompressed_bytes: usize) -> Self {
-        Self {
-            version,
-            bytes: Some(bytes),
-            uncompressed_bytes,
-        }
-    }
-
-    /// Whether the body is cached, and large enough to delay encoding its successor.
-    fn is_expensive(&self) -> bool {
-        self.bytes.is_some() && !merge_delay(self.uncompressed_bytes).is_zero()
-    }
-
-    fn len(&self) -> usize {
-        self.bytes.as_ref().map_or(0, Bytes::len)
-    }
-}
-
-/// How long the changes of a list are merged after this many bytes of it were encoded.
-fn merge_delay(bytes: usize) -> Duration {
-    Duration::from_millis((bytes / limits::LIST_BYTES_PER_MS) as u64)
-}
-
 /// Cancels an interest that the owner has recorded but this session does not have.
 fn cancel_interest(data_info_id: DataInfoId, actions: &mut Vec<InterestAction>) {
     actions.push(InterestAction::ToOwner(ToData::NoInterest { data_info_id }));
-}
-
-impl WatchedService {
-    /// Keeps the service marked as changed until its merge window ends, and returns that time.
-    fn defer_until_merged(&mut self) -> Option<Instant> {
-        let until = self.merges_until?;
-        self.is_changed = true;
-        self.postponed_until = Some(until);
-        Some(until)
-    }
-
-    /// Builds a body, and returns it with its size before compression. A compressed body reuses the
-    /// cached uncompressed one of the same version.
-    fn build_body(
-        &self,
-        projection: &Projection,
-        version: DatumVersion,
-        encode: impl FnOnce() -> Bytes,
-    ) -> (Bytes, usize) {
-        let Some(uncompressed) = projection.uncompressed() else {
-            let bytes = encode();
-            return (bytes.clone(), bytes.len());
-        };
-        let existing = self.bodies.get(&uncompressed);
-        let existing = existing.filter(|body| body.version == version);
-        let bytes = existing.and_then(|body| body.bytes.clone());
-        let bytes = bytes.unwrap_or_else(encode);
-        (packed::compress(bytes.clone()), bytes.len())
-    }
-
-    /// Removes the entry of a projection that has neither subscribers nor a cached body.
-    fn remove_if_unused(&mut self, projection: &Projection) {
-        let is_evicted = |body: &CachedBody| body.bytes.is_none();
-        if !self.interested.contains_key(projection)
-            && self.bodies.get(projection).is_some_and(is_evicted)
-        {
-            self.bodies.remove(projection);
-        }
-    }
-
-    fn new() -> Self {
-        Self {
-            view: None,
-            interested: BTreeMap::new(),
-            bodies: BTreeMap::new(),
-            waiting: BTreeSet::new(),
-            is_changed: false,
-            merges_until: None,
-            postponed_until: None,
-            is_awaiting_owner: false,
-            expires_at: None,
-        }
-    }
 }

@@ -4,12 +4,15 @@
 //! A registration is recorded here first, and is resent until the owner confirms it. It is removed
 //! when the client unregisters or its connection closes. A close removes only what that connection
 //! still holds, because a reconnect usually arrives before the close of the old connection.
+//!
+//! A client gets a success only when the owner has its change, or a degraded list shows it.
 
 mod ledger;
+mod pending;
 mod service;
 mod unconfirmed;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,62 +26,14 @@ use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use crate::session::core_message::{ClosedBy, CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
 use crate::session::refusal::RefusalReason;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
+pub(super) use pending::{PendingResponse, RegistrationAction};
 use service::ServiceRegistrations;
 use unconfirmed::{ChangeKind, UnconfirmedChange, UnconfirmedChanges};
-
-/// A request that has not been answered yet.
-#[derive(Debug)]
-pub(super) struct PendingResponse {
-    pub(super) origin: RequestOrigin,
-    pub(super) register_id: RegisterId,
-    pub(super) version: i64,
-    pub(super) count_change: CountChange,
-}
-
-impl PendingResponse {
-    pub(super) fn new(origin: RequestOrigin, register_id: RegisterId, version: i64) -> Self {
-        Self {
-            origin,
-            register_id,
-            version,
-            count_change: CountChange::Unchanged,
-        }
-    }
-
-    fn accepted(self) -> RegistrationAction {
-        let outcome = Ok(self.count_change);
-        RegistrationAction::Respond {
-            pending: self,
-            outcome,
-        }
-    }
-
-    fn refused(self, data_info_id: DataInfoId, refusal: RefusalReason) -> RegistrationAction {
-        let denied = ServiceRefusal {
-            data_info_id,
-            refusal,
-        };
-        RegistrationAction::Respond {
-            pending: self,
-            outcome: Err(Box::new(denied)),
-        }
-    }
-}
-
-/// Work that the registrations leave to the service side.
-#[derive(Debug)]
-pub(super) enum RegistrationAction {
-    Respond {
-        pending: PendingResponse,
-        outcome: Result<CountChange, Box<ServiceRefusal>>,
-    },
-    ToOwner(ToData),
-}
 
 /// The registrations of the services whose home is this core.
 #[derive(Debug)]
@@ -136,6 +91,15 @@ impl SessionRegistrations {
     ) -> impl Iterator<Item = &Arc<Publisher>> {
         let service = self.ledger.service(data_info_id).into_iter();
         service.flat_map(ServiceRegistrations::publishers)
+    }
+
+    /// The active publishers of a service that the owner has not rejected, in no particular order.
+    pub(super) fn listable(
+        &self,
+        data_info_id: &DataInfoId,
+    ) -> impl Iterator<Item = &Arc<Publisher>> + use<'_> {
+        let service = self.ledger.service(data_info_id).into_iter();
+        service.flat_map(ServiceRegistrations::listable)
     }
 
     /// The number of publishers of a service on this node.
@@ -201,11 +165,15 @@ impl SessionRegistrations {
         if !is_active {
             stats.registrations_stale += 1;
             let active = self.ledger.find(data_info_id, &publisher.register_id);
-            // The active claim may be unconfirmed with no request waiting for it. Then this request
-            // waits.
-            let sent = active.and_then(|it| self.changes.find(it.last_token));
-            match sent.filter(|change| change.pending.is_none()) {
-                Some(change) => change.pending = Some(pending),
+            // If the active claim is unconfirmed, this request waits for it.
+            match active.and_then(|it| self.changes.find(it.last_token)) {
+                Some(change) if change.pending.is_none() => change.pending = Some(pending),
+                Some(_) => {
+                    // This change is never sent, like one that a later change has overtaken.
+                    let (id, change) = (publisher.register_id.clone(), ChangeKind::Put(None));
+                    self.changes
+                        .insert(token, data_info_id, id, change, Some(pending));
+                }
                 None => actions.push(pending.accepted()),
             }
             return None;
@@ -286,6 +254,20 @@ impl SessionRegistrations {
             None => actions.extend(change.pending.map(PendingResponse::accepted)),
             Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
             Some(Denial::NoRoom(bound)) => self.on_limit_reached(token, change, bound, actions),
+        }
+    }
+
+    /// Answers the client of a change after a degraded list was built, unless the list omits its
+    /// registration. The change stays unconfirmed.
+    pub(super) fn answer_unless(
+        &mut self,
+        token: Token,
+        omitted: &BTreeSet<RegisterId>,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let change = self.changes.find(token);
+        if let Some(change) = change.filter(|it| !omitted.contains(&it.register_id)) {
+            actions.extend(change.pending.take().map(PendingResponse::accepted));
         }
     }
 
@@ -533,14 +515,21 @@ impl SessionRegistrations {
             .min()
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Now, actions: &mut Vec<RegistrationAction>) {
+    /// Handles overdue changes and ends grace periods. `is_degraded` selects the services whose
+    /// owner cannot answer.
+    pub(super) fn handle_timeout(
+        &mut self,
+        now: Now,
+        is_degraded: impl Fn(&DataInfoId) -> bool,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
         let now = now.monotonic;
         if std::mem::take(&mut self.has_confirmed) {
             self.busy_until = now + limits::RESEND_AFTER;
         }
         self.changes.end_turn(now);
         while let Some(token) = self.changes.pop_overdue(now) {
-            self.on_overdue(now, token, actions);
+            self.on_overdue(now, token, &is_degraded, actions);
         }
         while let Some(&(at, connect_id)) = self.graces.front()
             && at <= now
@@ -589,29 +578,78 @@ impl SessionRegistrations {
 
     /// Handles a change that the owner has not confirmed in time.
     ///
-    /// The client is answered, because this session keeps the registration. The change is resent
-    /// only if no owner has confirmed anything recently: resending to a busy owner would double its
-    /// load. After `RESEND_DEFERRALS_MAX` timeouts it is resent anyway, in case it was lost.
-    fn on_overdue(&mut self, now: Instant, token: Token, actions: &mut Vec<RegistrationAction>) {
-        let Some(unconfirmed) = self.changes.find(token) else {
+    /// The change is resent only if no owner has confirmed anything recently: resending to a busy
+    /// owner would double its load. After `RESEND_DEFERRALS_MAX` timeouts it is resent anyway, in
+    /// case it was lost. Changes in a degraded slot are resent when it heals.
+    fn on_overdue(
+        &mut self,
+        now: Instant,
+        token: Token,
+        is_degraded: impl Fn(&DataInfoId) -> bool,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let is_crowded = self.changes.len() > limits::UNCONFIRMED_CHANGES_MAX;
+        self.answer_overdue(token, is_crowded, actions);
+        let message = self.rebuild_message(token);
+        let Some(change) = self.changes.find(token) else {
             return;
         };
-        if let Some(pending) = unconfirmed.pending.take() {
+        let is_degraded = is_degraded(&change.data_info_id);
+        // The resync after the isolation removes the publisher too.
+        let is_dispensable = is_crowded
+            && is_degraded
+            && matches!(&change.change, ChangeKind::Remove(it) if it.successor.is_none());
+        if change.pending.is_none() && (message.is_none() || is_dispensable) {
+            self.changes.take(token);
+            return;
+        }
+        change.timeouts = change.timeouts.saturating_add(1);
+        let is_due = now >= self.busy_until || change.timeouts >= limits::RESEND_DEFERRALS_MAX;
+        if is_degraded && change.pending.is_some() {
+            actions.push(RegistrationAction::AnswerWhenVisible {
+                data_info_id: change.data_info_id.clone(),
+                token,
+            });
+        } else if !is_degraded && is_due {
+            change.timeouts = 0;
+            actions.extend(message.map(RegistrationAction::ToOwner));
+        }
+        self.changes.retry_at(now + limits::RESEND_AFTER, token);
+    }
+
+    /// Answers the client of an overdue change if the owner has confirmed a later registration of
+    /// the id, or if it has waited too long. The change stays in either case.
+    fn answer_overdue(
+        &mut self,
+        token: Token,
+        is_crowded: bool,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let change = self.changes.find(token);
+        let Some(change) = change.filter(|it| it.pending.is_some()) else {
+            return;
+        };
+        let (data_info_id, register_id) = (change.data_info_id.clone(), change.register_id.clone());
+        let is_put = matches!(change.change, ChangeKind::Put(_));
+        let is_covered = is_put && self.confirmed(&data_info_id, &register_id).is_some();
+        let Some(change) = self.changes.find(token) else {
+            return;
+        };
+        let Some(mut pending) = change.pending.take() else {
+            return;
+        };
+        pending.intervals += 1;
+        let waited = limits::RESEND_AFTER * u32::from(pending.intervals);
+        if is_covered {
             actions.push(pending.accepted());
-        }
-        unconfirmed.timeouts += 1;
-        let is_due = now >= self.busy_until || unconfirmed.timeouts >= limits::RESEND_DEFERRALS_MAX;
-        if is_due {
-            unconfirmed.timeouts = 0;
-        }
-        match self.rebuild_message(token) {
-            Some(message) => {
-                self.changes.retry_at(now + limits::RESEND_AFTER, token);
-                if is_due {
-                    actions.push(RegistrationAction::ToOwner(message));
-                }
-            }
-            None => drop(self.changes.take(token)),
+        } else if is_crowded || waited >= limits::REGISTRATION_RESPONSE_TIMEOUT {
+            actions.push(pending.refused(data_info_id, RefusalReason::Unconfirmed));
+        } else {
+            let core = pending.origin.connect_id.core;
+            let credit = std::mem::take(&mut pending.origin.credit);
+            actions
+                .extend((credit > 0).then_some(RegistrationAction::ReturnCredit { core, credit }));
+            change.pending = Some(pending);
         }
     }
 

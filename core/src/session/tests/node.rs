@@ -615,7 +615,7 @@ impl TestSessionNode {
     }
 }
 
-fn read(connect_id: ConnectId, bytes: &[u8]) -> DecodedPush {
+pub(super) fn read(connect_id: ConnectId, bytes: &[u8]) -> DecodedPush {
     let Ok(Decoded::Frame { frame, len }) = bolt::decode(bytes) else {
         panic!("a push is not a frame");
     };

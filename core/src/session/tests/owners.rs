@@ -1,16 +1,31 @@
-//! An unresponsive owner: the client is answered in time, and changes are resent until they are
-//! confirmed.
+//! An unresponsive owner: responses wait for it, and changes are resent until they are confirmed.
 
 use std::time::Duration;
 
-use super::node::{TestSessionNode, accepted};
+use super::node::{TestSessionNode, accepted, service};
 use crate::limits;
-use crate::session::ClosedBy;
+use crate::session::response::ClientResponse;
+use crate::session::{ClosedBy, RefusalReason};
 
 const MS: Duration = Duration::from_millis(1);
 
 #[test]
-fn a_client_is_answered_in_time_although_the_owner_is_silent() {
+fn a_client_gets_no_success_until_the_owner_has_its_registration() {
+    let mut node = TestSessionNode::new(1);
+    let client = node.open(0);
+    node.drops_owner_requests = true;
+
+    node.publish(client, "s", 1, "here");
+    node.advance(Duration::from_secs(3));
+    assert!(node.responses.is_empty());
+
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
+    assert_eq!(node.responses, [(client, accepted("pub", 1))]);
+}
+
+#[test]
+fn a_silent_owner_causes_a_retryable_failure_and_the_registration_is_kept() {
     let mut node = TestSessionNode::new(1);
     let client = node.open(0);
     node.drops_owner_requests = true;
@@ -20,25 +35,50 @@ fn a_client_is_answered_in_time_although_the_owner_is_silent() {
     assert!(node.responses.is_empty());
     node.advance(MS);
 
-    assert_eq!(node.responses, [(client, accepted("pub", 1))]);
+    let ClientResponse::Refused(refused) = node.last_response() else {
+        panic!("{:?}", node.responses);
+    };
+    assert_eq!(refused.refusal, RefusalReason::Unconfirmed);
+    assert!(!refused.refusal.is_permanent());
+    assert!(node.session(0).has_publishers(client));
+    node.drops_owner_requests = false;
+    node.advance(limits::RESEND_AFTER);
+    assert_eq!(node.stored("s"), ["here"]);
+    assert_eq!(node.responses.len(), 1);
 }
 
 #[test]
-fn an_older_connection_is_answered_when_the_newer_claim_is_confirmed() {
+fn older_connections_are_answered_when_the_newer_claim_is_confirmed() {
     let mut node = TestSessionNode::new(1);
     let (older, newer) = (node.open(0), node.open(0));
     node.drops_owner_requests = true;
     node.publish(newer, "s", 1, "here");
-    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT);
-    node.responses.clear();
 
     node.publish(older, "s", 1, "here");
 
+    node.advance(limits::RESEND_AFTER);
     assert!(node.responses.is_empty());
     node.drops_owner_requests = false;
-    node.advance(limits::RESEND_AFTER);
-    assert_eq!(node.responses, [(older, accepted("pub", 1))]);
+    node.advance(2 * limits::RESEND_AFTER);
+    let success = |client| (client, accepted("pub", 1));
+    assert_eq!(node.responses, [success(newer), success(older)]);
     assert_eq!(node.stored("s"), ["here"]);
+}
+
+#[test]
+fn delayed_responses_do_not_block_other_requests_to_their_core() {
+    let mut node = TestSessionNode::new(2);
+    let (client, name) = (node.open(0), node.service_at(1));
+    node.drops_owner_requests = true;
+    for version in 1..=i64::from(limits::CREDITS_PER_CORE) {
+        node.publish(client, &name, version, "here");
+    }
+    assert!(!node.session(0).has_credit(&service(&name), 0));
+
+    node.advance(limits::RESEND_AFTER);
+
+    assert!(node.responses.is_empty());
+    assert!(node.session(0).has_credit(&service(&name), 0));
 }
 
 #[test]
@@ -50,7 +90,7 @@ fn a_resend_carries_the_active_claim() {
     node.publish(client, "s", 2, "two");
 
     node.drops_owner_requests = false;
-    node.advance(limits::RESEND_AFTER);
+    node.advance(2 * limits::RESEND_AFTER);
 
     assert_eq!(node.stored("s"), ["two"]);
     assert_eq!(node.responses.len(), 2);
@@ -73,6 +113,8 @@ fn a_lost_burst_of_changes_is_resent_as_one() {
     node.advance(limits::RESEND_AFTER);
 
     assert_eq!(node.to_owners.len(), 1);
+    node.drops_owner_requests = false;
+    node.advance(2 * limits::RESEND_AFTER);
     assert_eq!(node.responses.len(), 100);
 }
 
@@ -165,7 +207,7 @@ fn many_mismatched_notices_cause_one_request() {
     node.drops_owner_replies = false;
     node.drops_owner_requests = true;
     let notice = |from: u64| crate::cluster::exchange::ToSession::Notice {
-        data_info_id: super::node::service("s"),
+        data_info_id: service("s"),
         from: crate::model::version::DatumVersion::new(from),
         to: crate::model::version::DatumVersion::new(from + 1),
         changes: std::sync::Arc::new([]),

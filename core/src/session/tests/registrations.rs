@@ -540,17 +540,17 @@ fn changes_are_not_resent_to_a_busy_owner() {
     let client = node.open(0);
     node.drops_owner_requests = true;
     node.publish(client, "late", 1, "a");
-    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT / 2);
+    node.advance(limits::RESEND_AFTER / 2);
     node.drops_owner_requests = false;
     node.publish_as("other", ZONE, client, "s", 1, "b");
     node.to_owners.clear();
 
-    node.advance(limits::REGISTRATION_RESPONSE_TIMEOUT / 2);
-    assert_eq!(node.last_response(), &accepted("pub", 1));
+    node.advance(limits::RESEND_AFTER / 2);
     assert!(node.to_owners.is_empty(), "{:?}", node.to_owners);
 
     node.advance(limits::RESEND_AFTER);
     assert_eq!(node.stored("late"), ["a"]);
+    assert_eq!(node.last_response(), &accepted("pub", 1));
 }
 
 #[test]

@@ -28,6 +28,13 @@ pub(crate) enum RegistrationError {
     Closed,
 }
 
+impl RegistrationError {
+    /// Whether the session keeps the registration, and passes it on when its owner answers.
+    pub(crate) fn is_kept(&self) -> bool {
+        matches!(self, Self::Refused(RefusalReason::Unconfirmed))
+    }
+}
+
 impl Gateway {
     /// Publishes an instance on a connection.
     pub(crate) fn publish(

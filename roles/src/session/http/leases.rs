@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use rollcall_core::auth::Permission;
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::protocol::nacos::Form;
@@ -15,7 +16,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::SocketEndedBy;
 
-use crate::session::gateway::requests::accepted;
+use crate::session::gateway::requests::{RegistrationError, accepted};
 use crate::session::gateway::{Endpoints, GatewayConnection, HttpError, access};
 
 use super::HttpApi;
@@ -32,6 +33,8 @@ pub(super) struct ProviderLease {
     value: String,
     renewed_at: Instant,
     ttl: Duration,
+    /// The session has accepted `value`.
+    is_confirmed: bool,
 }
 
 impl HttpApi {
@@ -65,7 +68,7 @@ impl HttpApi {
             (
                 Rc::clone(&lease.connection),
                 has_ended,
-                lease.value == value,
+                lease.is_confirmed && lease.value == value,
             )
         });
         let unavailable = |reason| HttpError(StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -78,30 +81,51 @@ impl HttpApi {
                 false,
             ),
         };
-        if !is_published {
-            let (service, id) = &key;
-            let response = self.gateway.publish(&connection, service, id, value);
-            let confirmed = self
-                .gateway
-                .confirm_publish(&connection, service, id, value, response)
-                .await;
-            if let Err(reason) = confirmed {
-                connection.outbox.close(SocketEndedBy::Peer);
-                return Err(unavailable(reason.to_string()));
-            }
-        }
         let lease = ProviderLease {
-            connection,
+            connection: Rc::clone(&connection),
             value: value.to_owned(),
             renewed_at: Clock::monotonic(),
             ttl,
+            is_confirmed: is_published,
         };
         // Bounded by the limit on connectionless clients per address.
-        self.leases.borrow_mut().insert(key, lease);
+        self.leases.borrow_mut().insert(key.clone(), lease);
         if is_published {
             self.gateway.check_staying()?;
+        } else {
+            let published = self.publish_lease(&key, &connection, value).await;
+            published.map_err(|error| unavailable(error.to_string()))?;
         }
         Ok(ttl)
+    }
+
+    /// Publishes the value of a lease. The lease exists meanwhile, so that a retry uses the same
+    /// connection, and a registration whose client gave up still expires.
+    async fn publish_lease(
+        &self,
+        key: &(DataInfoId, RegisterId),
+        connection: &Rc<GatewayConnection>,
+        value: &str,
+    ) -> Result<(), RegistrationError> {
+        let (service, id) = key;
+        let response = self.gateway.publish(connection, service, id, value);
+        let confirmed = self
+            .gateway
+            .confirm_publish(connection, service, id, value, response);
+        if let Err(error) = confirmed.await {
+            if !error.is_kept() {
+                connection.outbox.close(SocketEndedBy::Peer);
+            }
+            return Err(error);
+        }
+        if let Some(lease) = self.leases.borrow_mut().get_mut(key)
+            && Rc::ptr_eq(&lease.connection, connection)
+            && lease.value == value
+        {
+            lease.is_confirmed = true;
+            lease.renewed_at = Clock::monotonic();
+        }
+        Ok(())
     }
 
     /// Deregisters a provider.
@@ -145,7 +169,10 @@ impl HttpApi {
             let connection = &lease.connection;
             // The TTL decides when the lease ends, not the connection's idle timeout.
             connection.mark_active(now);
-            let has_ended = now.since(lease.renewed_at.max(last_stall)) >= lease.ttl;
+            let silence = now.since(lease.renewed_at.max(last_stall));
+            // The client cannot renew while it waits for the response.
+            let is_waiting = !lease.is_confirmed && silence < limits::REGISTRATION_RESPONSE_TIMEOUT;
+            let has_ended = silence >= lease.ttl && !is_waiting;
             if has_ended {
                 let (api, (service, id), holder) =
                     (Rc::clone(self), key.clone(), Rc::clone(connection));

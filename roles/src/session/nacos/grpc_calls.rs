@@ -6,7 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::limits;
-use rollcall_core::model::names::RegisterId;
+use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::{
@@ -17,7 +17,7 @@ use rollcall_core::session::response::ClientResponse as SessionResponse;
 use rollcall_io::executor::rt;
 
 use crate::session::gateway::GatewayConnection;
-use crate::session::gateway::requests::accepted;
+use crate::session::gateway::requests::{RegistrationError, accepted};
 
 use super::Nacos;
 
@@ -142,26 +142,35 @@ impl Nacos {
         let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let texts = instances.iter().map(encode_instance);
         let texts = texts.collect::<Result<BTreeMap<_, _>, _>>()?;
-        let previous = connection.replace_instances(&data_info_id, texts.keys().cloned().collect());
+        let published = self.publish_encoded(connection, &data_info_id, texts).await;
+        published.map_err(|error| error.to_string())
+    }
+
+    /// Like [`Self::publish`], for instances that [`encode_instance`] has encoded.
+    pub(super) async fn publish_encoded(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        data_info_id: &DataInfoId,
+        texts: BTreeMap<RegisterId, String>,
+    ) -> Result<(), RegistrationError> {
+        let previous = connection.replace_instances(data_info_id, texts.keys().cloned().collect());
         let pending = texts.iter().map(|(id, text)| {
-            let response = self.gateway.publish(connection, &data_info_id, id, text);
+            let response = self.gateway.publish(connection, data_info_id, id, text);
             (id, text, response)
         });
         let pending: Vec<_> = pending.collect();
         let removed = previous.iter().filter(|id| !texts.contains_key(id));
         let removed: Vec<_> = removed
-            .map(|id| self.gateway.unpublish(connection, &data_info_id, id))
+            .map(|id| self.gateway.unpublish(connection, data_info_id, id))
             .collect();
         for (id, text, response) in pending {
             let confirmed =
                 self.gateway
-                    .confirm_publish(connection, &data_info_id, id, text, response);
-            confirmed.await.map_err(|error| error.to_string())?;
+                    .confirm_publish(connection, data_info_id, id, text, response);
+            confirmed.await?;
         }
         for response in removed {
-            accepted(response)
-                .await
-                .map_err(|error| error.to_string())?;
+            accepted(response).await?;
         }
         Ok(())
     }

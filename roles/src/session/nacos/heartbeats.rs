@@ -89,22 +89,22 @@ impl Nacos {
         instance: Instance,
         principal: &str,
     ) -> Result<(), String> {
+        let texts = BTreeMap::from([encode_instance(&instance)?]);
         let client = self.heartbeat_client(endpoints, &instance, principal)?;
         let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let tracked = HeartbeatInstance {
-            service: service.clone(),
-            instance: instance.clone(),
+            service,
+            instance,
             heartbeat_at: Clock::monotonic(),
             is_overdue: false,
         };
         client.instances.borrow_mut().insert(id.clone(), tracked);
-        let published = self
-            .publish(&client.connection, &service, &[instance])
-            .await;
-        if published.is_err() {
+        let published = self.publish_encoded(&client.connection, &id, texts).await;
+        // An instance that the session keeps must expire like any other.
+        if published.as_ref().is_err_and(|error| !error.is_kept()) {
             client.instances.borrow_mut().remove(&id);
         }
-        published
+        published.map_err(|error| error.to_string())
     }
 
     /// Updates an instance from the parameters. Returns false if no such heartbeat instance exists.
@@ -120,8 +120,6 @@ impl Nacos {
             return Ok(false);
         };
         let changed = existing.instance.updated(form)?;
-        // Checked here as well, so that a refused update leaves the instance registered.
-        encode_instance(&changed)?;
         self.register(endpoints, service, changed, access::principal_of(form))
             .await?;
         Ok(true)

@@ -19,9 +19,11 @@ use crate::query::topic::Projection;
 
 /// The session's replica of a datum.
 #[derive(Debug)]
-pub(super) struct DatumView {
-    pub(super) version: DatumVersion,
-    pub(super) publishers: Publishers,
+pub(in crate::session) struct DatumView {
+    pub(in crate::session) version: DatumVersion,
+    pub(in crate::session) publishers: Publishers,
+    /// This is a degraded list that has only local publishers, because no other list is known.
+    pub(in crate::session) is_partial: bool,
     /// The version of the zones that are not in `zone_versions`.
     base: DatumVersion,
     zone_versions: BTreeMap<Name, DatumVersion>,
@@ -30,12 +32,24 @@ pub(super) struct DatumView {
 impl DatumView {
     /// Creates a view from a snapshot.
     pub(super) fn new(version: DatumVersion, publishers: Vec<Arc<Publisher>>) -> Self {
+        Self::of_list(version, publishers.into_iter().collect(), false)
+    }
+
+    /// Creates a view of a list in which every zone has this version.
+    pub(super) fn of_list(version: DatumVersion, publishers: Publishers, is_partial: bool) -> Self {
         Self {
             version,
-            publishers: publishers.into_iter().collect(),
+            publishers,
+            is_partial,
             base: version,
             zone_versions: BTreeMap::new(),
         }
+    }
+
+    /// Gives every zone the current version, so that all are pushed.
+    pub(super) fn renew_zones(&mut self) {
+        self.zone_versions.clear();
+        self.base = self.version;
     }
 
     /// All publishers.
@@ -60,8 +74,7 @@ impl DatumView {
         self.version = to;
         if self.zone_versions.len() > 2 * limits::ZONES_PER_DATUM_MAX {
             // Forget the zones that came and went, at the cost of one extra push per zone.
-            self.zone_versions.clear();
-            self.base = to;
+            self.renew_zones();
         }
     }
 

@@ -153,6 +153,12 @@ impl ServiceRegistrations {
         })
     }
 
+    /// The active claims that the owner has not rejected.
+    pub(super) fn listable(&self) -> impl Iterator<Item = &Arc<Publisher>> {
+        let listable = self.registrations.iter().filter(|it| !it.is_refused());
+        listable.map(|registration| &registration.publisher)
+    }
+
     pub(super) fn publishers(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.registrations
             .iter()

@@ -24,8 +24,7 @@ pub(super) struct UnconfirmedChange {
     pub(super) change: ChangeKind,
     /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
-    /// The request that waits for the confirmation. It is answered after `REGISTRATION_RESPONSE_TIMEOUT` anyway,
-    /// because the session itself keeps the registration.
+    /// The request that waits for the confirmation.
     pub(super) pending: Option<PendingResponse>,
     /// The number of timeouts since the change was last sent.
     pub(super) timeouts: u32,
@@ -65,6 +64,10 @@ pub(super) struct UnconfirmedChanges {
 }
 
 impl UnconfirmedChanges {
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
     /// The token that the next inserted change will have.
     pub(super) fn next_token(&self) -> Token {
         let generation = self.generation.wrapping_add(1);
@@ -143,7 +146,7 @@ impl UnconfirmedChanges {
             if self.contains(token) {
                 // Bounded by the unconfirmed changes: each has one deadline.
                 self.deadlines
-                    .push_back((now + limits::REGISTRATION_RESPONSE_TIMEOUT, token));
+                    .push_back((now + limits::RESEND_AFTER, token));
             }
         }
         self.sent.clear();

@@ -1,0 +1,331 @@
+//! Degraded mode: how an isolated node serves the slots whose owner cannot answer.
+//!
+//! Subscribers get an *overlay*: the last known list with the changes of this node's clients. The
+//! view underneath stays the owner's list, so no owner ever adopts a degraded one.
+//!
+//! ```text
+//! slot is degraded:   the overlay is rebuilt after each change, and clients are answered
+//! slot has healed:    the overlay is frozen, and changes wait for the owner as usual
+//! owner caught up:    its list has a higher version and the local changes; the overlay ends
+//! ```
+
+mod list;
+mod slots;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::cluster::exchange::{ToData, Token};
+use crate::cluster::slots::Slot;
+use crate::data::Data;
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::model::names::DataInfoId;
+use crate::model::publisher::{Publisher, Publishers};
+use crate::model::version::{DatumVersion, DegradedIssuer};
+use crate::session::identity::SessionIdentity;
+
+use super::interests::{InterestAction, Interests};
+use super::registrations::{RegistrationAction, SessionRegistrations};
+use list::{DegradedList, ListSource, look_the_same};
+use slots::{DegradedSlots, SlotChanges};
+
+/// The degraded services whose home is this core. It is empty in a healthy cluster.
+#[derive(Debug, Default)]
+pub(super) struct DegradedMode {
+    pub(super) slots: DegradedSlots,
+    /// The services of degraded slots that are watched or have changed, and the services that
+    /// still have an overlay.
+    services: BTreeMap<DataInfoId, DegradedService>,
+    /// The services to refresh, each listed once.
+    due: BTreeSet<(Instant, DataInfoId)>,
+    next_scan: Instant,
+}
+
+#[derive(Debug, Default)]
+struct DegradedService {
+    list: DegradedList,
+    /// The changes whose clients are answered after the next rebuild.
+    waiting: Vec<Token>,
+    is_scheduled: bool,
+    /// Changes are merged until this time.
+    merges_until: Instant,
+    /// The overlay has differed from the last known list, so its versions follow the clock.
+    is_edited: bool,
+    /// The overlay needs a new version even if its content is unchanged.
+    needs_renewal: bool,
+    /// When the owner first answered with a version above the overlay's.
+    answered_at: Option<Instant>,
+}
+
+/// Borrows what degraded mode reads and changes, for one round of timeouts.
+pub(super) struct DegradedHandler<'a> {
+    pub(super) now: Now,
+    pub(super) mode: &'a mut DegradedMode,
+    pub(super) identity: &'a SessionIdentity,
+    pub(super) shard: &'a Data,
+    pub(super) registrations: &'a mut SessionRegistrations,
+    pub(super) interests: &'a mut Interests,
+    pub(super) registration_actions: &'a mut Vec<RegistrationAction>,
+    pub(super) interest_actions: &'a mut Vec<InterestAction>,
+}
+
+impl DegradedMode {
+    /// The number of watched services that are not served from their owner's current list.
+    pub(super) fn served_count(&self, interests: &Interests) -> usize {
+        let services = self.services.keys();
+        services.filter(|id| interests.is_watched(id)).count()
+    }
+
+    /// Starts to serve the slots that have become degraded, and returns those that have healed.
+    pub(super) fn update_slots(
+        &mut self,
+        identity: &SessionIdentity,
+        registrations: &mut SessionRegistrations,
+        interests: &Interests,
+    ) -> BTreeSet<Slot> {
+        let SlotChanges { degraded, healed } = self.slots.update(identity);
+        if degraded.is_empty() {
+            return healed;
+        }
+        for &slot in &degraded {
+            for id in interests.services_within(identity.slot_count().hashes(slot)) {
+                self.schedule(id);
+            }
+        }
+        // The changes since the owner fell silent. They are only recorded, not sent.
+        let mut changes = Vec::new();
+        registrations.resend_unconfirmed(|id| degraded.contains(&identity.slot(id)), &mut changes);
+        for change in changes {
+            if let RegistrationAction::ToOwner(message) = change {
+                self.on_request(&message);
+            }
+        }
+        healed
+    }
+
+    /// Records a message to the owner of a degraded slot.
+    pub(super) fn on_request(&mut self, message: &ToData) {
+        let id = message.data_info_id();
+        match message {
+            ToData::Put { token, .. } => self.answer_when_visible(id, *token),
+            ToData::Remove {
+                register_id,
+                removal,
+                token,
+                ..
+            } => {
+                let service = self.schedule(id);
+                service.list.remove(register_id, removal.precedence);
+                service.waiting.push(*token);
+            }
+            ToData::Interest { .. } => {
+                self.schedule(id);
+            }
+            ToData::NoInterest { .. } => {}
+        }
+    }
+
+    /// Has the client of a change answered once the list of its service is rebuilt.
+    pub(super) fn answer_when_visible(&mut self, id: &DataInfoId, token: Token) {
+        // Bounded by the changes of one merge interval, and by the requests that wait.
+        self.schedule(id).waiting.push(token);
+    }
+
+    /// Notes that an owner sent something about a service.
+    pub(super) fn on_owner_message(&mut self, id: &DataInfoId) {
+        if self.services.contains_key(id) {
+            self.schedule(id);
+        }
+    }
+
+    /// Gives an overlay a new version, if it has local changes. Otherwise a list that a new
+    /// subscriber holds from another node is at least as good.
+    pub(super) fn renew(&mut self, id: &DataInfoId) {
+        if self.services.get(id).is_some_and(|it| it.is_edited) {
+            self.schedule(id).needs_renewal = true;
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        if self.services.is_empty() {
+            return None;
+        }
+        let due = self.due.first().map(|&(at, _)| at);
+        Some(due.map_or(self.next_scan, |at| at.min(self.next_scan)))
+    }
+
+    fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
+        // Bounded by the services that are watched, were changed since the last scan, or have a
+        // last known list with a removed publisher.
+        let service = self.services.entry(id.clone()).or_default();
+        if !std::mem::replace(&mut service.is_scheduled, true) {
+            self.due.insert((service.merges_until, id.clone()));
+        }
+        service
+    }
+}
+
+impl DegradedHandler<'_> {
+    pub(super) fn handle_timeout(&mut self) {
+        let now = self.now.monotonic;
+        if self.mode.next_scan <= now {
+            self.mode.next_scan = now + limits::DEGRADED_SCAN_INTERVAL;
+            self.scan();
+        }
+        let mut work = 0;
+        while work < limits::DEGRADED_PUBLISHERS_PER_TURN
+            && self.mode.due.first().is_some_and(|&(at, _)| at <= now)
+            && let Some((_, id)) = self.mode.due.pop_first()
+            && let Some(mut service) = self.mode.services.remove(&id)
+        {
+            let is_needed = match self.mode.slots.issuer(&id, self.identity) {
+                Some(issuer) => {
+                    self.rebuild(&id, &mut service, issuer);
+                    true
+                }
+                None => !self.try_end(&id, &mut service),
+            };
+            work += 1 + service.list.len() + self.registrations.count_of(&id);
+            if is_needed {
+                service.is_scheduled = false;
+                self.mode.services.insert(id, service);
+            }
+        }
+    }
+
+    /// Finds the work that no event announces: the shard's copy has changed, a slot has healed, or
+    /// a service is not needed any more.
+    fn scan(&mut self) {
+        let DegradedMode {
+            slots, services, ..
+        } = &mut *self.mode;
+        let mut changed = Vec::new();
+        services.retain(|id, service| {
+            let is_watched = self.interests.is_watched(id);
+            let copy = self.shard.datum(id).map(|it| it.version());
+            let copy = copy.filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
+            if !slots.contains(id) || copy > service.list.base_version() {
+                changed.push(id.clone());
+                return true;
+            }
+            is_watched || service.is_scheduled || service.list.has_removals()
+        });
+        for id in changed {
+            self.mode.schedule(&id);
+        }
+    }
+
+    /// Applies the local changes to the last known list, shows it, and answers the clients.
+    fn rebuild(&mut self, id: &DataInfoId, service: &mut DegradedService, issuer: DegradedIssuer) {
+        self.update_base(id, &mut service.list);
+        let claims: Vec<_> = self.registrations.listable(id).cloned().collect();
+        let merged = service
+            .list
+            .merge(claims, self.identity, self.shard.list_bytes_max());
+        for token in std::mem::take(&mut service.waiting) {
+            self.registrations
+                .answer_unless(token, &merged.omitted, self.registration_actions);
+        }
+        service.answered_at = None;
+        service.merges_until = self.now.monotonic + list::merge_interval(&merged.publishers);
+        if self.interests.is_watched(id) {
+            self.show(id, service, merged.publishers, issuer);
+        }
+    }
+
+    /// Offers the session's view and the shard's copy as the last known list.
+    fn update_base(&self, id: &DataInfoId, list: &mut DegradedList) {
+        let datum = self.shard.datum(id);
+        match datum.filter(|it| it.version() > DatumVersion::UNKNOWN) {
+            Some(datum) => list.offer(ListSource::Shard, datum.version(), datum.publishers()),
+            None if self.shard.has_whole_slot(id) => {
+                list.offer(
+                    ListSource::Shard,
+                    DatumVersion::UNKNOWN,
+                    &Publishers::default(),
+                );
+            }
+            None => {}
+        }
+        if let Some((version, publishers)) = self.view(id) {
+            list.offer(ListSource::View, version, publishers);
+        }
+    }
+
+    /// Makes a list the overlay, unless subscribers have the same list already. A client that
+    /// leaves an unchanged list therefore holds a version that the other nodes know.
+    fn show(
+        &mut self,
+        id: &DataInfoId,
+        service: &mut DegradedService,
+        publishers: Publishers,
+        issuer: DegradedIssuer,
+    ) {
+        let base = service.list.base_version();
+        let is_partial = base.is_none();
+        let shown = self.interests.shown(id);
+        let is_unchanged = shown.map_or(is_partial && publishers.is_empty(), |shown| {
+            shown.is_partial == is_partial && look_the_same(&shown.publishers, &publishers)
+        });
+        if is_unchanged && !(std::mem::take(&mut service.needs_renewal) && shown.is_some()) {
+            return;
+        }
+        service.needs_renewal = false;
+        service.is_edited |= !service.list.has_base_like(&publishers);
+        let previous = shown.map(|it| it.version).max(base);
+        let previous = previous.unwrap_or(DatumVersion::UNKNOWN);
+        let version = if is_partial {
+            issuer.partial(previous, self.now)
+        } else if service.is_edited {
+            issuer.edited(previous, self.now)
+        } else if previous == DatumVersion::UNKNOWN {
+            // The service was never published, and its owner would answer the same.
+            previous
+        } else {
+            issuer.unedited(previous)
+        };
+        self.interests
+            .set_overlay(id, version, publishers, is_partial);
+    }
+
+    /// Ends the overlay of a healed slot once the owner's list can replace it. Returns whether the
+    /// service is served normally again.
+    fn try_end(&mut self, id: &DataInfoId, service: &mut DegradedService) -> bool {
+        let now = self.now.monotonic;
+        service.waiting.clear();
+        let Some(overlay) = self.interests.overlay(id) else {
+            return true;
+        };
+        let is_answered = !self.interests.is_awaiting_owner(id);
+        let Some((_, view)) = self.view(id).filter(|&(it, _)| it >= overlay.version) else {
+            if is_answered {
+                // The request carries the overlay's version, which the owner then exceeds.
+                self.interests
+                    .send_interest(now, id.clone(), self.interest_actions);
+                service.merges_until = now + limits::DEGRADED_MERGE_INTERVAL;
+            }
+            return false;
+        };
+        if is_answered {
+            service.answered_at.get_or_insert(now);
+        }
+        // An owner may never agree, for example about a client that has unregistered elsewhere.
+        let has_waited = service
+            .answered_at
+            .is_some_and(|at| now.since(at) >= limits::DEGRADED_AGREEMENT_TIMEOUT);
+        let claims: Vec<&Arc<Publisher>> = self.registrations.listable(id).collect();
+        if !has_waited && !service.list.agrees(view, &overlay.publishers, &claims) {
+            return false;
+        }
+        self.interests.clear_overlay(id);
+        true
+    }
+
+    /// The owner's list as this session last received it.
+    fn view(&self, id: &DataInfoId) -> Option<(DatumVersion, &Publishers)> {
+        self.interests
+            .version(id)
+            .zip(self.interests.publishers(id))
+    }
+}

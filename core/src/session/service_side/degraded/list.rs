@@ -1,0 +1,204 @@
+//! The content of a degraded list: the last known list of a service, with the registrations and
+//! removals of this node's clients.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::limits;
+use crate::model::names::RegisterId;
+use crate::model::publisher::{Precedence, Publisher, Publishers};
+use crate::model::version::DatumVersion;
+use crate::session::identity::SessionIdentity;
+
+/// Where a last known list comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListSource {
+    /// The session's view. Its holders may be outdated, because no notice follows when a client
+    /// moves to another node.
+    View,
+    /// The copy that this core's shard owns or replicates.
+    Shard,
+}
+
+#[derive(Debug)]
+struct KnownList {
+    source: ListSource,
+    version: DatumVersion,
+    publishers: Publishers,
+}
+
+/// What a degraded list is built from, besides the local claims.
+#[derive(Debug, Default)]
+pub(super) struct DegradedList {
+    /// The newest list seen. It is retained, because the shard may drop its copy.
+    base: Option<KnownList>,
+    /// The local removals that apply to `base`.
+    removed: BTreeMap<RegisterId, Precedence>,
+}
+
+/// A last known list with the local changes.
+pub(super) struct MergedList {
+    pub(super) publishers: Publishers,
+    /// The local claims that an owner would have no room for.
+    pub(super) omitted: BTreeSet<RegisterId>,
+}
+
+impl DegradedList {
+    /// The version of the last known list, if there is one.
+    pub(super) fn base_version(&self) -> Option<DatumVersion> {
+        self.base.as_ref().map(|base| base.version)
+    }
+
+    /// The number of publishers in the last known list.
+    pub(super) fn len(&self) -> usize {
+        self.base.as_ref().map_or(0, |base| base.publishers.len())
+    }
+
+    /// Whether the last known list looks like this one.
+    pub(super) fn has_base_like(&self, publishers: &Publishers) -> bool {
+        let base = self.base.as_ref();
+        base.is_some_and(|base| look_the_same(&base.publishers, publishers))
+    }
+
+    pub(super) fn has_removals(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
+    /// Takes a list as the last known one, if it is newer.
+    pub(super) fn offer(
+        &mut self,
+        source: ListSource,
+        version: DatumVersion,
+        publishers: &Publishers,
+    ) {
+        if Some(version) > self.base_version() {
+            self.base = Some(KnownList {
+                source,
+                version,
+                publishers: publishers.iter().cloned().collect(),
+            });
+        }
+    }
+
+    /// Records that a local client unregistered, or that its claim ended with its connection.
+    pub(super) fn remove(&mut self, register_id: &RegisterId, precedence: Precedence) {
+        // Bounded by the last known list: `merge` drops the others.
+        let highest = self.removed.entry(register_id.clone());
+        let highest = highest.or_insert(precedence);
+        *highest = precedence.max(*highest);
+    }
+
+    /// Builds the list. `claims` are the active claims of this session.
+    pub(super) fn merge(
+        &mut self,
+        mut claims: Vec<Arc<Publisher>>,
+        identity: &SessionIdentity,
+        bytes_max: usize,
+    ) -> MergedList {
+        let base = self.base.as_ref();
+        self.removed
+            .retain(|id, _| base.is_some_and(|base| base.publishers.find(id).is_some()));
+        let mut publishers = self.remaining(&claims, identity);
+        let mut omitted = BTreeSet::new();
+        // If the list is full, the earlier registrations stay in it.
+        claims.sort_unstable_by(|one, other| {
+            (one.registered_ms, &one.register_id).cmp(&(other.registered_ms, &other.register_id))
+        });
+        for claim in claims {
+            let listed = publishers.find(&claim.register_id);
+            if listed.is_some_and(|listed| outranks(listed, &claim)) {
+                continue;
+            }
+            if has_room(&publishers, &claim, bytes_max) {
+                publishers.put(claim);
+            } else {
+                omitted.insert(claim.register_id.clone());
+            }
+        }
+        MergedList {
+            publishers,
+            omitted,
+        }
+    }
+
+    /// The publishers of the last known list that no local client has removed.
+    fn remaining(&self, claims: &[Arc<Publisher>], identity: &SessionIdentity) -> Publishers {
+        let Some(base) = &self.base else {
+            return Publishers::default();
+        };
+        let claimed: BTreeSet<_> = claims.iter().map(|it| &it.register_id).collect();
+        // The owner confirmed this removal but delayed it, or the copy lags behind.
+        let was_withdrawn = |listed: &Publisher| {
+            let (node, incarnation) = (listed.holder.node, listed.holder.incarnation);
+            base.source == ListSource::Shard
+                && (node, incarnation) == (identity.me.node, identity.incarnation)
+                && !claimed.contains(&listed.register_id)
+        };
+        let listed = base.publishers.iter();
+        let remaining = listed.filter(|it| !self.is_removed(it) && !was_withdrawn(it));
+        remaining.cloned().collect()
+    }
+
+    /// Whether a local removal applies to a publisher. It spares a later registration that the
+    /// client made at another node.
+    fn is_removed(&self, listed: &Publisher) -> bool {
+        self.removed
+            .get(&listed.register_id)
+            .is_some_and(|&it| listed.awaits_client() || !listed.precedence.supersedes_late(it))
+    }
+
+    /// Whether an owner's list has the local changes that the overlay shows.
+    pub(super) fn agrees(
+        &self,
+        owners: &Publishers,
+        overlay: &Publishers,
+        claims: &[&Arc<Publisher>],
+    ) -> bool {
+        let is_kept = |claim: &&Arc<Publisher>| {
+            overlay.find(&claim.register_id).is_none_or(|shown| {
+                owners.find(&claim.register_id).is_some_and(|listed| {
+                    listed.looks_the_same_as(shown)
+                        || listed.looks_the_same_as(claim)
+                        || listed.precedence > shown.precedence
+                })
+            })
+        };
+        let claimed: BTreeSet<_> = claims.iter().map(|it| &it.register_id).collect();
+        let stays_removed = |id: &RegisterId| {
+            claimed.contains(id) || owners.find(id).is_none_or(|it| !self.is_removed(it))
+        };
+        claims.iter().all(is_kept) && self.removed.keys().all(stays_removed)
+    }
+}
+
+/// Whether a client registered a higher version at another node than it holds here.
+fn outranks(listed: &Publisher, claim: &Publisher) -> bool {
+    !listed.awaits_client()
+        && !listed.holder.is_same_node(claim.holder)
+        && listed.precedence.supersedes_version_of(claim.precedence)
+}
+
+/// Whether a claim fits within the limits that an owner applies to a list.
+fn has_room(publishers: &Publishers, claim: &Publisher, bytes_max: usize) -> bool {
+    let replaced = publishers.find(&claim.register_id);
+    let replaced = replaced.map_or(0, |it| it.pushed_bytes());
+    let growth = claim.pushed_bytes().saturating_sub(replaced);
+    let has_zone = publishers.zones().len() < limits::ZONES_PER_DATUM_MAX
+        || publishers.zone(&claim.zone).is_some();
+    has_zone && (growth == 0 || publishers.pushed_bytes() + growth <= bytes_max)
+}
+
+/// Whether two lists are the same to a subscriber.
+pub(super) fn look_the_same(one: &Publishers, other: &Publishers) -> bool {
+    let mut pairs = one.iter().zip(other.iter());
+    one.len() == other.len()
+        && pairs.all(|(a, b)| a.register_id == b.register_id && a.looks_the_same_as(b))
+}
+
+/// How long changes are merged after this list was built. Building takes time in proportion to its
+/// length.
+pub(super) fn merge_interval(publishers: &Publishers) -> Duration {
+    let extra_ms = publishers.len() / limits::DEGRADED_PUBLISHERS_PER_MS;
+    limits::DEGRADED_MERGE_INTERVAL + Duration::from_millis(extra_ms as u64)
+}

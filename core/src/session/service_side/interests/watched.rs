@@ -1,0 +1,129 @@
+//! One watched service: its lists, the cores that subscribe to it, and its encoded bodies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::CoreId;
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::packed;
+use crate::query::topic::Projection;
+
+use super::view::DatumView;
+
+/// A service with subscribers on this node.
+#[derive(Debug)]
+pub(super) struct WatchedService {
+    pub(super) view: Option<DatumView>,
+    /// The list that subscribers get instead of the view, in degraded mode.
+    pub(super) overlay: Option<Box<DatumView>>,
+    pub(super) interested: BTreeMap<Projection, BTreeSet<CoreId>>,
+    pub(super) bodies: BTreeMap<Projection, CachedBody>,
+    /// The cores that wait for a first body, or for one that they dropped.
+    pub(super) waiting: BTreeSet<(Projection, CoreId)>,
+    pub(super) is_changed: bool,
+    /// Changes are merged until this time, because of the minimum push interval or the size of the
+    /// last bodies.
+    pub(super) merges_until: Option<Instant>,
+    /// The service changed again too soon. Its bodies are sent at this time, unless a core requests
+    /// one earlier.
+    pub(super) postponed_until: Option<Instant>,
+    /// A request to the owner is unanswered.
+    pub(super) is_awaiting_owner: bool,
+    /// When the entry expires, if it has no subscribers.
+    pub(super) expires_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(super) struct CachedBody {
+    pub(super) version: DatumVersion,
+    /// `None` after eviction. The entry stays to record that this version was already sent.
+    pub(super) bytes: Option<Bytes>,
+    /// The size before compression.
+    pub(super) uncompressed_bytes: usize,
+}
+
+impl WatchedService {
+    pub(super) fn shown(&self) -> Option<&DatumView> {
+        self.overlay.as_deref().or(self.view.as_ref())
+    }
+
+    /// Keeps the service marked as changed until its merge window ends, and returns that time.
+    pub(super) fn defer_until_merged(&mut self) -> Option<Instant> {
+        let until = self.merges_until?;
+        self.is_changed = true;
+        self.postponed_until = Some(until);
+        Some(until)
+    }
+
+    /// Builds a body, and returns it with its size before compression. A compressed body reuses the
+    /// cached uncompressed one of the same version.
+    pub(super) fn build_body(
+        &self,
+        projection: &Projection,
+        version: DatumVersion,
+        encode: impl FnOnce() -> Bytes,
+    ) -> (Bytes, usize) {
+        let Some(uncompressed) = projection.uncompressed() else {
+            let bytes = encode();
+            return (bytes.clone(), bytes.len());
+        };
+        let existing = self.bodies.get(&uncompressed);
+        let existing = existing.filter(|body| body.version == version);
+        let bytes = existing.and_then(|body| body.bytes.clone());
+        let bytes = bytes.unwrap_or_else(encode);
+        (packed::compress(bytes.clone()), bytes.len())
+    }
+
+    /// Removes the entry of a projection that has neither subscribers nor a cached body.
+    pub(super) fn remove_if_unused(&mut self, projection: &Projection) {
+        let is_evicted = |body: &CachedBody| body.bytes.is_none();
+        if !self.interested.contains_key(projection)
+            && self.bodies.get(projection).is_some_and(is_evicted)
+        {
+            self.bodies.remove(projection);
+        }
+    }
+
+    pub(super) fn new() -> Self {
+        Self {
+            view: None,
+            overlay: None,
+            interested: BTreeMap::new(),
+            bodies: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            is_changed: false,
+            merges_until: None,
+            postponed_until: None,
+            is_awaiting_owner: false,
+            expires_at: None,
+        }
+    }
+}
+
+impl CachedBody {
+    pub(super) fn new(version: DatumVersion, bytes: Bytes, uncompressed_bytes: usize) -> Self {
+        Self {
+            version,
+            bytes: Some(bytes),
+            uncompressed_bytes,
+        }
+    }
+
+    /// Whether the body is cached, and large enough to delay encoding its successor.
+    pub(super) fn is_expensive(&self) -> bool {
+        self.bytes.is_some() && !merge_delay(self.uncompressed_bytes).is_zero()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// How long the changes of a list are merged after this many bytes of it were encoded.
+pub(super) fn merge_delay(bytes: usize) -> Duration {
+    Duration::from_millis((bytes / limits::LIST_BYTES_PER_MS) as u64)
+}

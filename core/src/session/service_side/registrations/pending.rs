@@ -1,0 +1,77 @@
+//! Requests that wait for their response, and the work that the registrations leave to the service
+//! side.
+
+use crate::cluster::exchange::{ToData, Token};
+use crate::model::names::{CoreId, DataInfoId, RegisterId};
+use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
+use crate::session::refusal::RefusalReason;
+
+/// A request that has not been answered yet.
+#[derive(Debug)]
+pub(in crate::session) struct PendingResponse {
+    pub(in crate::session) origin: RequestOrigin,
+    pub(in crate::session) register_id: RegisterId,
+    pub(in crate::session) version: i64,
+    pub(in crate::session) count_change: CountChange,
+    /// The number of resend intervals that the request has waited.
+    pub(super) intervals: u8,
+}
+
+impl PendingResponse {
+    pub(in crate::session) fn new(
+        origin: RequestOrigin,
+        register_id: RegisterId,
+        version: i64,
+    ) -> Self {
+        Self {
+            origin,
+            register_id,
+            version,
+            count_change: CountChange::Unchanged,
+            intervals: 0,
+        }
+    }
+
+    pub(super) fn accepted(self) -> RegistrationAction {
+        let outcome = Ok(self.count_change);
+        RegistrationAction::Respond {
+            pending: self,
+            outcome,
+        }
+    }
+
+    pub(super) fn refused(
+        self,
+        data_info_id: DataInfoId,
+        refusal: RefusalReason,
+    ) -> RegistrationAction {
+        let mut denied = ServiceRefusal::new(data_info_id, refusal);
+        if denied.refusal == RefusalReason::Unconfirmed {
+            denied.count_change = self.count_change;
+        }
+        RegistrationAction::Respond {
+            pending: self,
+            outcome: Err(Box::new(denied)),
+        }
+    }
+}
+
+/// Work that the registrations leave to the service side.
+#[derive(Debug)]
+pub(in crate::session) enum RegistrationAction {
+    Respond {
+        pending: PendingResponse,
+        outcome: Result<CountChange, Box<ServiceRefusal>>,
+    },
+    ToOwner(ToData),
+    /// A response is delayed. Its credit returns early, so that it blocks no other client.
+    ReturnCredit {
+        core: CoreId,
+        credit: u16,
+    },
+    /// A request waits for a change in a degraded slot.
+    AnswerWhenVisible {
+        data_info_id: DataInfoId,
+        token: Token,
+    },
+}

@@ -1,0 +1,344 @@
+//! Three engines with one service, joined by links that deliver at once or are cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::cluster::link::Roles;
+use crate::cluster::peer_message::PeerPayload;
+use crate::cluster::slots::{
+    NodeState, SessionNode, SlotRow, SlotTable, SlotTableNode, TableVersion,
+};
+use crate::data::Data;
+use crate::data::journal::Journal;
+use crate::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::model::boxes::Boxes;
+use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, Scope};
+use crate::model::version::DatumVersion;
+use crate::session::request::ClientRequest;
+use crate::session::response::ClientResponse;
+use crate::session::tests::node::{ZONE, read, registration_info, request_event, service};
+use crate::session::{ClosedBy, Event, Session, SessionIdentity};
+use crate::stats::Stats;
+use crate::support::budget::MemoryBudget;
+use crate::support::tables::Seed;
+
+pub(super) const A: NodeId = NodeId(1);
+pub(super) const B: NodeId = NodeId(2);
+pub(super) const C: NodeId = NodeId(3);
+pub(super) const LIST_BYTES_MAX: usize = 1_000;
+const NODES: [NodeId; 3] = [A, B, C];
+const SERVICE: &str = "s";
+
+pub(super) type Client = (NodeId, ConnectId);
+
+pub(super) struct TestCluster {
+    now: Now,
+    engines: BTreeMap<NodeId, Engine>,
+    members: BTreeMap<NodeId, SlotTableNode>,
+    row: SlotRow,
+    table_version: TableVersion,
+    cut: BTreeSet<NodeId>,
+    connections: u32,
+    responses: Vec<(Client, ClientResponse)>,
+    lists: BTreeMap<Client, Vec<(DatumVersion, Vec<String>)>>,
+    /// The number of requests to owners that a cut link has dropped.
+    pub(super) lost_requests: usize,
+}
+
+pub(super) fn replicated(owner: NodeId, replica: NodeId) -> SlotRow {
+    SlotRow {
+        first_replica: Some(replica),
+        ..SlotRow::owned_by(owner)
+    }
+}
+
+fn member(id: NodeId, incarnation: u64) -> SlotTableNode {
+    SlotTableNode {
+        id,
+        incarnation: Incarnation(incarnation),
+        roles: Roles::ALL,
+        weight: 1,
+        state: NodeState::Working,
+        has_previous_data: true,
+    }
+}
+
+impl TestCluster {
+    /// A cluster in which every slot has this row.
+    pub(super) fn new(row: SlotRow) -> Self {
+        let now = Now {
+            monotonic: Instant(1_000_000_000),
+            wall_ms: 1_800_000_000_000,
+        };
+        let engine = |node| {
+            let core = CoreId(0);
+            let (me, cores, seed) = (NodeCore { node, core }, 1, Seed(1));
+            let session = Session::new(SessionIdentity::new(me, 7, cores), seed);
+            let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+            let data = data.with_limits(LIST_BYTES_MAX, MemoryBudget::new(usize::MAX));
+            let options = EngineOptions { me, cores, seed };
+            (node, Engine::new(options, now, session, data, NoObserver))
+        };
+        let mut cluster = Self {
+            now,
+            engines: NODES.map(engine).into(),
+            members: NODES.map(|node| (node, member(node, 7))).into(),
+            row,
+            table_version: TableVersion::default(),
+            cut: BTreeSet::new(),
+            connections: 0,
+            responses: Vec::new(),
+            lists: BTreeMap::new(),
+            lost_requests: 0,
+        };
+        cluster.commit_table();
+        cluster
+    }
+
+    pub(super) fn open(&mut self, node: NodeId) -> Client {
+        self.connections += 1;
+        let connect_id = ConnectId {
+            core: CoreId(0),
+            slot: self.connections,
+            generation: 0,
+        };
+        let opened = Event::Opened {
+            connect_id,
+            stamp: self.connections.into(),
+            peer: ([10, 0, 0, 1], 4000).into(),
+            local: ([10, 0, 0, 100], 9600).into(),
+        };
+        self.send(node, opened);
+        (node, connect_id)
+    }
+
+    pub(super) fn close(&mut self, (node, connect_id): Client, closed_by: ClosedBy) {
+        let closed = Event::Closed {
+            connect_id,
+            closed_by,
+        };
+        self.send(node, closed);
+    }
+
+    /// Publishes the registration id as the provider's data.
+    pub(super) fn publish(&mut self, client: Client, id: &str, version: i64) {
+        self.register(client, id, version, Some([id].into_iter().collect()));
+    }
+
+    pub(super) fn unpublish(&mut self, client: Client, id: &str, version: i64) {
+        self.register(client, id, version, None);
+    }
+
+    /// Opens a connection that subscribes to the publishers' zone.
+    pub(super) fn subscribe(&mut self, node: NodeId) -> Client {
+        let client = self.open(node);
+        let request = ClientRequest::Subscriber {
+            info: registration_info(SERVICE, "sub", 1, ZONE),
+            scope: Scope::Zone,
+            accepts_compressed: false,
+            registers: true,
+        };
+        self.send(node, request_event(client.1, request));
+        client
+    }
+
+    pub(super) fn responses(&self, client: Client) -> Vec<&ClientResponse> {
+        let responses = self.responses.iter().filter(|(to, _)| *to == client);
+        responses.map(|(_, response)| response).collect()
+    }
+
+    /// The versions and sorted lists that a subscriber has received.
+    pub(super) fn history(&self, client: Client) -> &[(DatumVersion, Vec<String>)] {
+        self.lists.get(&client).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn list(&self, client: Client) -> &[String] {
+        &self.history(client).last().expect("a push").1
+    }
+
+    pub(super) fn version(&self, client: Client) -> DatumVersion {
+        self.history(client).last().expect("a push").0
+    }
+
+    pub(super) fn owner_version(&self) -> DatumVersion {
+        let datum = self.engines[&self.row.owner]
+            .data()
+            .datum(&service(SERVICE));
+        datum.expect("a datum").version()
+    }
+
+    pub(super) fn stats(&mut self, node: NodeId) -> Stats {
+        self.engine(node).session().refresh_stats().clone()
+    }
+
+    pub(super) fn cut(&mut self, node: NodeId) {
+        self.cut.insert(node);
+    }
+
+    /// Cuts a node's links and lets it notice.
+    pub(super) fn isolate(&mut self, node: NodeId) {
+        self.cut(node);
+        let others: Vec<_> = NODES.into_iter().filter(|&it| it != node).collect();
+        self.set_unreachable(node, &others);
+    }
+
+    pub(super) fn set_unreachable(&mut self, node: NodeId, others: &[NodeId]) {
+        self.engine(node).set_unreachable(others);
+        self.settle();
+    }
+
+    /// Declares a node dead that holds no slot.
+    pub(super) fn remove(&mut self, node: NodeId) {
+        self.members.remove(&node);
+        self.commit_table();
+    }
+
+    pub(super) fn set_state(&mut self, node: NodeId, state: NodeState) {
+        self.members.get_mut(&node).expect("a member").state = state;
+        self.commit_table();
+    }
+
+    /// Restores a node's links. A node that was declared dead rejoins as a new incarnation.
+    pub(super) fn reconnect(&mut self, node: NodeId) {
+        self.cut.remove(&node);
+        for other in NODES.into_iter().filter(|&it| it != node) {
+            self.engine(node).on_linked(other);
+            self.engine(other).on_linked(node);
+        }
+        self.settle();
+        self.members.entry(node).or_insert(member(node, 8));
+        self.commit_table();
+    }
+
+    pub(super) fn heal(&mut self, node: NodeId) {
+        self.reconnect(node);
+        self.set_unreachable(node, &[]);
+        self.advance(2 * limits::DEGRADED_SCAN_INTERVAL);
+    }
+
+    /// Advances the time, and fires each timer at its deadline.
+    pub(super) fn advance(&mut self, time: Duration) {
+        let end = self.now.monotonic + time;
+        loop {
+            self.run();
+            if self.now.monotonic == end {
+                return;
+            }
+            let timeouts = self.engines.values().filter_map(Engine::next_timeout);
+            let next = timeouts.min().map_or(end, |at| at.min(end));
+            let passed = next.since(self.now.monotonic).as_millis();
+            self.now.wall_ms += u64::try_from(passed).expect("a short test");
+            self.now.monotonic = next;
+        }
+    }
+
+    fn register(&mut self, client: Client, id: &str, version: i64, boxes: Option<Boxes>) {
+        let info = registration_info(SERVICE, id, version, ZONE);
+        let request = ClientRequest::Publisher { info, boxes };
+        self.send(client.0, request_event(client.1, request));
+    }
+
+    fn send(&mut self, node: NodeId, event: Event) {
+        self.engine(node).enqueue(event);
+        self.settle();
+    }
+
+    /// Lets merged changes and snapshots go out.
+    fn settle(&mut self) {
+        self.advance(5 * limits::DEGRADED_MERGE_INTERVAL);
+    }
+
+    fn engine(&mut self, node: NodeId) -> &mut Engine {
+        let engine = self.engines.get_mut(&node).expect("a node");
+        engine.set_time(self.now);
+        engine
+    }
+
+    /// Sends the next table to the members that are not cut off.
+    fn commit_table(&mut self) {
+        self.table_version = self.table_version.next();
+        let nodes: Vec<_> = self.members.values().cloned().collect();
+        let sessions = nodes.iter().map(|node| SessionNode {
+            node: node.id,
+            incarnation: node.incarnation,
+        });
+        let rows = vec![self.row.clone(); 2];
+        let table = SlotTable::new(self.table_version, nodes.clone(), sessions.collect(), rows);
+        let table = Arc::new(table);
+        for node in nodes {
+            if !self.cut.contains(&node.id) {
+                self.engine(node.id).install_table(node.incarnation, &table);
+            }
+        }
+        self.settle();
+    }
+
+    /// Runs turns until no node has work.
+    fn run(&mut self) {
+        while NODES.map(|node| self.turn(node)).contains(&true) {}
+    }
+
+    fn turn(&mut self, node: NodeId) -> bool {
+        let engine = self.engine(node);
+        engine.route_data_effects();
+        engine.settle();
+        let was_due = engine.handle_due();
+        let output = std::mem::take(&mut engine.output);
+        let has_worked = was_due || !output.peers.is_empty() || !output.clients.is_empty();
+        for (to, message) in output.peers {
+            if self.cut.contains(&node) || self.cut.contains(&to) {
+                self.lost_requests +=
+                    usize::from(matches!(message.content, PeerPayload::ToData(_)));
+            } else {
+                self.engine(to).on_peer_message(node, message);
+            }
+        }
+        for effect in output.clients {
+            match effect {
+                ClientEffect::Response {
+                    connect_id,
+                    response,
+                    ..
+                } => self.responses.push(((node, connect_id), response)),
+                ClientEffect::Push {
+                    connect_id,
+                    request_id,
+                } => self.push((node, connect_id), request_id),
+                ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
+            }
+        }
+        has_worked
+    }
+
+    /// Delivers and acknowledges a push, whose version must grow.
+    fn push(&mut self, client: Client, request_id: u32) {
+        let (node, connect_id) = client;
+        let (engine, mut bytes) = (self.engine(node), Vec::new());
+        let Some(written) = engine
+            .session()
+            .write_push(connect_id, request_id, &mut bytes)
+        else {
+            return;
+        };
+        bytes.extend_from_slice(&written.body);
+        engine.enqueue(Event::Sent {
+            connect_id,
+            request_id,
+        });
+        engine.enqueue(Event::Acknowledged {
+            connect_id,
+            request_id,
+            is_delivered: true,
+        });
+        let push = read(connect_id, &bytes);
+        let version = DatumVersion::new(push.version.cast_unsigned());
+        let mut list: Vec<_> = push.texts().into_iter().map(str::to_owned).collect();
+        list.sort();
+        let history = self.lists.entry(client).or_default();
+        assert!(history.last().is_none_or(|(last, _)| *last < version));
+        history.push((version, list));
+    }
+}
