@@ -15,12 +15,15 @@ mod apply;
 mod backlog;
 pub(super) mod cluster;
 mod digests;
+mod gated;
 mod ownership;
 mod previous_replicas;
 mod reconcile;
 mod replica;
 mod streams;
+mod survivors;
 mod takeover;
+mod unreplicated;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,7 +121,12 @@ impl<'a> Replicator<'a> {
         protection::end_holds(&mut self.writer(), now);
         self.writer().restart().renew_uncertain(now);
         self.sender().flush(now.monotonic, out);
+        let builds_notices = self.state.journal.is_gate_open();
         self.writer().flush(now, out);
+        if builds_notices {
+            let ShardCluster { gated, table, .. } = &mut *self.cluster;
+            gated.close_for(&self.state.outbox.gated, table);
+        }
         self.drop_released_slots();
     }
 

@@ -29,6 +29,12 @@ pub const REFILL_AFTER: Duration = Duration::from_secs(600);
 /// Maximum number of session messages held per slot while its owner is taking over. Sessions resend
 /// the excess.
 pub const HELD_PER_SLOT_MAX: usize = 4096;
+/// Maximum number of responses per slot that wait for the first replica. Sessions resend the
+/// requests of the excess.
+pub const UNREPLICATED_PER_SLOT_MAX: usize = 64 << 10;
+/// From this number of waiting responses on, a slot drops those that repeat another. A replica that
+/// is up rarely lets so many accumulate.
+pub const UNREPLICATED_COMPACTION_MIN: usize = 128;
 /// Maximum number of peer messages per core that wait for a newer slot table. Senders resend the
 /// excess.
 pub const HELD_PEER_MESSAGES_MAX: usize = 16 << 10;

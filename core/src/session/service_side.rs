@@ -294,7 +294,7 @@ impl ServiceHandler<'_> {
                 publishers,
             } => {
                 if let Some(mut cluster) = self.cluster() {
-                    cluster.record_missing(&data_info_id, &publishers);
+                    cluster.record_missing(&data_info_id, version, &publishers);
                 }
                 let (interests, actions) = self.interests_in(None);
                 interests.on_snapshot(data_info_id, version, publishers, actions);

@@ -12,8 +12,10 @@ use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 
 use super::backlog::SnapshotBacklog;
+use super::gated::GatedSlots;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
 use super::replica::ReplicaProgress;
+use super::survivors::SurvivorReports;
 use crate::data::Effect;
 use crate::data::outbox::PendingInterest;
 use crate::data::retention::Retention;
@@ -48,6 +50,8 @@ pub(in crate::data) struct ShardCluster {
     pub(super) dirty: BTreeSet<Slot>,
     /// Snapshots waiting to be sent.
     pub(super) backlog: SnapshotBacklog,
+    /// Messages to sessions that wait behind a list that is being journaled.
+    pub(super) gated: GatedSlots,
     /// Peer messages that wait for a newer table.
     pub(super) deferred: VecDeque<(NodeId, PeerMessage)>,
     /// Slots whose replica data arrived before the table that assigns them to this node.
@@ -90,6 +94,7 @@ impl ShardCluster {
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
             dirty: BTreeSet::new(),
             backlog: SnapshotBacklog::default(),
+            gated: GatedSlots::default(),
             deferred: VecDeque::new(),
             replicated_early: BTreeSet::new(),
             released: BTreeSet::new(),
@@ -172,6 +177,12 @@ impl ShardCluster {
 
     pub(super) fn owned_mut(&mut self, slot: Slot) -> Option<&mut Ownership> {
         self.roles_mut(slot).owned.as_mut()
+    }
+
+    /// The reports about a slot whose takeover is in progress, if this node may lack updates.
+    pub(super) fn reports_mut(&mut self, slot: Slot) -> Option<&mut SurvivorReports> {
+        let owned = self.owned_mut(slot)?;
+        (owned.is_resyncing() && !owned.was_first_replica).then_some(&mut owned.reports)
     }
 
     /// Releases a slot that another node owns, unless this node replicates it or may have the only
@@ -345,12 +356,27 @@ impl Topology for ShardCluster {
         let Some(slot) = slot else {
             return out.push(Effect::ToSession { session, message });
         };
+        let Some(message) = self.gated.send_or_queue(slot, session, message) else {
+            return;
+        };
         let Some(owned) = self.owned_mut(slot).filter(|it| it.is_complete()) else {
             return;
         };
         match owned.send_or_queue(session, message) {
             Some(message) => out.extend(self.to_session(slot, session, message)),
             None => self.backlog.prioritize(slot),
+        }
+    }
+
+    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
+        let waiting = self.gated.open();
+        for effect in std::mem::take(effects) {
+            self.route(effect, out);
+        }
+        for (slot, messages) in waiting {
+            for (session, message) in messages {
+                self.send(Some(slot), session, message, out);
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::replication::Position;
-use crate::cluster::resync::{Resync, VisibleList};
+use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
@@ -22,6 +22,8 @@ use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId}
 use crate::model::version::DatumVersion;
 
 use super::previous_replicas::PreviousReplicaQuery;
+use super::survivors::SurvivorReports;
+use super::unreplicated::UnreplicatedMessages;
 use crate::data::outbox::PendingInterest;
 
 /// The phase of a slot's owner.
@@ -70,16 +72,14 @@ pub(super) struct Ownership {
     pub(super) streams: ReplicaStreams,
     /// Session input that waits until the owner is complete.
     queued_input: VecDeque<(NodeCore, SessionInput)>,
-    /// The newest lists reported by other nodes, if this node may lack updates.
-    reported_lists: BTreeMap<DataInfoId, VisibleList>,
+    /// What other nodes have reported, if this node may lack updates.
+    pub(super) reports: SurvivorReports,
     /// The versions that this node had at the takeover, if it may lack updates.
     pub(super) inherited: BTreeMap<DataInfoId, DatumVersion>,
     /// Requests for lists that arrived before the owner was complete.
     pub(super) pending_interests: Vec<PendingInterest>,
     /// Messages to sessions, each waiting until the first replica has its position.
-    unreplicated: VecDeque<(Position, NodeCore, ToSession)>,
-    /// The number of notices among them.
-    notices_waiting: usize,
+    unreplicated: UnreplicatedMessages,
     /// Services that changed while a notice was waiting. Their changes are merged into the next
     /// one.
     pub(super) deferred_notices: BTreeSet<DataInfoId>,
@@ -127,11 +127,10 @@ impl Ownership {
             dirty: BTreeSet::new(),
             streams: ReplicaStreams::default(),
             queued_input: VecDeque::new(),
-            reported_lists: BTreeMap::new(),
+            reports: SurvivorReports::default(),
             inherited: BTreeMap::new(),
             pending_interests: Vec::new(),
-            unreplicated: VecDeque::new(),
-            notices_waiting: 0,
+            unreplicated: UnreplicatedMessages::default(),
             deferred_notices: BTreeSet::new(),
         }
     }
@@ -172,35 +171,6 @@ impl Ownership {
         }
     }
 
-    /// Merges lists reported by a session or a previous replica, keeping the newest of each
-    /// service.
-    pub(super) fn merge_reported_lists(&mut self, lists: Vec<VisibleList>) {
-        for list in lists {
-            let newest = self
-                .reported_lists
-                .get(&list.data_info_id)
-                .map(|it| it.version);
-            if newest < Some(list.version) {
-                // Bounded by the services that are watched.
-                self.reported_lists.insert(list.data_info_id.clone(), list);
-            }
-        }
-    }
-
-    /// Takes the newest reported list of each service, with the version that this node had at the
-    /// takeover.
-    pub(super) fn take_reported_lists(&mut self) -> Vec<(VisibleList, DatumVersion)> {
-        let inherited = std::mem::take(&mut self.inherited);
-        let lists = std::mem::take(&mut self.reported_lists).into_values();
-        let own_version = |id: &DataInfoId| inherited.get(id).copied();
-        lists
-            .map(|it| {
-                let own_version = own_version(&it.data_info_id).unwrap_or(DatumVersion::UNKNOWN);
-                (it, own_version)
-            })
-            .collect()
-    }
-
     /// Marks the owner as complete, and returns the queued input.
     pub(super) fn complete(&mut self) -> VecDeque<(NodeCore, SessionInput)> {
         self.phase = OwnerPhase::Complete;
@@ -235,27 +205,22 @@ impl Ownership {
         if self.unreplicated.is_empty() && self.streams.is_replicated(position) {
             return Some(message);
         }
-        self.notices_waiting += usize::from(message.is_notice());
-        // Bounded by the unanswered requests that sessions may have, and by one notice per datum
-        // and session.
-        self.unreplicated.push_back((position, to, message));
+        self.unreplicated.push(position, to, message);
         None
     }
 
     /// Whether a notice waits for a replica.
     pub(super) fn has_notice_waiting(&self) -> bool {
-        self.notices_waiting > 0
+        self.unreplicated.has_notice()
     }
 
     /// Takes the next message that does not need to wait any more.
     pub(super) fn pop_replicated(&mut self) -> Option<(NodeCore, ToSession)> {
-        let &(position, ..) = self.unreplicated.front()?;
+        let position = self.unreplicated.next_position()?;
         if position > self.position || !self.streams.is_replicated(position) {
             return None;
         }
-        let (_, to, message) = self.unreplicated.pop_front()?;
-        self.notices_waiting -= usize::from(message.is_notice());
-        Some((to, message))
+        self.unreplicated.pop()
     }
 
     /// Returns a report the first time that the learner is in sync. Messages wait for the learner

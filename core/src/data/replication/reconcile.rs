@@ -1,12 +1,13 @@
 //! Repairs an owner's datums from what other nodes know: the resyncs of sessions, and the lists
 //! that sessions have pushed or previous replicas have stored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::cluster::exchange::Denial;
 use crate::cluster::replication::{ReplicatedClaim, ReplicatedRegistration, ReplicationEntry};
-use crate::cluster::resync::{Resync, VisibleList};
-use crate::cluster::slots::Slot;
+use crate::cluster::resync::{self, Resync, VisibleList};
+use crate::cluster::slots::{Slot, SlotTable};
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
@@ -14,7 +15,7 @@ use crate::model::version::DatumVersion;
 
 use super::apply::ReplicaWriter;
 use super::cluster::ShardCluster;
-use crate::data::datum::Datum;
+use super::survivors::{Departure, SurvivorReports};
 use crate::data::topology::Topology;
 use crate::data::{ShardState, ShardWriter};
 
@@ -40,15 +41,25 @@ impl<'a> Reconciler<'a> {
         resync: Resync,
     ) -> Vec<VisibleList> {
         for (data_info_id, register_id, tombstone) in resync.removed {
-            self.apply_tombstone(now, &data_info_id, &register_id, tombstone);
+            // Most departures have no lower version to supersede, and would only evict others.
+            if tombstone.version > 1 || !resync::is_departure(tombstone) {
+                self.apply_tombstone(now, &data_info_id, &register_id, tombstone);
+            }
         }
         let writer = &mut self.writer;
         let mut resent = BTreeSet::new();
         for (data_info_id, publisher) in resync.claims {
             resent.insert((data_info_id.clone(), publisher.register_id.clone()));
             let datum = writer.state.datums.get(&data_info_id);
-            if !datum.is_some_and(|datum| datum.has_claim(&publisher)) {
-                writer.put(now, data_info_id, publisher, false);
+            if datum.is_some_and(|datum| datum.has_claim(&publisher)) {
+                continue;
+            }
+            let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), false);
+            if let Some(Denial::Removed(tombstone)) = refused
+                && !tombstone.supersedes_version_of(publisher.precedence)
+                && let Some(reports) = writer.topology.reports_mut(slot)
+            {
+                reports.add_late(data_info_id, publisher);
             }
         }
         let is_sender = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
@@ -82,59 +93,139 @@ impl<'a> Reconciler<'a> {
         }
     }
 
+    /// Completes the data of an owner that may lack updates. `inherited` has the versions that
+    /// this node had at the takeover.
+    pub(super) fn apply_reports(
+        &mut self,
+        now: Now,
+        reports: SurvivorReports,
+        inherited: &BTreeMap<DataInfoId, DatumVersion>,
+    ) {
+        let conclusions = reports.conclude();
+        for (data_info_id, publisher) in &conclusions.admitted {
+            self.admit(now, data_info_id, publisher);
+        }
+        for departure in &conclusions.departed {
+            self.hide_departed(now, departure);
+        }
+        for mut list in conclusions.lists {
+            for (register_id, floor) in list.take_floors() {
+                self.apply_tombstone(now, &list.newest.data_info_id, &register_id, floor);
+            }
+            let own = inherited.get(&list.newest.data_info_id).copied();
+            self.adopt(now, list.newest, own.unwrap_or(DatumVersion::UNKNOWN));
+        }
+    }
+
+    /// Lets a hidden claim be listed, unless a higher version was removed.
+    fn admit(&mut self, now: Now, data_info_id: &DataInfoId, publisher: &Arc<Publisher>) {
+        if self.is_outdated(data_info_id, publisher) {
+            return;
+        }
+        self.edit_claims(now, data_info_id, publisher.register_id.clone(), |claims| {
+            for claim in claims {
+                claim.is_superseded &= claim.publisher != *publisher;
+            }
+        });
+    }
+
+    /// Whether a higher version of the publisher was removed.
+    fn is_outdated(&self, data_info_id: &DataInfoId, publisher: &Publisher) -> bool {
+        let tombstones = &self.writer.state.tombstones;
+        let tombstone = tombstones.find(data_info_id, &publisher.register_id);
+        tombstone.is_some_and(|it| it.supersedes_version_of(publisher.precedence))
+    }
+
+    /// Hides a claim that a session saw leave the list. Its own session still has it, because its
+    /// connection is half-open.
+    fn hide_departed(&mut self, now: Now, (data_info_id, register_id, departure): &Departure) {
+        let is_departed = |claim: &ReplicatedClaim| {
+            resync::departure_of(claim.publisher.precedence) == *departure
+                && !claim.is_held
+                && !claim.publisher.awaits_client()
+        };
+        let state = &mut *self.writer.state;
+        let datum = state.datums.get(data_info_id);
+        let claims = datum.map_or_else(Vec::new, |it| it.export_claims(register_id));
+        let Some(claim) = claims.into_iter().find(is_departed) else {
+            return;
+        };
+        // A session that sends the claim again is rejected with this tombstone.
+        let (tombstones, removal) = (&mut state.tombstones, claim.publisher.precedence);
+        tombstones.insert(now.monotonic, data_info_id, register_id, removal);
+        self.edit_claims(now, data_info_id, register_id.clone(), |claims| {
+            for claim in claims {
+                claim.is_superseded |= is_departed(claim);
+            }
+        });
+    }
+
     /// Fills in what this node lacks from a list that subscribers hold. Its publishers may belong
     /// to dead sessions, or their clients may be reconnecting. `inherited` is the version that
     /// this node had at the takeover.
-    pub(super) fn adopt(&mut self, now: Now, list: VisibleList, inherited: DatumVersion) {
-        let VisibleList {
-            data_info_id,
-            version,
-            publishers,
-        } = list;
-        if inherited > version {
+    fn adopt(&mut self, now: Now, mut list: VisibleList, inherited: DatumVersion) {
+        if inherited > list.version {
+            // This node lacked nothing, but a half-open connection may have replaced a recovered
+            // publisher with an older version.
+            let datum = self.writer.state.datums.get(&list.data_info_id);
+            list.publishers.retain(|publisher| {
+                let listed = datum.and_then(|datum| datum.find(&publisher.register_id));
+                let listed = listed.filter(|it| !it.awaits_client());
+                let both = resync::version_floor(publisher).zip(listed);
+                both.is_some_and(|(floor, listed)| floor.supersedes_version_of(listed.precedence))
+            });
+        } else {
+            // The service must exist even if it ends up empty, so that its subscribers are
+            // notified.
+            let step = ReplicationEntry {
+                data_info_id: list.data_info_id.clone(),
+                version: list.version,
+                registration: None,
+            };
+            ReplicaWriter::new(self.writer.state).apply(now.monotonic, step);
+        }
+        if inherited < list.version {
+            self.drop_unlisted(now, &list);
+        }
+        for publisher in list.publishers {
+            self.adopt_publisher(now, &list.data_info_id, publisher);
+        }
+    }
+
+    /// Drops the claims that a newer list lacks, unless a live session still has them.
+    fn drop_unlisted(&mut self, now: Now, list: &VisibleList) {
+        let table = Arc::clone(&self.writer.topology.table);
+        let is_live = |it: &ReplicatedClaim| !it.is_held && is_alive(&table, it.publisher.holder);
+        let Some(datum) = self.writer.state.datums.get(&list.data_info_id) else {
+            return;
+        };
+        let listed: BTreeSet<_> = list.publishers.iter().map(|it| &it.register_id).collect();
+        let mut outdated = datum.register_ids();
+        outdated.retain(|id| !listed.contains(id) && !datum.export_claims(id).iter().all(is_live));
+        for register_id in outdated {
+            self.edit_claims(now, &list.data_info_id, register_id, |claims| {
+                claims.retain(is_live);
+            });
+        }
+    }
+
+    /// Keeps a publisher listed for a grace period, unless a later removal supersedes it.
+    fn adopt_publisher(
+        &mut self,
+        now: Now,
+        data_info_id: &DataInfoId,
+        mut publisher: Arc<Publisher>,
+    ) {
+        if self.is_outdated(data_info_id, &publisher) {
             return;
         }
-        let table = Arc::clone(&self.writer.topology.table);
-        let is_alive =
-            |holder: Holder| table.session(holder.node) == Some(Incarnation(holder.incarnation));
-        // The service must exist even if it ends up empty, so that its subscribers are notified.
-        let step = ReplicationEntry {
-            data_info_id: data_info_id.clone(),
-            version,
-            registration: None,
-        };
-        ReplicaWriter::new(self.writer.state).apply(now.monotonic, step);
-        let datum = self.writer.state.datums.get(&data_info_id);
-        let listed: BTreeSet<_> = publishers.iter().map(|it| &it.register_id).collect();
-        let outdated = datum.into_iter().flat_map(Datum::claims);
-        let outdated = outdated.filter(|it| !is_alive(it.holder));
-        let outdated = outdated.filter(|it| !listed.contains(&it.register_id));
-        let outdated: Vec<_> = outdated.map(|it| it.register_id.clone()).collect();
-        for register_id in outdated.into_iter().filter(|_| inherited < version) {
-            self.edit_claims(now, &data_info_id, register_id, |claims| {
-                claims.retain(|claim| is_alive(claim.publisher.holder));
-            });
+        if is_alive(&self.writer.topology.table, publisher.holder) {
+            Arc::make_mut(&mut publisher).holder = Holder::UNKNOWN;
         }
-        for mut publisher in publishers {
-            let register_id = publisher.register_id.clone();
-            let tombstone = self
-                .writer
-                .state
-                .tombstones
-                .find(&data_info_id, &register_id);
-            if tombstone.is_some_and(|it| it.supersedes_version_of(publisher.precedence)) {
-                continue;
-            }
-            if is_alive(publisher.holder) {
-                publisher = Arc::new(Publisher {
-                    holder: Holder::UNKNOWN,
-                    ..Publisher::clone(&publisher)
-                });
-            }
-            self.edit_claims(now, &data_info_id, register_id, |claims| {
-                add_unless_superseded(claims, publisher);
-            });
-        }
+        let register_id = publisher.register_id.clone();
+        self.edit_claims(now, data_info_id, register_id, |claims| {
+            add_unless_superseded(claims, publisher);
+        });
     }
 
     /// Changes the claims to a registration id without a notice. The service is renewed when the
@@ -162,6 +253,11 @@ impl<'a> Reconciler<'a> {
         };
         ReplicaWriter::new(self.writer.state).apply(now.monotonic, step);
     }
+}
+
+/// Whether the table lists the holder's session in the same incarnation.
+fn is_alive(table: &SlotTable, holder: Holder) -> bool {
+    table.session(holder.node) == Some(Incarnation(holder.incarnation))
 }
 
 /// Adds a claim for an adopted publisher, unless a claim that is at least as new covers it.

@@ -149,6 +149,7 @@ impl<'a> TakeoverHandler<'a> {
             self.sender().send_changes(slot, out);
         }
         self.cluster.dirty.remove(&slot);
+        self.cluster.gated.discard(slot);
         self.cluster.resyncing.remove(&slot);
         self.cluster.backlog.retain(slot, |_| false);
         let roles = self.cluster.roles_mut(slot);
@@ -216,6 +217,9 @@ impl<'a> TakeoverHandler<'a> {
         let Some(incarnation) = self.cluster.table.session(node) else {
             return;
         };
+        if let Some(reports) = self.cluster.reports_mut(slot) {
+            reports.add_departures(&resync);
+        }
         let lists = self
             .reconciler()
             .apply_resync(now, slot, node, incarnation, resync);
@@ -223,7 +227,7 @@ impl<'a> TakeoverHandler<'a> {
             && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
         {
             resynced.insert(node, incarnation);
-            owned.merge_reported_lists(lists);
+            owned.reports.add_lists(lists);
             self.complete_if_resynced(now, slot, out);
         }
     }
@@ -260,7 +264,7 @@ impl<'a> TakeoverHandler<'a> {
         if let Some(owned) = self.cluster.owned_mut(slot)
             && owned.is_resyncing()
         {
-            owned.merge_reported_lists(lists);
+            owned.reports.add_lists(lists);
             owned.previous_replicas.on_response(node);
             self.complete_if_resynced(now, slot, out);
         }
@@ -276,9 +280,10 @@ impl<'a> TakeoverHandler<'a> {
     /// Completes a takeover: gives each list a version of this epoch, restarts the replica
     /// streams, and handles the queued input.
     fn complete(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
-        let owned = self.cluster.owned_mut(slot);
-        for (list, inherited) in owned.map_or_else(Vec::new, Ownership::take_reported_lists) {
-            self.reconciler().adopt(now, list, inherited);
+        if let Some(owned) = self.cluster.owned_mut(slot) {
+            let reports = std::mem::take(&mut owned.reports);
+            let inherited = std::mem::take(&mut owned.inherited);
+            self.reconciler().apply_reports(now, reports, &inherited);
         }
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             self.writer().renew(now, &data_info_id);

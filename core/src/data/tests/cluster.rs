@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod invalid;
+mod lost_copies;
 mod sessions;
 
 use super::journal::{JournaledShard, ShardTestDisk, replay};

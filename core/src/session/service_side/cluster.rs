@@ -15,7 +15,7 @@ use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::resync::Resync;
-use crate::cluster::slots::{Slot, SlotTable};
+use crate::cluster::slots::{Slot, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
@@ -30,14 +30,16 @@ use crate::support::tables::Seed;
 
 use super::interests::Interests;
 use super::registrations::SessionRegistrations;
-use departed::DepartedPublishers;
+use departed::{DepartedPublishers, DepartureRecorder};
 use digests::DigestCursor;
 
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
 pub(super) struct SessionCluster {
     table: Arc<SlotTable>,
-    /// The removals that this session made or vouches for. They are sent to each new owner.
+    /// The newest table version that an owner has used in a message.
+    owner_table_version: TableVersion,
+    /// The removals that this session made. They are sent to each new owner.
     removed: Tombstones,
     /// The publishers that disappeared from this session's views.
     departed: DepartedPublishers,
@@ -69,6 +71,7 @@ impl SessionCluster {
     pub(super) fn new(seed: Seed, table: Arc<SlotTable>) -> Self {
         Self {
             table,
+            owner_table_version: TableVersion::default(),
             removed: Tombstones::new(seed),
             departed: DepartedPublishers::new(seed),
             held: VecDeque::new(),
@@ -152,7 +155,11 @@ impl SessionClusterHandler<'_> {
         };
         match fence.check(node, &message) {
             FenceVerdict::Accepted => match message.content {
-                PeerPayload::ToSession(message) => return Some(message),
+                PeerPayload::ToSession(content) => {
+                    let newest = &mut self.cluster.owner_table_version;
+                    *newest = message.table_version.max(*newest);
+                    return Some(content);
+                }
                 PeerPayload::ResyncRequest => self.resync([message.slot]),
                 _ => debug_assert!(
                     false,
@@ -191,47 +198,45 @@ impl SessionClusterHandler<'_> {
 
     /// Records the publishers that a notice removes from the view of version `from`. A standalone
     /// node needs no such record, because its owner and its sessions stop together.
-    ///
-    /// If a local client still publishes a removed registration, it was unregistered elsewhere and
-    /// the local connection is half-open. This session may be the only one left to know that when
-    /// the slot moves, so it records the removal as its own.
     pub(super) fn record_removals(
         &mut self,
         service: &DataInfoId,
         from: DatumVersion,
         changes: &[DatumChange],
     ) {
-        let mut lost = BTreeMap::new();
-        for change in changes {
-            match change {
-                DatumChange::Removed(register_id) => {
-                    let publishers = self.interests.publishers(service);
-                    if let Some(publisher) = publishers.and_then(|it| it.find(register_id)) {
-                        self.cluster.departed.record(self.now, service, publisher);
-                    }
-                    let precedence = self.registrations.confirmed(service, register_id);
-                    lost.extend(precedence.map(|it| (register_id, it)));
-                }
-                DatumChange::Put(publisher) => drop(lost.remove(&publisher.register_id)),
-            }
-        }
-        if lost.is_empty() || self.interests.version(service) != Some(from) {
-            return;
-        }
-        for (register_id, precedence) in lost {
-            let removal = precedence.lowest_superseding();
-            self.cluster
-                .removed
-                .insert(self.now, service, register_id, removal);
+        let interests = self.interests;
+        let is_removal = |it: &DatumChange| matches!(it, DatumChange::Removed(_));
+        if changes.iter().any(is_removal)
+            && interests.version(service) == Some(from)
+            && let Some(view) = interests.publishers(service)
+        {
+            self.recorder(service).on_notice(view, changes);
         }
     }
 
-    /// Records the publishers of the current view that a snapshot lacks.
-    pub(super) fn record_missing(&mut self, service: &DataInfoId, snapshot: &[Arc<Publisher>]) {
-        if let Some(publishers) = self.interests.publishers(service) {
-            self.cluster
-                .departed
-                .record_missing(self.now, service, publishers, snapshot);
+    /// Records the publishers that a snapshot lacks, unless the view is at least as new.
+    pub(super) fn record_missing(
+        &mut self,
+        service: &DataInfoId,
+        version: DatumVersion,
+        snapshot: &[Arc<Publisher>],
+    ) {
+        let interests = self.interests;
+        if interests.version(service) < Some(version) {
+            let view = interests.publishers(service);
+            self.recorder(service).on_snapshot(view, snapshot);
+        }
+    }
+
+    fn recorder<'a>(&'a mut self, service: &'a DataInfoId) -> DepartureRecorder<'a> {
+        let cluster = &mut *self.cluster;
+        let is_current = cluster.table.version() >= cluster.owner_table_version;
+        DepartureRecorder {
+            now: self.now,
+            service,
+            departed: &mut cluster.departed,
+            registrations: self.registrations,
+            table: is_current.then_some(&*cluster.table),
         }
     }
 

@@ -1,5 +1,7 @@
 //! A session in a cluster: what it sends to the new owner of a slot.
 
+mod departures;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -170,7 +172,9 @@ impl ClusterFixture {
 
     /// The publisher appears in the view, and then disappears.
     fn lose(&mut self) {
-        let (_, publisher) = self.put();
+        let (_, mut publisher) = self.put();
+        // The view still names the holder from before the client moved to this session.
+        Arc::make_mut(&mut publisher).holder.incarnation = 0;
         let [listed, gone] = [7, 8].map(DatumVersion::new);
         self.reply(ToSession::Snapshot {
             data_info_id: service("s"),
@@ -200,8 +204,9 @@ impl ClusterFixture {
         self.handle(Event::Table(table));
     }
 
-    /// Moves the slot to another node, and returns the resync that it receives.
+    /// Moves the slot to a node that has no copy, and returns the resync that it receives.
     fn resync_to_next(&mut self) -> Resync {
+        self.row.is_clean_takeover = false;
         self.hand_over(None);
         self.take_resync().expect("it has a claim")
     }
@@ -228,28 +233,6 @@ impl ClusterFixture {
         });
         kinds.collect()
     }
-}
-
-#[test]
-fn a_removal_made_elsewhere_is_sent_to_the_next_owner() {
-    let mut fixture = ClusterFixture::publishing();
-    fixture.confirm();
-    fixture.lose();
-
-    let resync = fixture.resync_to_next();
-
-    let [(_, claim)] = &*resync.claims else {
-        panic!("{resync:?}");
-    };
-    let [(data_info_id, register_id, removed)] = &*resync.removed else {
-        panic!("{resync:?}");
-    };
-    assert_eq!(
-        (data_info_id, register_id),
-        (&service("s"), &claim.register_id)
-    );
-    assert!(removed.supersedes_late(claim.precedence));
-    assert!(!removed.supersedes_version_of(claim.precedence));
 }
 
 #[test]
