@@ -33,8 +33,14 @@ pub const LINK_VERIFY_INTERVAL: Duration = Duration::from_millis(25);
 /// A data link that has been silent for this long has missed two heartbeats.
 pub const LINK_SUSPECT_AFTER: Duration = Duration::from_millis(2_500);
 /// The leader removes one end of a data link that has been silent for this long. A relay has had
-/// time to replace it.
-pub const LINK_FAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// time to replace it, and a node with a stalled core has reported that.
+pub const LINK_FAULT_TIMEOUT: Duration = Duration::from_secs(7);
+/// A node is unready if a data link has been silent for this long, and the leader has removed
+/// neither end.
+pub const LINK_UNREADY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A meta node whose leader has sent no summary for this long distrusts its own Raft member. It then
+/// finds a new leader before its lease expires.
+pub const LEADER_SILENCE_MAX: Duration = Duration::from_millis(1_250);
 /// Initial wait of a node that was removed for its links before it tries to join again.
 pub const REJOIN_BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum of that wait, which doubles with each attempt.

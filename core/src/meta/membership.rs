@@ -171,7 +171,7 @@ impl Membership {
     /// The leader that this node's own Raft knows. Only this is passed on to other nodes, so that
     /// two meta nodes that follow each other do not keep a dead leader alive.
     pub fn raft_leader(&self) -> Option<NodeId> {
-        self.log.leader_in(self.log.raft_leadership())
+        self.log.raft_leader()
     }
 
     /// Where a proposal should be sent.
@@ -256,7 +256,7 @@ impl Membership {
             }
             ConsensusEvent::Snapshot(index, state) => {
                 if let Some(previous) = self.log.install(source, index, *state) {
-                    self.on_snapshot(&previous, out);
+                    self.on_snapshot(time, &previous, out);
                 }
             }
             ConsensusEvent::Leadership(leadership) => self.log.set_leadership(source, leadership),
@@ -307,13 +307,16 @@ impl Membership {
         }
     }
 
-    fn on_snapshot(&mut self, previous: &ClusterState, out: &mut Vec<Action>) {
+    fn on_snapshot(&mut self, time: SteadyTime, previous: &ClusterState, out: &mut Vec<Action>) {
+        let is_in_sync = self.is_in_sync();
+        self.departures
+            .on_snapshot(time, previous, self.log.state(), is_in_sync);
         out.push(Action::Restored(self.last_index()));
         let generation = self.state().generation();
         if previous.parameters().is_some() && previous.generation() < generation {
             out.push(Action::EnterGeneration(generation));
         }
-        if self.is_in_sync() {
+        if is_in_sync {
             out.push(Action::ReplaceSettings);
         }
     }
@@ -343,7 +346,10 @@ impl Machine for Membership {
                 is_news = self.reporter.on_summary(time, summary);
             }
             Event::Summary(..) => is_news = false,
-            Event::PeerLinked(node) => self.leader.leases.trust(node),
+            Event::PeerLinked(node) => {
+                self.leader.leases.trust(node);
+                self.lifecycle.on_linked(node);
+            }
             Event::PeerExited { node, incarnation } => {
                 self.leader.suspect(self.log.state(), node, incarnation);
             }

@@ -36,30 +36,57 @@ impl Departures {
         is_in_sync: bool,
     ) {
         match command {
-            ClusterCommand::NodeJoined(joined) => {
-                let is_new =
-                    state.node(joined.id).is_none() && !self.nodes.contains_key(&joined.id);
-                for departure in self.nodes.values_mut().filter(|_| is_new) {
-                    departure.is_replaced |= departure.node.name == joined.name;
+            ClusterCommand::NodeJoined(joined) => self.on_joined(joined, state),
+            ClusterCommand::NodeLeft { id, incarnation } => {
+                if let Some(node) = state.node(*id).filter(|it| it.incarnation == *incarnation) {
+                    self.on_left(time, node, state, is_in_sync);
                 }
             }
-            ClusterCommand::NodeLeft { id, incarnation }
-                if self.nodes.len() < limits::NODES_MAX =>
-            {
-                let Some(node) = state.node(*id).filter(|it| it.incarnation == *incarnation) else {
-                    return;
-                };
-                let in_table = state.slots().and_then(|table| table.node(*id));
-                let departure = Departure {
-                    node: node.clone(),
-                    at: time,
-                    is_failure: is_in_sync
-                        && in_table.is_some_and(|it| it.state != NodeState::Leaving),
-                    is_replaced: false,
-                };
-                self.nodes.insert(*id, departure);
-            }
             _ => {}
+        }
+    }
+
+    /// Takes note of the changes that a snapshot stands for.
+    pub(super) fn on_snapshot(
+        &mut self,
+        time: SteadyTime,
+        previous: &ClusterState,
+        state: &ClusterState,
+        is_in_sync: bool,
+    ) {
+        for node in previous.nodes().filter(|it| state.node(it.id).is_none()) {
+            self.on_left(time, node, previous, is_in_sync);
+        }
+        state
+            .nodes()
+            .for_each(|node| self.on_joined(node, previous));
+    }
+
+    fn on_joined(&mut self, joined: &NodeRecord, before: &ClusterState) {
+        // Nodes on one host may share a name, so only a new node is a successor.
+        if before.node(joined.id).is_none() && !self.nodes.contains_key(&joined.id) {
+            for departure in self.nodes.values_mut() {
+                departure.is_replaced |= departure.node.name == joined.name;
+            }
+        }
+    }
+
+    fn on_left(
+        &mut self,
+        time: SteadyTime,
+        node: &NodeRecord,
+        before: &ClusterState,
+        is_in_sync: bool,
+    ) {
+        let in_table = before.slots().and_then(|table| table.node(node.id));
+        let departure = Departure {
+            node: node.clone(),
+            at: time,
+            is_failure: is_in_sync && in_table.is_some_and(|it| it.state != NodeState::Leaving),
+            is_replaced: false,
+        };
+        if self.nodes.len() < limits::NODES_MAX {
+            self.nodes.insert(node.id, departure);
         }
     }
 

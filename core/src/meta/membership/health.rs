@@ -67,7 +67,8 @@ pub(super) struct Health {
     removed_for: Option<String>,
     /// When the links are probed next, while they are not verified.
     reprobe_at: Option<SteadyTime>,
-    with_leader: Streak,
+    /// After an outage, links count as faulty only from this time, by which they have been redialed.
+    faults_count_from: SteadyTime,
     without_leader: Streak,
     unready: Streak,
 }
@@ -85,7 +86,7 @@ impl Health {
             are_links_verified: false,
             removed_for: None,
             reprobe_at: None,
-            with_leader: Streak::default(),
+            faults_count_from: SteadyTime::default(),
             without_leader: Streak::default(),
             unready: Streak::default(),
         }
@@ -125,13 +126,21 @@ impl Health {
             .is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }
 
-    /// Whether links have failed while this node ran and reached the leader, for about as long as
-    /// the leader tolerates. The other end may have heard its last heartbeat earlier.
+    /// The peers that have been silent for at least this long, not counting an outage.
+    pub(super) fn faulty_peers(&self, time: SteadyTime, at_least: Duration) -> Vec<SilentPeer> {
+        let mut peers = self.links.silent(time, at_least);
+        peers.retain_mut(|peer| {
+            peer.silent_for = peer.silent_for.min(time.since(self.faults_count_from));
+            peer.silent_for >= at_least
+        });
+        peers
+    }
+
+    /// Whether links have failed while this node ran, for about as long as the leader tolerates. The
+    /// other end may have heard its last heartbeat earlier.
     pub(super) fn has_link_fault(&self, time: SteadyTime) -> bool {
-        let duration = limits::LINK_FAULT_TIMEOUT - limits::LINK_CHECK_INTERVAL;
-        !self.is_unfit()
-            && self.with_leader.has_lasted(time, duration)
-            && !self.links.silent(time, duration).is_empty()
+        let duration = limits::LINK_FAULT_TIMEOUT - 2 * limits::LINK_CHECK_INTERVAL;
+        !self.is_unfit() && !self.faulty_peers(time, duration).is_empty()
     }
 
     /// Whether the cluster is better off without this node. For broken links the leader decides,
@@ -167,8 +176,13 @@ impl Health {
     /// Probes the cores when that is due, and updates the verdict.
     pub(super) fn check(&mut self, turn: &mut Turn<'_>, has_table: bool) {
         let time = turn.time;
-        self.with_leader.update(time, turn.has_leader());
         self.without_leader.update(time, !turn.has_leader());
+        if self
+            .without_leader
+            .has_lasted(time, limits::LINK_SUSPECT_AFTER)
+        {
+            self.faults_count_from = time + limits::LINK_RETRY_MAX;
+        }
         if !has_table {
             self.problem = Some(self.foreign_cluster(time).unwrap_or(Problem::Joining));
             return self.log_change(turn);
@@ -183,7 +197,8 @@ impl Health {
             self.compare_settings(turn);
         }
         self.problem = self.find_problem(turn);
-        self.unready.update(time, self.problem.is_some());
+        self.unready
+            .update(time, self.problem.is_some() && !self.is_isolated);
         self.log_change(turn);
     }
 
@@ -229,6 +244,9 @@ impl Health {
     }
 
     fn is_cut_off(&self, turn: &Turn<'_>) -> bool {
+        if turn.has_leader() {
+            return false;
+        }
         // Clients need most of their grace period to register elsewhere.
         let grace = turn.settings.effective_grace(turn.state().settings());
         let timeout = (grace / 3).clamp(limits::LINK_SUSPECT_AFTER, limits::ISOLATION_TIMEOUT);
@@ -281,10 +299,8 @@ impl Health {
         {
             return None;
         }
-        // The leader has had time to remove one end of a broken link.
-        let timeout = 2 * limits::LINK_FAULT_TIMEOUT;
-        let silent = self.links.silent(time, timeout);
-        if !silent.is_empty() && self.with_leader.has_lasted(time, timeout) {
+        let silent = self.faulty_peers(time, limits::LINK_UNREADY_TIMEOUT);
+        if !silent.is_empty() {
             return Some(Problem::LinksDown(names(turn, &silent)));
         }
         (!self.are_links_verified).then_some(Problem::Joining)

@@ -11,7 +11,7 @@ use super::steady_clock::SteadyTime;
 use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterRefusal, NodeRecord};
 use crate::meta::consensus::Leadership;
-use crate::model::names::mix;
+use crate::model::names::{NodeId, mix};
 
 /// A node's place in its lifecycle, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +35,8 @@ pub(super) struct Lifecycle {
     is_in_sync: bool,
     was_member: bool,
     was_refused: bool,
+    /// The leader that the last renewal went to, unless its link has changed since.
+    renewed_with: Option<NodeId>,
     /// No join is proposed before this time.
     join_at: SteadyTime,
     /// The last wait after a removal because of broken links.
@@ -59,6 +61,11 @@ impl Lifecycle {
 
     pub(super) fn leave(&mut self) {
         self.phase = self.phase.max(Phase::Leaving);
+    }
+
+    /// The last renewal may have been lost with the previous link.
+    pub(super) fn on_linked(&mut self, node: NodeId) {
+        self.renewed_with.take_if(|leader| *leader == node);
     }
 
     pub(super) fn next_timeout(&self) -> Option<SteadyTime> {
@@ -126,7 +133,9 @@ impl Lifecycle {
     }
 
     fn stay(&mut self, turn: &mut Turn<'_>, may_join: bool) {
-        if let (true, Leadership::Follower(leader)) = (turn.is_tick, turn.log.leadership()) {
+        if let Leadership::Follower(leader) = turn.log.leadership()
+            && (self.renewed_with.replace(leader) != Some(leader) || turn.is_tick)
+        {
             turn.out.push(Action::RenewLease(leader));
         }
         let is_listed = turn.state().node(turn.me.id) == Some(turn.me);

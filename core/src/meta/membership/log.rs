@@ -34,6 +34,8 @@ pub(super) struct FollowedLog {
 struct RaftProgress {
     leadership: Leadership,
     index: LogIndex,
+    /// The member may be frozen, so the leader that it names may have been replaced.
+    is_suspect: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +120,9 @@ impl FollowedLog {
 
     pub(super) fn set_leadership(&mut self, source: Source, leadership: Leadership) {
         match (source, &mut self.raft, &mut self.polling) {
-            (Source::Raft, Some(raft), _) => raft.leadership = leadership,
+            (Source::Raft, Some(raft), _) => {
+                (raft.leadership, raft.is_suspect) = (leadership, false)
+            }
             // Another node may not know yet that this one has stepped down.
             (Source::Links, _, Some(polling)) if leadership == Leadership::Follower(self.me) => {
                 polling.leadership = Leadership::NoLeader;
@@ -128,7 +132,12 @@ impl FollowedLog {
         }
     }
 
-    pub(super) fn raft_leadership(&self) -> Leadership {
+    /// The leader that this node's Raft member names, if it can be trusted.
+    pub(super) fn raft_leader(&self) -> Option<NodeId> {
+        self.leader_in(self.raft.filter(|raft| !raft.is_suspect)?.leadership)
+    }
+
+    fn raft_leadership(&self) -> Leadership {
         self.raft
             .map_or(Leadership::NoLeader, |raft| raft.leadership)
     }
@@ -153,9 +162,9 @@ impl FollowedLog {
         let Some(raft) = self.raft else {
             return Source::Links;
         };
-        let leads = matches!(raft.leadership, Leadership::Leader { .. });
+        let is_lost = raft.is_suspect || raft.leadership == Leadership::NoLeader;
         let is_polled = |polling: Polling| polling.leadership != Leadership::NoLeader;
-        if !leads && self.polling.is_some_and(is_polled) {
+        if is_lost && self.polling.is_some_and(is_polled) {
             Source::Links
         } else {
             Source::Raft
@@ -199,6 +208,10 @@ impl FollowedLog {
             None => is_in_sync && self.is_failing(time, raft),
             Some(polling) => !self.has_caught_up(time, raft, polling),
         });
+        let is_failing = self.raft.is_some_and(|raft| self.is_failing(time, raft));
+        if let Some(raft) = &mut self.raft {
+            raft.is_suspect = is_needed && (raft.is_suspect || is_failing);
+        }
         if is_needed && self.polling.is_none() {
             self.polling = Some(Polling {
                 leadership: Leadership::NoLeader,
@@ -216,7 +229,7 @@ impl FollowedLog {
         };
         // A frozen member may still name a leader that has been replaced.
         let is_silent = |it: LeaderProgress| {
-            it.leader == leader && time.since(it.heard_at) >= limits::HEALTH_REPORT_TTL
+            it.leader == leader && time.since(it.heard_at) >= limits::LEADER_SILENCE_MAX
         };
         self.lag(time) >= limits::RAFT_LAG_MAX || self.leader_progress.is_some_and(is_silent)
     }

@@ -162,7 +162,7 @@ impl Reporter {
                 .into_iter()
                 .chain(warnings)
                 .collect(),
-            silent_peers: health.silent_peers(turn.time),
+            silent_peers: health.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER),
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
         }

@@ -80,6 +80,52 @@ fn a_node_with_a_stalled_core_leaves_and_returns_when_the_core_does() {
 }
 
 #[test]
+fn of_two_nodes_the_one_with_the_stalled_core_is_removed() {
+    let mut cluster = TestCluster::of((0..2).map(options));
+    cluster.run(3_000);
+
+    cluster.broken.insert((0, 1));
+    cluster.run(1_000);
+    cluster.nodes[0].faults.insert(Fault::StalledCore);
+    cluster.run(20_000);
+
+    assert!(!cluster.is_member(0) && cluster.is_member(1));
+}
+
+#[test]
+fn links_get_time_to_return_after_an_outage() {
+    let mut cluster = TestCluster::of((0..2).map(options));
+    cluster.run(3_000);
+    let members: Vec<_> = cluster.state.nodes().cloned().collect();
+
+    cluster.leader = None;
+    cluster.broken.insert((0, 1));
+    cluster.run(30_000);
+    cluster.leader = Some(0);
+    cluster.run(2_500);
+    cluster.broken.clear();
+    cluster.run(1_000);
+
+    assert_healthy(&cluster);
+    assert!(cluster.state.nodes().eq(&members));
+    assert!(cluster.nodes.iter().all(|node| node.moves.len() == 1));
+}
+
+#[test]
+fn a_frozen_raft_member_does_not_pass_on_its_old_leader() {
+    let mut cluster = TestCluster::of_three();
+    let members: Vec<_> = cluster.state.nodes().cloned().collect();
+
+    cluster.nodes[2].faults.insert(Fault::FrozenRaft);
+    cluster.leader = Some(1);
+    cluster.run(10_000);
+
+    let frozen = &cluster.nodes[2].machine;
+    assert_eq!((frozen.leader(), frozen.raft_leader()), (Some(id(1)), None));
+    assert!(cluster.state.nodes().eq(&members));
+}
+
+#[test]
 fn the_only_data_node_stays_although_it_is_unready() {
     let mut nodes: Vec<_> = (0..3).map(options).collect();
     (nodes[0].me.roles.data, nodes[1].me.roles.data) = (false, false);
@@ -132,7 +178,7 @@ fn the_node_that_no_peer_can_link_to_is_removed_and_retries_less_and_less() {
         let bystander = cluster.state.nodes().nth(1).cloned();
 
         cluster.broken.extend(broken);
-        cluster.run(7_000);
+        cluster.run(9_000);
         assert!(!cluster.is_member(node));
         let mut joins = 0;
         for _ in 0..1_200 {
