@@ -22,14 +22,17 @@ mod thieves;
 mod workload;
 mod world;
 
+use std::num::NonZero;
+use std::thread;
 use std::time::Duration;
 
 use crash_points::CrashScenario;
-use owners::OmittedRule;
+use owners::{OmittedRule, OutageKind, Scenario};
 use planted::PlantedBug;
 use random::Random;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::support::tables::Seed;
+use soak::Soak;
 use world::WorldSize;
 
 const SIZES: [WorldSize; 6] = [
@@ -221,16 +224,22 @@ fn many_seeds() {
     }
 }
 
-/// Runs cluster worlds for a given time: `ROLLCALL_SIM_MINUTES=60 cargo test --workspace --test sim
-/// soak -- --nocapture`. Without a time it runs only the seed `ROLLCALL_SIM_SEED`.
+/// Runs cluster worlds for a time or for a number of seeds: `ROLLCALL_SIM_MINUTES=60 cargo test
+/// --workspace --test sim soak -- --nocapture`. Without either it runs only `ROLLCALL_SIM_SEED`.
 #[test]
 fn soak_of_several_nodes() {
-    let minutes = number_from_env("ROLLCALL_SIM_MINUTES").unwrap_or_default();
-    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default();
+    let minutes = number_from_env("ROLLCALL_SIM_MINUTES");
+    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+    let soak = Soak {
+        first: number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default(),
+        seeds: number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(minutes.map_or(1, |_| u64::MAX)),
+        time: minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(60 * minutes)),
+        threads: number_from_env("ROLLCALL_SIM_THREADS")
+            .unwrap_or(cpus as u64)
+            .max(1),
+    };
 
-    let faults = soak::run(first, Duration::from_secs(60 * minutes));
-
-    assert_eq!(faults, 0, "each is told above with its seed");
+    assert_eq!(soak.run(), 0, "each failure is printed above with its seed");
 }
 
 /// Regression tests: each runs seeds that once failed, and is named for the correct behavior.
@@ -345,21 +354,86 @@ fn slots_change_owners_without_effect_on_clients() {
     }
 }
 
-/// Seeds that detect the omission of a rule that few worlds depend on.
-const FINDERS: [u64; 14] = [
-    23, 11, 97, 104, 134, 149, 197, 257, 295, 1_012, 2_074, 6_236, 20_262, 20_903,
-];
+/// Runs the first worlds that have a feature.
+fn clusters_hold_with(count: usize, has_it: impl Fn(Scenario) -> bool) {
+    let seeds = (0..).filter(|&seed| has_it(Scenario::of(seed)));
+    cluster_holds(&seeds.take(count).collect::<Vec<_>>());
+}
 
-/// Asserts that some cluster world fails without this rule.
-fn is_needed(rule: OmittedRule) {
-    // Try the known seeds first, then the worlds with crash storms, then all.
-    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(1);
-    let seeds = FINDERS.into_iter().chain((first..first + 1_000).step_by(4));
-    let seeds = seeds.chain(first..first + 1_000);
-    let mut runs = seeds.map(|seed| owners::run(seed, Some(rule)));
-    let found = runs.find_map(Result::err);
+#[test]
+fn journals_on_failing_disks_lose_no_live_publisher() {
+    clusters_hold_with(12, |it| it.has_disk_faults && it.nodes > 1);
+}
+
+#[test]
+fn an_orderly_stop_drops_no_live_publisher() {
+    clusters_hold_with(8, |it| it.has_stops && it.nodes > 1);
+}
+
+#[test]
+fn a_leader_with_other_copies_keeps_the_replicas() {
+    clusters_hold_with(6, |it| it.has_odd_copies && it.meta_nodes > 1);
+}
+
+macro_rules! outages {
+    ($($name:ident: $kind:ident),* $(,)?) => {
+        mod every_ready_node_serves {
+            $(#[test]
+            fn $name() {
+                super::clusters_hold_with(8, |it| it.outage == Some(super::OutageKind::$kind));
+            })*
+        }
+    };
+}
+
+outages! {
+    while_a_node_is_cut_off: CutOff,
+    while_a_node_is_cut_off_with_its_clients: CutOffWithClients,
+    with_a_one_way_link: OneWayLink,
+    with_a_one_way_data_link: OneWayDataLink,
+    while_nobody_can_dial_a_node: Undialable,
+    with_a_stalled_core: StalledCore,
+    with_a_full_raft_disk: FullRaftDisk,
+    with_a_frozen_raft_disk: FrozenRaftDisk,
+    after_the_loss_of_the_majority: LostMajority,
+    after_the_meta_nodes_are_wiped: WipedMeta,
+    during_a_long_drain: SlowStop,
+}
+
+/// Whether a world can depend on a rule.
+fn may_need(rule: OmittedRule, world: Scenario) -> bool {
+    let has = |kind| world.outage == Some(kind);
+    match rule {
+        OmittedRule::CoresProbed => has(OutageKind::StalledCore),
+        OmittedRule::LinksProbed => has(OutageKind::Undialable),
+        OmittedRule::FollowsOverLinks => has(OutageKind::FullRaftDisk),
+        OmittedRule::ClientsMoved | OmittedRule::SuccessAwaitsOwner => has(OutageKind::CutOff),
+        OmittedRule::DegradedMode => has(OutageKind::LostMajority),
+        OmittedRule::ForeignClusterReported => has(OutageKind::WipedMeta),
+        OmittedRule::LeavesLast => has(OutageKind::SlowStop),
+        OmittedRule::CopiesRecorded => world.has_odd_copies,
+        OmittedRule::FollowedAgain => world.has_remote_center,
+        OmittedRule::PreviousReplicasFirst => world.has_storms && world.outage.is_none(),
+        OmittedRule::PreviousReplicasQueried => {
+            (world.has_storms || world.has_late_storms) && world.outage.is_none()
+        }
+        _ => world.nodes > 1 && world.outage.is_none(),
+    }
+}
+
+/// Asserts that some cluster world fails without this rule, and holds with it. A change to the
+/// machines or the world shifts what a seed does, so the known seed is only the first one tried.
+fn is_needed(rule: OmittedRule, known_seed: u64) {
+    const SEARCHED_MAX: usize = 10_000;
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or_default();
+    let others = (first..).filter(|&seed| may_need(rule, Scenario::of(seed)));
+    let mut seeds = [known_seed].into_iter().chain(others.take(SEARCHED_MAX));
+    let found = seeds.find_map(|seed| {
+        let failure = owners::run(seed, Some(rule)).err()?;
+        owners::run(seed, None).is_ok().then_some(failure)
+    });
     println!("{rule:?}: {}", found.as_deref().unwrap_or("not found"));
-    assert!(found.is_some(), "nothing comes wrong without {rule:?}");
+    assert!(found.is_some(), "no invariant fails without {rule:?}");
 }
 
 /// Asserts that this bug violates an invariant.
@@ -390,39 +464,48 @@ fn is_found(bug: PlantedBug) {
 }
 
 macro_rules! omitted {
-    ($($name:ident: $rule:ident),* $(,)?) => {
+    ($($name:ident: $rule:ident at $seed:literal),* $(,)?) => {
         mod omitted_rule {
             $(#[test]
             fn $name() {
-                super::is_needed(super::OmittedRule::$rule);
+                super::is_needed(super::OmittedRule::$rule, $seed);
             })*
         }
     };
 }
 
 omitted! {
-    replica_first: ReplicaFirst,
-    declared_by_all: ResyncedByAll,
-    interest_again: InterestAgain,
-    declare_again: ResyncAgain,
-    one_stream: OneStream,
-    fenced_by_counter: FencedByEpoch,
-    copied_again: ReplicatedAgain,
-    told_again: ResentAfterLink,
-    level_only: InSyncOnly,
-    declared_anew: SessionRejoins,
-    keepers_first: PreviousReplicasFirst,
-    keepers_asked: PreviousReplicasQueried,
-    shown_declared: CachedListsResynced,
-    removed_declared: RemovalsResynced,
-    sessions_fenced_by_life: SessionsFencedByIncarnation,
-    former_owner_silent: FormerOwnerSilent,
-    numbered_anew: NewIncarnation,
-    whole_alone: OnlyFirstReplicaIsWhole,
-    grace_of_the_dead: GraceForDeadSessions,
-    taken_back_at_once: UnregisteredAtOnce,
-    claims_held: ClaimsHeld,
-    followed_again: FollowedAgain,
+    replica_first: ReplicaFirst at 0,
+    declared_by_all: ResyncedByAll at 0,
+    interest_again: InterestAgain at 0,
+    declare_again: ResyncAgain at 0,
+    one_stream: OneStream at 0,
+    fenced_by_counter: FencedByEpoch at 0,
+    copied_again: ReplicatedAgain at 0,
+    told_again: ResentAfterLink at 0,
+    level_only: InSyncOnly at 0,
+    declared_anew: SessionRejoins at 0,
+    keepers_first: PreviousReplicasFirst at 0,
+    keepers_asked: PreviousReplicasQueried at 0,
+    shown_declared: CachedListsResynced at 0,
+    removed_declared: RemovalsResynced at 0,
+    sessions_fenced_by_life: SessionsFencedByIncarnation at 0,
+    former_owner_silent: FormerOwnerSilent at 0,
+    numbered_anew: NewIncarnation at 0,
+    whole_alone: OnlyFirstReplicaIsWhole at 0,
+    grace_of_the_dead: GraceForDeadSessions at 0,
+    taken_back_at_once: UnregisteredAtOnce at 0,
+    claims_held: ClaimsHeld at 0,
+    followed_again: FollowedAgain at 0,
+    cores_probed: CoresProbed at 0,
+    links_probed: LinksProbed at 0,
+    follows_over_links: FollowsOverLinks at 0,
+    clients_moved: ClientsMoved at 0,
+    degraded_mode: DegradedMode at 0,
+    success_awaits_owner: SuccessAwaitsOwner at 0,
+    foreign_cluster_reported: ForeignClusterReported at 0,
+    copies_recorded: CopiesRecorded at 0,
+    leaves_last: LeavesLast at 0,
 }
 
 macro_rules! planted {

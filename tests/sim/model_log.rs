@@ -46,6 +46,8 @@ struct ModelFollower {
     delivered: u64,
     available: u64,
     leadership: Leadership,
+    /// The leadership that another node has passed on, if this one does not take part in Raft.
+    relayed: Option<Leadership>,
     answers: VecDeque<ProposalAnswer>,
 }
 
@@ -59,6 +61,15 @@ impl ModelLog {
         log.in_flight.retain(|(by, ..)| *by != node);
         log.nodes.insert(node, ModelFollower::default());
         ModelConsensus(node, Rc::clone(&self.0))
+    }
+
+    /// Starts a follower that has the log up to `after`, and learns of the rest only through
+    /// [`ModelConsensus::relay`].
+    pub(crate) fn start_follower(&self, name: NodeId, after: LogIndex) -> ModelConsensus {
+        let mut consensus = self.start(name);
+        self.0.borrow_mut().node(name).delivered = after.0;
+        consensus.relay(after, None);
+        consensus
     }
 
     /// Makes this node the leader, with all committed commands. The previous leader finds out at
@@ -198,12 +209,23 @@ impl SharedLog {
     }
 
     fn leadership_for(&self, node: NodeId, follower: &ModelFollower) -> Leadership {
+        if let Some(relayed) = follower.relayed {
+            return relayed;
+        }
         match self.leader {
             _ if follower.is_cut => Leadership::NoLeader,
             Some(leader) if leader == node => Leadership::Leader { term: self.term },
             Some(leader) => Leadership::Follower(leader),
             None => Leadership::NoLeader,
         }
+    }
+
+    fn has_event_for(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|me| {
+            !me.answers.is_empty()
+                || me.delivered < me.available
+                || me.leadership != self.leadership_for(node, me)
+        })
     }
 
     /// The next event for a node. A result follows its log entry at once. Commands precede a
@@ -241,6 +263,22 @@ impl ModelFollower {
     }
 }
 
+impl ModelConsensus {
+    /// Passes on what another node knows. Proposals go through that node.
+    pub(crate) fn relay(&mut self, index: LogIndex, leader: Option<NodeId>) {
+        let mut log = self.1.borrow_mut();
+        let me = log.node(self.0);
+        me.available = me.available.max(index.0);
+        me.relayed = Some(leader.map_or(Leadership::NoLeader, Leadership::Follower));
+        me.is_cut = leader.is_none();
+    }
+
+    /// Refuses proposals until the next `relay`.
+    pub(crate) fn disconnect(&mut self) {
+        self.1.borrow_mut().node(self.0).is_cut = true;
+    }
+}
+
 impl Consensus for ModelConsensus {
     fn propose(&mut self, proposal: ProposalId, command: ClusterCommand) {
         let mut log = self.1.borrow_mut();
@@ -256,6 +294,9 @@ impl Consensus for ModelConsensus {
 
     fn next(&mut self) -> Option<ConsensusEvent> {
         let log = &mut *self.1.borrow_mut();
+        if !log.has_event_for(self.0) {
+            return None;
+        }
         let mut me = log.nodes.remove(&self.0)?;
         let told = log.next_for(self.0, &mut me);
         log.nodes.insert(self.0, me);

@@ -1,42 +1,55 @@
 //! Simulates clusters of up to seven nodes with up to three cores each: the real state machines of
-//! all roles, a model log in place of Raft, and clients that know what they published.
+//! all roles and of the membership, a model log in place of Raft, and clients that know what they
+//! published.
 //!
 //! Peer messages arrive in order, late or not at all, and a link may fail in one direction only.
-//! Clocks are skewed and get reset. Nodes crash, freeze, are declared dead while alive, and return
-//! with or without their disks. Operators change the membership. The invariants are checked at
-//! every push, and in the end the state must converge.
+//! Clocks are skewed and get reset. Nodes crash, freeze, stop, are declared dead while alive, and
+//! return with or without their disks. Operators change the membership. Some worlds also have one
+//! lasting outage. The invariants are checked at every push and every second, and in the end the
+//! state must converge.
 
 mod clients;
+mod control;
 mod faults;
+mod followers;
 mod invariants;
 mod journals;
 mod links;
-mod members;
 mod meta;
+mod network;
 mod nodes;
 mod omissions;
 mod operators;
+mod outages;
 mod processes;
+mod pushes;
 mod remote_center;
 mod rust_client;
+mod scenario;
+mod serving;
 mod sockets;
+mod workers;
 
 use std::time::Duration;
 
+use rollcall_core::machine::Instant;
 use rollcall_core::support::tables::Seed;
 
 use nodes::ClusterWorld;
 
 pub(crate) use omissions::OmittedRule;
+pub(crate) use scenario::{OutageKind, Scenario};
 
 const TICK: Duration = Duration::from_millis(10);
+/// The ticks with short faults. A world with an outage has half as many.
 const BUSY_TICKS: u32 = 2_000;
 /// Longer than the grace period for the publishers of a dead session, and than the retries of a
 /// push.
 const CALM: Duration = Duration::from_secs(60);
-const NODES_MAX: u64 = 7;
-/// The simulated duration of a run.
-pub(crate) const RUN_DURATION: Duration = TICK.saturating_mul(BUSY_TICKS).saturating_add(CALM);
+/// The part of the calm phase that keeps short ticks even if all nodes are ready.
+const SETTLING: Duration = Duration::from_secs(3);
+const NODES_MAX: usize = 7;
+const NEVER: Instant = Instant(u64::MAX);
 
 /// Runs one seed. Returns the digest of what was pushed, or the first violated invariant.
 pub(crate) fn run(seed: u64, omitted: Option<OmittedRule>) -> Result<u64, String> {
@@ -49,17 +62,23 @@ pub(crate) fn run_with(
     omitted: Option<OmittedRule>,
     tables: Seed,
 ) -> Result<u64, String> {
-    let nodes = 1 + seed % NODES_MAX;
-    let mut world = ClusterWorld::new(seed, nodes as usize, omitted, tables);
-    world.log(|| format!("{nodes} nodes, seed={seed}"));
-    for _ in 0..BUSY_TICKS {
+    let mut world = ClusterWorld::new(seed, omitted, tables);
+    world.log(|| format!("seed={seed} {:?}", world.scenario));
+    let mut ticks = world.scenario.outage.map_or(BUSY_TICKS, |_| BUSY_TICKS / 2);
+    while ticks > 0 {
+        ticks -= u32::from(!world.outage.is_underway());
         world.act();
-        world.tick(TICK)?;
+        world.tick(if world.outage.is_active() {
+            TICK * 2
+        } else {
+            TICK
+        })?;
     }
     world.calm_down();
-    let end = world.now.monotonic + CALM;
-    while world.now.monotonic < end {
-        world.tick(TICK * 2)?;
+    let calm_since = world.now.monotonic;
+    while world.now.monotonic < calm_since + CALM {
+        let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
+        world.tick(TICK * if is_settled { 10 } else { 2 })?;
     }
     world.check_quiet()?;
     for node in 0..world.processes.len() {

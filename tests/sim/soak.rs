@@ -1,55 +1,64 @@
-//! The soak test: runs cluster worlds with consecutive seeds on all CPUs, and reports the rate and
-//! every failing seed.
+//! The soak test: runs cluster worlds with consecutive seeds, and reports the rate and every failing
+//! seed.
 
-use std::num::NonZero;
 use std::panic;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::owners;
+use crate::owners::{self, Scenario};
 
 /// The number of seeds between two progress reports.
 const REPORT_EVERY: u64 = 1_000;
 
-/// Runs seeds from `first` until the time is over, and at least one. Returns the number of
-/// failures.
-pub(crate) fn run(first: u64, time: Duration) -> u64 {
-    let (started, next, faults) = (Instant::now(), AtomicU64::new(first), AtomicU64::new(0));
-    let report = || {
-        let seeds = next.load(Ordering::Relaxed) - first;
-        let per_second = seeds as f64 / started.elapsed().as_secs_f64();
-        println!(
-            "{seeds} seeds, {:.0} an hour, {:.0} times as fast as the clock, {} with a fault",
-            per_second * 3_600.0,
-            per_second * owners::RUN_DURATION.as_secs_f64(),
-            faults.load(Ordering::Relaxed)
-        );
-    };
-    let work = || {
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            faults.fetch_add(u64::from(!is_sound(seed)), Ordering::Relaxed);
-            if started.elapsed() >= time {
-                break;
+/// A soak ends after its seeds or its time, whichever comes first.
+pub(crate) struct Soak {
+    pub(crate) first: u64,
+    pub(crate) seeds: u64,
+    pub(crate) time: Duration,
+    pub(crate) threads: u64,
+}
+
+impl Soak {
+    /// Returns the number of failures.
+    pub(crate) fn run(&self) -> u64 {
+        let started = Instant::now();
+        let [taken, done, failures] = [0; 3].map(AtomicU64::new);
+        let report = || {
+            let seeds = done.load(Ordering::Relaxed);
+            let per_second = seeds as f64 / started.elapsed().as_secs_f64();
+            let failures = failures.load(Ordering::Relaxed);
+            println!(
+                "{seeds} seeds from {}, {per_second:.1} a second, {failures} failed",
+                self.first
+            );
+        };
+        let work = || {
+            while started.elapsed() < self.time {
+                let index = taken.fetch_add(1, Ordering::Relaxed);
+                if index >= self.seeds {
+                    break;
+                }
+                let has_failed = !is_sound(self.first.wrapping_add(index));
+                failures.fetch_add(u64::from(has_failed), Ordering::Relaxed);
+                if (done.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(REPORT_EVERY) {
+                    report();
+                }
             }
-            if seed % REPORT_EVERY == 0 {
-                report();
+        };
+        thread::scope(|scope| {
+            for _ in 0..self.threads {
+                scope.spawn(work);
             }
-        }
-    };
-    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
-    thread::scope(|scope| {
-        for _ in 0..if time.is_zero() { 1 } else { cpus } {
-            scope.spawn(work);
-        }
-    });
-    report();
-    faults.into_inner()
+        });
+        report();
+        failures.into_inner()
+    }
 }
 
 fn is_sound(seed: u64) -> bool {
     let ran = panic::catch_unwind(|| owners::run(seed, None));
     let ran = ran.unwrap_or_else(|_| Err(format!("seed={seed} panicked")));
-    ran.inspect_err(|what| println!("{what}")).is_ok()
+    let report = |what: &String| println!("{what}\n    in {:?}", Scenario::of(seed));
+    ran.inspect_err(report).is_ok()
 }

@@ -3,15 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::cluster::slots::Epoch;
-use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
+use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 
-use super::invariants::{ConfirmedChange, PushedList, RegistrationStatus, SeenList};
+use super::NODES_MAX;
+use super::invariants::{
+    ConfirmedChange, ListedEntry, PublisherId, PushedList, RegistrationStatus, SeenList,
+    VersionedList,
+};
 use super::rust_client::{RustClientRequest, SimRustClient};
 
 /// A client connection: its node, its id there, and its number in the world.
@@ -22,14 +25,23 @@ pub(super) struct ClusterConnection {
     pub(super) number: u64,
 }
 
+#[derive(Default)]
 pub(super) struct ClusterClient {
-    pub(super) number: usize,
     pub(super) connection: Option<ClusterConnection>,
     pub(super) reconnects_at: Instant,
+    /// The only node that the client reaches, if it does not reach all.
+    pub(super) only_node: Option<usize>,
     pub(super) publishers: Vec<ClusterPublisher>,
-    pub(super) is_alive: bool,
+    /// Whether the client only updates its publishers, and never leaves a node by itself.
+    pub(super) is_steady: bool,
     /// The number of the last connection that the client closed. All earlier ones are closed too.
     pub(super) closed_through: u64,
+    /// See [`RegistrationStatus::stranded_through`].
+    pub(super) stranded_through: u64,
+    /// The number of its last connection to each node.
+    pub(super) last_connections: [u64; NODES_MAX],
+    /// When a response to the Rust client was last lost. It takes long to send a request again.
+    pub(super) lost_response_at: Instant,
     /// A fixed timestamp for all registrations, as the Node.js client uses across connections.
     pub(super) timestamp: Option<u64>,
     /// The Rust client that sends the requests. Without one, the client behaves like the Java
@@ -39,13 +51,15 @@ pub(super) struct ClusterClient {
 
 pub(super) struct ClusterPublisher {
     pub(super) service: usize,
-    pub(super) id: String,
+    pub(super) id: PublisherId,
     pub(super) version: i64,
     pub(super) is_registered: bool,
     pub(super) sent_at: Option<Instant>,
-    /// Whether the request is a resend, which a session may answer without the owner.
-    pub(super) is_repeated: bool,
     pub(super) is_answered: bool,
+    /// When a node first answered the current request with success.
+    pub(super) answered_at: Option<Instant>,
+    /// The highest version that was answered with success on the current connection.
+    pub(super) answered_version: i64,
     /// The last registration or removal that the owner confirmed.
     pub(super) confirmed: Option<ConfirmedChange>,
 }
@@ -54,18 +68,68 @@ pub(super) struct ClusterPublisher {
 pub(super) struct ClusterSubscriber {
     pub(super) connection: Option<ClusterConnection>,
     pub(super) reconnects_at: Instant,
+    /// The only node that the subscriber reaches, if it does not reach all.
+    pub(super) only_node: Option<usize>,
+    /// The cluster of the node that it last connected to.
+    pub(super) cluster: ClusterId,
+    /// The list of each service with the highest version, which a client would use.
+    pub(super) held: BTreeMap<usize, VersionedList>,
+    /// The same among the lists of owners.
     pub(super) seen: BTreeMap<usize, SeenList>,
-    /// The last version of each service that was pushed on the current connection.
-    pub(super) pushed: BTreeMap<usize, i64>,
+    /// The last push of each service on the current connection.
+    pub(super) pushed: BTreeMap<usize, VersionedList>,
+}
+
+impl ClusterSubscriber {
+    pub(super) fn new(cluster: ClusterId, connects_at: Instant) -> Self {
+        Self {
+            connection: None,
+            reconnects_at: connects_at,
+            only_node: None,
+            cluster,
+            held: BTreeMap::new(),
+            seen: BTreeMap::new(),
+            pushed: BTreeMap::new(),
+        }
+    }
+
+    /// Forgets lists and versions that no node may remember. Its own node remembers what it has
+    /// pushed on the current connection.
+    pub(super) fn forget(&mut self) {
+        if self.connection.is_none() {
+            self.pushed.clear();
+        }
+        self.held.clone_from(&self.pushed);
+        self.seen.clear();
+    }
 }
 
 impl ClusterPublisher {
-    fn mark_sent(&mut self, now: Instant) {
-        self.is_repeated = self.sent_at.replace(now).is_some();
+    pub(super) fn new(service: usize, id: PublisherId) -> Self {
+        Self {
+            service,
+            id,
+            version: 1,
+            is_registered: true,
+            sent_at: None,
+            is_answered: false,
+            answered_at: None,
+            answered_version: 0,
+            confirmed: None,
+        }
+    }
+
+    pub(super) fn resend(&mut self) {
+        (self.is_answered, self.answered_at, self.sent_at) = (false, None, None);
     }
 }
 
 impl ClusterClient {
+    /// Whether the client may have something to send.
+    pub(super) fn is_busy(&self) -> bool {
+        self.rust_client.is_some() || self.publishers.iter().any(|one| !one.is_answered)
+    }
+
     /// Returns the requests that are due, with their request ids.
     pub(super) fn requests(&mut self, now: Now, ids: &[DataInfoId]) -> Vec<(u32, ClientRequest)> {
         if self.rust_client.is_some() {
@@ -81,11 +145,16 @@ impl ClusterClient {
             !one.is_answered && one.sent_at.is_none_or(is_due)
         });
         let requests = publishers.map(|one| {
-            one.mark_sent(now);
+            one.sent_at = Some(now);
             let text = format!("{} {} {}", one.id, one.version, wire.number);
             let units: Vec<u16> = text.encode_utf16().collect();
             let request = ClientRequest::Publisher {
-                info: declared(&ids[one.service], &one.id, one.version, timestamp),
+                info: declared(
+                    &ids[one.service],
+                    &one.id.to_string(),
+                    one.version,
+                    timestamp,
+                ),
                 boxes: one
                     .is_registered
                     .then(|| Boxes::from_utf16([units.as_slice()])),
@@ -113,7 +182,7 @@ impl ClusterClient {
             } = outgoing;
             let mut publishers = self.publishers.iter_mut();
             if let Some(one) = publishers.find(|one| one.id == id) {
-                one.mark_sent(now.monotonic);
+                one.sent_at = Some(now.monotonic);
             }
             (number, request)
         });
@@ -122,24 +191,23 @@ impl ClusterClient {
 
     pub(super) fn on_connected(&mut self, now: Instant, wire: ClusterConnection) {
         self.connection = Some(wire);
+        self.last_connections[wire.node] = wire.number;
         if let Some(library) = &mut self.rust_client {
             library.connected(now);
         }
         for one in &mut self.publishers {
-            one.is_answered = false;
-            one.sent_at = None;
+            one.resend();
+            one.answered_version = 0;
         }
     }
 
-    /// Handles a response. `newest` has the latest version of each service and the epoch of its
-    /// owner.
+    /// Handles a response. Returns the index of the publisher whose current request it confirms.
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
         reply_to: ReplyTo,
         answer: &ClientResponse,
-        newest: &[Option<(i64, Epoch)>],
-    ) {
+    ) -> Option<usize> {
         let answered = match (&mut self.rust_client, answer) {
             (Some(library), answer) => library.on_response(now, reply_to, answer),
             (
@@ -149,57 +217,43 @@ impl ClusterClient {
                     version,
                     ..
                 },
-            ) => Some((register_id.to_string(), *version)),
+            ) => register_id.with_text(|text| Some((PublisherId::parse(text)?, *version))),
             // A rejected request is sent again.
             (None, _) => None,
         };
-        let Some((id, version)) = answered else {
-            return;
-        };
-        let connection = self.connection.map_or(0, |wire| wire.number);
-        let mut publishers = self.publishers.iter_mut();
-        let Some(one) = publishers.find(|one| one.id == id && one.version == version) else {
-            return;
-        };
-        one.is_answered = true;
-        // After this timeout a session responds without waiting for the owner.
-        let is_by_owner = |sent| now.since(sent) < limits::REGISTRATION_RESPONSE_TIMEOUT;
-        if let Some((above, epoch)) = newest[one.service]
-            && !one.is_repeated
-            && one.sent_at.is_some_and(is_by_owner)
-        {
-            one.confirmed = Some(ConfirmedChange {
-                above,
-                epoch,
-                entry: one.is_registered.then_some((version, connection)),
-            });
-        }
-    }
-
-    /// The status of a registration, if it belongs to this client.
-    pub(super) fn registration(
-        &self,
-        id: &str,
-        may_be_resynced: bool,
-    ) -> Option<RegistrationStatus> {
-        let (client, _) = id.split_once('-')?;
-        if client != format!("p{}", self.number) {
+        let (id, version) = answered?;
+        let index = self.publishers.iter().position(|one| one.id == id)?;
+        let one = &mut self.publishers[index];
+        one.answered_version = one.answered_version.max(version);
+        if one.version != version {
             return None;
         }
+        one.is_answered = true;
+        one.answered_at.get_or_insert(now);
+        Some(index)
+    }
+
+    /// The status of one of this client's registrations.
+    pub(super) fn registration(
+        &self,
+        id: PublisherId,
+        may_be_resynced: bool,
+    ) -> RegistrationStatus {
         // The client may have replaced the publisher with another.
         let is_wanted = |one: &ClusterPublisher| one.id == id && one.is_registered;
-        Some(RegistrationStatus {
-            is_registered: self.is_alive && self.publishers.iter().any(is_wanted),
+        RegistrationStatus {
+            is_registered: self.publishers.iter().any(is_wanted),
             closed_through: self.closed_through,
+            stranded_through: self.stranded_through,
             may_be_resynced,
-        })
+        }
     }
 
     /// The confirmed registrations and removals that lists of this service must reflect.
     pub(super) fn confirmed(
         &self,
         service: usize,
-    ) -> impl Iterator<Item = (&str, ConfirmedChange)> {
+    ) -> impl Iterator<Item = (PublisherId, ConfirmedChange)> {
         let publishers = self
             .publishers
             .iter()
@@ -209,21 +263,22 @@ impl ClusterClient {
         confirmed
             .filter(|(one, it)| one.is_registered == it.entry.is_some())
             .filter(|(_, it)| {
-                it.entry
-                    .is_none_or(|(_, connection)| connection > self.closed_through)
+                it.entry.is_none_or(|(_, connection)| {
+                    connection > self.closed_through.max(self.stranded_through)
+                })
             })
-            .map(|(one, it)| (one.id.as_str(), it))
+            .map(|(one, it)| (one.id, it))
     }
 
     /// The client's entries in the final list of a service.
     pub(super) fn published(&self, service: usize) -> PushedList {
-        let Some(wire) = self.connection.filter(|_| self.is_alive) else {
+        let Some(wire) = self.connection else {
             return PushedList::new();
         };
         let publishers = self.publishers.iter();
         publishers
             .filter(|one| one.is_registered && one.service == service)
-            .map(|one| (one.id.clone(), (one.version, wire.number)))
+            .map(|one| (one.id, (one.version, wire.number)))
             .collect()
     }
 }
@@ -239,10 +294,10 @@ pub(super) fn subscription(service: usize, ids: &[DataInfoId]) -> ClientRequest 
 }
 
 /// Parses a published text into registration id, client version and connection number.
-pub(super) fn parse_entry(text: &str) -> (String, (i64, u64)) {
+pub(super) fn parse_entry(text: &str) -> (PublisherId, ListedEntry) {
     let mut parts = text.split(' ');
     let mut part = || parts.next().expect("three parts");
-    let id = part().to_owned();
+    let id = PublisherId::parse(part()).expect("an id");
     let version = part().parse().expect("a version");
     let number = part().parse().expect("a number");
     (id, (version, number))

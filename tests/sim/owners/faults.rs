@@ -1,53 +1,71 @@
 //! Fault injection for cluster worlds: broken links, crashes, frozen processes that are declared
 //! dead, and clients that come and go.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::membership::Event;
 
-use super::clients::ClusterSubscriber;
-use super::invariants::ListsByVersion;
-use super::nodes::{ClusterWorld, SERVICES, publisher};
-use super::processes::{CORES, SimProcess};
-use crate::world::{node_id, node_index};
+use super::NEVER;
+use super::clients::{ClusterPublisher, ClusterSubscriber};
+use super::invariants::{ListsByVersion, PublisherId};
+use super::network::Traffic;
+use super::nodes::{ClusterWorld, SERVICES, node_index, successor_id};
+use super::processes::{CORES, DownNode, SimProcess};
 
 impl ClusterWorld {
     pub(super) fn run_scheduled_faults(&mut self) {
         let now = self.now.monotonic;
-        let due = |fates: &BTreeMap<usize, Instant>| -> Vec<usize> {
-            let due = fates.iter().filter(|(_, at)| **at <= now);
-            due.map(|(node, _)| *node).collect()
-        };
-        self.note_silence();
         if self.storm_at.take_if(|at| *at <= now).is_some() {
             self.crash_all();
         }
-        for node in due(&self.detected_at) {
-            self.detected_at.remove(&node);
-            self.log(|| format!("n{} is missed", node + 1));
-            for process in self.processes.iter_mut().flatten() {
-                process.member.suspect(node_id(node));
-            }
-        }
-        for node in due(&self.restarts_at) {
+        for node in 0..self.processes.len() {
+            self.note_silence(node);
+            let Some(down) = &mut self.down[node] else {
+                continue;
+            };
             // A node may return before its absence is detected.
-            self.restarts_at.remove(&node);
-            self.detected_at.remove(&node);
-            self.start(node);
+            if down.restarts_at <= now {
+                self.start(node);
+            } else if down.detected_at.take_if(|at| *at <= now).is_some() {
+                self.detect_exit(node);
+            }
         }
     }
 
-    fn note_silence(&mut self) {
-        let now = self.now.monotonic;
+    /// Tells the nodes whose probes of a port are refused.
+    fn detect_exit(&mut self, exited: usize) {
         for node in 0..self.processes.len() {
-            let is_held = self.partitions.iter().any(|hold| hold.from == node);
-            let is_listed = self.meta.incarnation(node_id(node)).is_some();
-            if !is_listed || self.is_running(node) && !is_held {
-                self.seen_at[node] = now;
+            let state = self.processes[node]
+                .as_ref()
+                .map(|it| it.control.membership.state());
+            let listed = state.and_then(|state| state.node(self.node_ids[exited]));
+            if let Some(listed) = listed.filter(|_| self.is_refused_by(node, exited)) {
+                let event = Event::PeerExited {
+                    node: listed.id,
+                    incarnation: listed.incarnation,
+                };
+                self.notify(node, self.now.monotonic, event);
             }
-            self.has_been_silent |= now.since(self.seen_at[node]) > Duration::from_millis(1_500);
         }
+    }
+
+    fn note_silence(&mut self, node: usize) {
+        let now = self.now.monotonic;
+        if self.has_been_silent {
+            return;
+        }
+        // The node may be listed under the id that it had before its disk was wiped.
+        let is_listed = || {
+            self.meta
+                .state()
+                .nodes()
+                .any(|it| node_index(it.id) == node)
+        };
+        if self.is_running(node) && self.network.is_heard(node) || !is_listed() {
+            self.seen_at[node] = now;
+        }
+        self.has_been_silent = now.since(self.seen_at[node]) > Duration::from_millis(1_500);
     }
 
     /// Crashes all processes at once; they return one by one. A node that was already down has
@@ -58,21 +76,49 @@ impl ClusterWorld {
                 self.crash(node);
             }
         }
+        self.forget_unwritten();
+    }
+
+    /// After all copies of a slot were down, it lacks what their disks did not store.
+    pub(super) fn forget_unwritten(&mut self) {
+        if self.has_lost_writes {
+            self.forget_history();
+        }
+    }
+
+    /// Forgets all lists and confirmations so far, because no node may remember them.
+    pub(super) fn forget_history(&mut self) {
+        self.forget_confirmations();
+        self.subscribers
+            .iter_mut()
+            .for_each(ClusterSubscriber::forget);
+    }
+
+    fn forget_confirmations(&mut self) {
+        self.versions = ListsByVersion::default();
+        let clients = self.clients.iter_mut();
+        for publisher in clients.flat_map(|client| &mut client.publishers) {
+            publisher.confirmed = None;
+        }
     }
 
     /// Whether a node is down with its disk intact while others take over its slots.
     fn is_taking_over(&self) -> bool {
-        let mut away = self.restarts_at.keys();
-        let has_disks = away.all(|node| self.journals[*node].is_some());
-        let table = self.meta.table();
-        let is_changing = table.is_some_and(|it| it.rows().any(|(_, row)| !row.is_complete));
-        !self.restarts_at.is_empty() && has_disks && is_changing
+        let away = || self.down.iter().flatten();
+        let is_changing = || {
+            let table = self.meta.table();
+            table.is_some_and(|it| it.rows().any(|(_, row)| !row.is_complete))
+        };
+        away().next().is_some()
+            && away().all(|down| down.journals.is_some())
+            && !self.outage.is_underway()
+            && is_changing()
     }
 
     /// Whether an owner report sent at this time is lost, because all nodes crash before meta
     /// receives it.
     pub(super) fn is_lost_in_storm(&mut self) -> bool {
-        let may_come = self.has_late_storms && self.storm_at.is_none() && !self.calm;
+        let may_come = self.scenario.has_late_storms && self.storm_at.is_none() && !self.calm;
         if may_come && self.is_taking_over() && self.random.chance(300) {
             self.storm_at = Some(self.later(1_000));
         }
@@ -92,7 +138,7 @@ impl ClusterWorld {
     /// Finds an unregistered publisher that a half-open connection on a third node still claims,
     /// and the only two nodes that know of the removal. A subscriber on the third node has seen the
     /// publisher go.
-    fn only_witnesses(&self) -> Option<([usize; 2], String)> {
+    fn only_witnesses(&self) -> Option<([usize; 2], PublisherId)> {
         let table = self.meta.table()?;
         let mut clients = self.clients.iter();
         clients.find_map(|client| {
@@ -115,7 +161,7 @@ impl ClusterWorld {
                 let is_seen = self.subscribers.iter().any(has_seen);
                 let witnesses = <[usize; 2]>::try_from(holders).ok();
                 let witnesses = witnesses.filter(|_| know_it_alone && is_seen);
-                witnesses.map(|witnesses| (witnesses, one.id.clone()))
+                witnesses.map(|witnesses| (witnesses, one.id))
             })
         })
     }
@@ -124,60 +170,43 @@ impl ClusterWorld {
     /// that no node remembers.
     fn lose_two(&mut self, one: usize, other: usize) {
         self.log(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
-        self.versions = ListsByVersion::default();
-        let clients = self.clients.iter_mut();
-        for publisher in clients.flat_map(|client| &mut client.publishers) {
-            publisher.confirmed = None;
-        }
+        self.forget_confirmations();
         for node in [one, other] {
             for subscriber in &mut self.subscribers {
                 if subscriber.connection.is_some_and(|wire| wire.node == node) {
-                    subscriber.seen.clear();
+                    subscriber.pushed.clear();
+                    subscriber.forget();
                 }
             }
-            self.crash(node);
-            self.journals[node] = None;
+            self.crash(node).journals = None;
         }
     }
 
-    /// Crashes a process and closes its connections. Only its journal survives.
-    pub(super) fn crash(&mut self, node: usize) {
-        let now = self.now.monotonic;
+    /// Crashes a process, or now and then its host.
+    pub(super) fn crash(&mut self, node: usize) -> &mut DownNode {
         self.log(|| format!("n{} ends", node + 1));
         self.crashes += 1;
         self.witnessed_removal = None;
-        self.journals[node] = self.kill(node);
-        let noticed = self.later(1_500);
-        let back = now + Duration::from_millis(100 + self.random.below(6_000));
-        self.detected_at.insert(node, noticed);
-        self.restarts_at.insert(node, back);
-        self.closing.retain(|(_, wire)| wire.node != node);
-        self.end_links(node);
-        self.disconnect_remote(node);
-        // Some clients take long to find another server.
-        let away_ms = if self.random.chance(300) {
-            10_000
+        let journals = if self.scenario.has_disk_faults {
+            self.kill_with_torn_writes(node)
         } else {
-            1_000
+            self.kill(node)
         };
-        let away = now + Duration::from_millis(self.random.below(away_ms));
-        for client in &mut self.clients {
-            if client
-                .connection
-                .take_if(|wire| wire.node == node)
-                .is_some()
-            {
-                client.reconnects_at = away;
-            }
-        }
-        for subscriber in &mut self.subscribers {
-            if subscriber
-                .connection
-                .take_if(|wire| wire.node == node)
-                .is_some()
-            {
-                subscriber.reconnects_at = away;
-            }
+        let is_host_up = self.random.chance(800);
+        let down = self.exit(node, journals);
+        down.is_host_up = is_host_up;
+        down
+    }
+
+    /// Empties the data directory of a node that is down. It returns as another node.
+    pub(super) fn wipe(&mut self, node: usize) {
+        self.log(|| format!("n{} is wiped", node + 1));
+        self.node_ids[node] = successor_id(self.node_ids[node]);
+        self.links.reordered.retain(|(to, _)| *to != node);
+        let down = self.down[node].as_mut().expect("it is down");
+        (down.journals, down.detected_at) = (None, None);
+        if node < self.scenario.meta_nodes {
+            self.meta.learner = Some(node);
         }
     }
 
@@ -193,71 +222,101 @@ impl ClusterWorld {
                 self.cut_link(node, core, next);
             }
             // Too short for the node to be declared dead.
-            15..20 if self.is_safe_to_lose() => self.partition(node, next, 800),
+            15..20 if self.is_safe_to_lose() => self.block(node, next, 800),
             20..22 => self.set_clock(node),
+            22..25 if self.scenario.has_disk_faults => self.break_disk(node),
             _ => {}
         }
         if self.random.chance(4) && nodes > 1 && self.is_safe_to_lose() {
-            match self.random.below(8) {
-                6 | 7 => self.partition(node, next, 6_000),
-                4 | 5 if nodes > 2 && self.are_lists_cached() => self.lose_two(node, next),
-                3..=5 => self.crash_all(),
-                // Possibly long enough for the node to be declared dead.
-                0 | 1 => self.freeze(node, 6_000),
-                _ => {
-                    self.crash(node);
-                    if self.random.chance(300) {
-                        self.log(|| format!("n{} loses its disk", node + 1));
-                        self.journals[node] = None;
-                    }
-                }
-            }
+            self.fail(node, next);
         }
-        if self.has_storms && self.is_taking_over() && self.random.chance(200) {
+        if self.scenario.has_storms && self.is_taking_over() && self.random.chance(200) {
             self.crash_all();
         }
-        if let Some(([one, other], id)) = self.only_witnesses()
-            && self.random.chance(50)
+        if self.random.chance(50)
+            && let Some(([one, other], id)) = self.only_witnesses()
             && self.is_safe_to_lose()
             && self.are_lists_cached()
         {
             self.lose_two(one, other);
             self.witnessed_removal = Some(id);
         }
-        if self.has_operators {
+        if self.scenario.has_operators && !self.outage.is_underway() {
             self.operate();
         }
+        let per_mille = if self.outage.is_active() { 10 } else { 15 };
         for client in 0..self.clients.len() {
-            if self.random.chance(15) {
+            if self.random.chance(per_mille) {
                 self.act_as(client);
             }
         }
     }
 
-    /// Whether another failure is allowed: every slot is replicated, and no node is about to be
-    /// declared dead.
+    fn fail(&mut self, node: usize, next: usize) {
+        if self.scenario.has_stops && self.random.chance(500) {
+            let drain = Duration::from_millis(self.random.below(3_000));
+            return self.begin_stop(node, drain);
+        }
+        match self.random.below(8) {
+            6 | 7 => self.block(node, next, 6_000),
+            4 | 5 if self.processes.len() > 2 && self.are_lists_cached() => {
+                self.lose_two(node, next)
+            }
+            3..=5 => self.crash_all(),
+            // Possibly long enough for the node to be declared dead.
+            0 | 1 => self.freeze(node, 6_000),
+            _ => {
+                // The other meta nodes need a majority to replace one that is wiped.
+                let is_replaceable =
+                    node >= self.scenario.meta_nodes || self.scenario.meta_nodes >= 3;
+                let fate = self.random.below(10);
+                let down = self.crash(node);
+                down.journals.take_if(|_| fate < 2);
+                if fate >= 7 && is_replaceable {
+                    self.wipe(node);
+                }
+            }
+        }
+    }
+
+    fn block(&mut self, from: usize, to: usize, up_to_ms: u64) {
+        let until = self.later(up_to_ms);
+        self.break_direction(from, to, Traffic::All, until);
+    }
+
+    /// Whether another failure is allowed.
     pub(super) fn is_safe_to_lose(&self) -> bool {
+        !self.outage.is_underway() && self.is_stable()
+    }
+
+    /// Whether every slot is replicated, and no node is about to leave or to be declared dead.
+    pub(super) fn is_stable(&self) -> bool {
         let is_well = |process: &SimProcess| {
             let incarnation = process.incarnation();
             let follows = process
                 .installed
                 .as_ref()
                 .map(|(_, incarnation)| *incarnation);
-            self.meta.incarnation(process.member.me.id) == Some(incarnation)
+            self.meta.incarnation(process.me().id) == Some(incarnation)
                 && follows == Some(incarnation)
+                && !process.control.is_stopping()
+                && process.degraded.as_ref().is_none_or(|it| it.end != NEVER)
         };
         let mut processes = self.processes.iter();
-        let all = processes.all(|process| process.as_ref().is_some_and(is_well));
-        all && self.now.monotonic >= self.unstable_until && self.meta.is_settled()
+        self.now.monotonic >= self.unstable_until
+            && self.storm_at.is_none()
+            && self.meta.learner.is_none()
+            && processes.all(|process| process.as_ref().is_some_and(is_well))
+            && self.meta.state().nodes().count() == self.processes.len()
+            && self.meta.is_settled()
     }
 
     fn freeze(&mut self, node: usize, up_to_ms: u64) {
         let until = self.later(up_to_ms);
         self.log(|| format!("n{} is frozen until {} ms", node + 1, until.0 / 1_000_000));
         self.mark_unstable(until);
-        if let Some(process) = &mut self.processes[node] {
-            process.frozen_until = until;
-        }
+        self.mark_faulty(node, until);
+        self.process_mut(node).frozen = self.now.monotonic..until;
     }
 
     /// Notes that a node is silent until this time. It may be declared dead up to a second later.
@@ -269,7 +328,11 @@ impl ClusterWorld {
         let index = self.random.index(2);
         let service = self.random.index(SERVICES);
         let fresh = self.next_number();
-        let leaves = self.random.below(100);
+        let leaves = self.random.below(if self.clients[number].is_steady {
+            40
+        } else {
+            100
+        });
         let client = &mut self.clients[number];
         match leaves {
             0..40 => {
@@ -286,7 +349,13 @@ impl ClusterWorld {
                     one.is_registered = false;
                     one.resend();
                 } else if one.is_answered {
-                    *one = publisher(service, format!("p{number}-{fresh}"));
+                    *one = ClusterPublisher::new(
+                        service,
+                        PublisherId {
+                            client: number,
+                            number: fresh,
+                        },
+                    );
                 }
             }
             55..75 => self.leave(number, 3_000),
@@ -310,12 +379,12 @@ impl ClusterWorld {
     /// Stops all faults.
     pub(super) fn calm_down(&mut self) {
         self.calm = true;
-        if self.has_operators {
+        if self.scenario.has_operators {
             self.stop_operating();
         }
         let now = self.now.monotonic;
         for process in self.processes.iter_mut().flatten() {
-            process.frozen_until = now;
+            process.frozen.end = now;
         }
     }
 }

@@ -1,14 +1,52 @@
 //! The invariants of the lists pushed to a subscriber, across changes of ownership.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
 
 use rollcall_core::cluster::slots::Epoch;
+
+/// The registration id of a publisher.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PublisherId {
+    pub(super) client: usize,
+    pub(super) number: u64,
+}
+
+impl PublisherId {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (client, number) = text.strip_prefix('p')?.split_once('-')?;
+        Some(Self {
+            client: client.parse().ok()?,
+            number: number.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for PublisherId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "p{}-{}", self.client, self.number)
+    }
+}
+
+impl fmt::Debug for PublisherId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
 
 /// One entry of a list: the client's version and the number of the connection that registered it.
 pub(super) type ListedEntry = (i64, u64);
 
 /// A pushed list, by registration id.
-pub(super) type PushedList = BTreeMap<String, ListedEntry>;
+pub(super) type PushedList = BTreeMap<PublisherId, ListedEntry>;
+
+/// The content of a push.
+#[derive(Clone, Debug, Default)]
+pub(super) struct VersionedList {
+    pub(super) version: i64,
+    pub(super) list: Rc<PushedList>,
+}
 
 /// A registration or removal that the owner confirmed to its client.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +65,9 @@ pub(super) struct RegistrationStatus {
     pub(super) is_registered: bool,
     /// The number of the last connection that the client closed. All earlier ones are closed too.
     pub(super) closed_through: u64,
+    /// The number of the last connection on which the client could neither reach the cluster nor
+    /// move. Its registrations may expire for everyone else, and return.
+    pub(super) stranded_through: u64,
     /// Whether a resync may bring back the registration of a half-open connection: a live session
     /// was declared dead, or every node that knew of the removal may have crashed.
     pub(super) may_be_resynced: bool,
@@ -36,33 +77,27 @@ pub(super) struct RegistrationStatus {
 #[derive(Default)]
 pub(super) struct SeenList {
     pub(super) version: i64,
-    pub(super) list: PushedList,
+    pub(super) list: Rc<PushedList>,
     /// The last entry of each registration that has left the list.
     gone: PushedList,
 }
 
 /// The list at each version of each service.
 #[derive(Default)]
-pub(super) struct ListsByVersion(BTreeMap<(usize, i64), PushedList>);
+pub(super) struct ListsByVersion(BTreeMap<(usize, i64), Rc<PushedList>>);
 
 impl ListsByVersion {
     /// Checks that equal versions have equal lists.
-    pub(super) fn check(
-        &mut self,
-        service: usize,
-        version: i64,
-        list: &PushedList,
-    ) -> Result<(), String> {
+    pub(super) fn check(&mut self, service: usize, pushed: &VersionedList) -> Result<(), String> {
+        let VersionedList { version, list } = pushed;
         let known = self
             .0
-            .entry((service, version))
-            .or_insert_with(|| list.clone());
+            .entry((service, *version))
+            .or_insert_with(|| Rc::clone(list));
         if known == list {
             Ok(())
         } else {
-            Err(format!(
-                "service {service} has version {version} with {known:?} and with {list:?}"
-            ))
+            Err(format!("this version was {known:?} and is {list:?}"))
         }
     }
 }
@@ -72,14 +107,14 @@ impl ConfirmedChange {
     /// does not know it yet are exempt.
     pub(super) fn check(
         self,
-        id: &str,
+        id: PublisherId,
         version: i64,
         newest: Epoch,
         list: &PushedList,
     ) -> Result<(), String> {
         let mut ownerships = self.epoch.0..=newest.0;
         let is_later = ownerships.any(|it| it % 8 == version.cast_unsigned() % 8);
-        let shown = list.get(id).map(|(shown, _)| *shown);
+        let shown = list.get(&id).map(|(shown, _)| *shown);
         let is_right = match self.entry {
             Some((confirmed, _)) => shown >= Some(confirmed),
             None => shown.is_none(),
@@ -96,18 +131,18 @@ impl SeenList {
     /// Replaces the list with a newer one, after checking that the change is allowed.
     pub(super) fn update(
         &mut self,
-        version: i64,
-        list: PushedList,
-        of: impl Fn(&str) -> Option<RegistrationStatus>,
+        pushed: &VersionedList,
+        of: impl Fn(PublisherId) -> RegistrationStatus,
     ) -> Result<(), String> {
-        for (id, &(held, connection)) in &self.list {
-            let known = of(id);
+        let list = &*pushed.list;
+        for (id, &(held, connection)) in self.list.iter() {
+            let known = of(*id);
             let shown = list.get(id).copied();
             if shown.is_some_and(|(shown, _)| shown < held) {
                 return Err(format!("{id} goes back from version {held} to {shown:?}"));
             }
-            let must_stay =
-                known.is_some_and(|it| it.is_registered && connection > it.closed_through);
+            let must_stay = known.is_registered
+                && connection > known.closed_through.max(known.stranded_through);
             // Equal versions from different connections count as the same.
             if must_stay && shown.map(|(shown, _)| shown) < Some(held) {
                 return Err(format!(
@@ -116,12 +151,13 @@ impl SeenList {
                 ));
             }
         }
-        for (id, &entry) in &list {
+        for (id, &entry) in list {
             // With clock skew, a half-open connection may hold an older registration of the same
             // version. It is removed when that connection closes.
-            let is_half_open =
-                |it: RegistrationStatus| it.may_be_resynced && entry.1 <= it.closed_through;
-            let is_known = |gone| entry == gone && !of(id).is_some_and(is_half_open);
+            let is_half_open = |it: RegistrationStatus| {
+                it.may_be_resynced && entry.1 <= it.closed_through || entry.1 <= it.stranded_through
+            };
+            let is_known = |gone| entry == gone && !is_half_open(of(*id));
             let was_gone = self
                 .gone
                 .get(id)
@@ -130,13 +166,13 @@ impl SeenList {
                 return Err(format!("{id} was gone and is shown again as {entry:?}"));
             }
         }
-        for (id, entry) in std::mem::take(&mut self.list) {
+        for (&id, &entry) in self.list.iter() {
             if !list.contains_key(&id) {
                 self.gone.insert(id, entry);
             }
         }
-        self.version = version;
-        self.list = list;
+        self.version = pushed.version;
+        self.list = Rc::clone(&pushed.list);
         Ok(())
     }
 }

@@ -1,17 +1,52 @@
-//! The real journal of each shard on a disk without latency. A killed process returns with what it
-//! had written.
+//! The real journal of each shard. In most worlds the disk has no latency, and a killed process
+//! returns with what it had written. In others, disks fill up, freeze, tear writes and lose power.
+
+use std::collections::VecDeque;
+use std::time::Duration;
 
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::ReplayedService;
-use rollcall_core::data::journal::{ExistingLog, Journal, JournalOptions};
+use rollcall_core::data::journal::{
+    DiskOperation, DiskQueue, ExistingLog, Journal, JournalOptions,
+};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::model::version::DatumVersion;
 
 use super::meta::SLOTS;
 use super::nodes::ClusterWorld;
 use crate::crashes::INTERVAL;
-use crate::disk::SimDisk;
+use crate::disk::{DiskResult, SimDisk, Survival};
+
+/// The disk of one shard, which completes operations in order.
+#[derive(Default)]
+pub(super) struct JournalDisk {
+    disk: SimDisk,
+    /// The operations in flight: when they complete, and their numbers.
+    pending: VecDeque<(Instant, usize)>,
+    submitted: usize,
+    frozen_until: Instant,
+    faulty_until: Instant,
+}
+
+impl JournalDisk {
+    pub(super) fn submit(&mut self, now: Instant, queue: DiskQueue, operation: DiskOperation) {
+        let at = now.max(self.frozen_until);
+        self.submitted += 1;
+        self.disk.submit(self.submitted, at, queue, operation);
+        self.pending.push_back((at, self.submitted));
+    }
+
+    pub(super) fn completes_at(&self) -> Option<Instant> {
+        self.pending.front().map(|(at, _)| *at)
+    }
+
+    pub(super) fn next_result(&mut self, now: Instant) -> Option<DiskResult> {
+        let (_, number) = self.pending.pop_front_if(|(at, _)| *at <= now)?;
+        Some(self.disk.finish(number))
+    }
+}
 
 /// The journals that a killed process left behind.
 #[derive(Default)]
@@ -19,6 +54,15 @@ pub(super) struct SavedJournals {
     shards: Vec<(SimDisk, ExistingLog)>,
     services: Vec<ReplayedService>,
     highest: Option<DatumVersion>,
+    /// Whether some journal may lack what was pushed.
+    is_incomplete: bool,
+}
+
+impl SavedJournals {
+    pub(super) fn publisher_count(&self) -> u64 {
+        let services = self.services.iter();
+        services.map(|it| it.publishers.len() as u64).sum()
+    }
 }
 
 impl ClusterWorld {
@@ -29,7 +73,7 @@ impl ClusterWorld {
         core: CoreId,
         cores: u16,
         saved: &mut SavedJournals,
-    ) -> (Data, SimDisk) {
+    ) -> (Data, JournalDisk) {
         let is_resharded = saved.shards.len() != usize::from(cores);
         let (disk, mut former) = if is_resharded {
             Default::default()
@@ -37,12 +81,13 @@ impl ClusterWorld {
             std::mem::take(&mut saved.shards[core.index()])
         };
         former.needs_snapshot |= is_resharded;
+        former.has_gap |= is_resharded && saved.is_incomplete;
         let incarnation = JournalOptions {
             durability: INTERVAL,
             cluster: 0,
             shard: core.0,
             shards: cores,
-            boot_id: [1; 16],
+            boot_id: self.boot_id(node),
         };
         let floor = saved.highest.unwrap_or(DatumVersion::UNKNOWN);
         let data = Data::new(
@@ -57,24 +102,93 @@ impl ClusterWorld {
         let services = saved.services.extract_if(.., is_here).collect();
         let now = self.now_at(node);
         data.recover(now.monotonic, limits::RESTART_GRACE, services);
-        (data, disk)
+        (
+            data,
+            JournalDisk {
+                disk,
+                ..JournalDisk::default()
+            },
+        )
     }
 
-    /// Kills a process and replays its journals. A journal without pending records must match what
-    /// the shard held.
-    pub(super) fn kill(&mut self, node: usize) -> Option<SavedJournals> {
-        let mut saved = SavedJournals::default();
-        for (shard, mut worker) in (0..).zip(self.processes[node].take()?.workers) {
-            worker.submit_to_disk();
-            let found = worker.disk.replay(shard, self.hash_seed, 0);
-            if worker.engine.data().journal().pending_bytes() == 0 {
-                self.compare(node, worker.engine.data(), &found.replayed.services);
-            }
-            saved.highest = saved.highest.max(Some(found.replayed.highest));
-            saved.services.extend(found.replayed.services);
-            saved.shards.push((worker.disk, found.former));
+    fn boot_id(&self, node: usize) -> [u8; 16] {
+        [1 + self.power_losses[node]; 16]
+    }
+
+    /// Fills up or freezes the disk of one core for a while.
+    pub(super) fn break_disk(&mut self, node: usize) {
+        let (until, is_full) = (self.later(8_000), self.random.chance(500));
+        let number = self.random.next();
+        let Some(process) = &mut self.processes[node] else {
+            return;
+        };
+        let core = process.accepting_core(number);
+        let disk = &mut process.worker(core).disk;
+        disk.faulty_until = disk.faulty_until.max(until);
+        if is_full {
+            disk.disk.fail_until(until);
+        } else {
+            disk.frozen_until = disk.frozen_until.max(until);
         }
-        Some(saved)
+        self.has_lost_writes = true;
+        let fault = if is_full { "full" } else { "frozen" };
+        self.log(|| {
+            format!(
+                "the disk of n{} {core:?} is {fault} until {until:?}",
+                node + 1
+            )
+        });
+    }
+
+    /// Kills a process, and lets its writes complete. A journal without pending records must match
+    /// what the shard held.
+    pub(super) fn kill(&mut self, node: usize) -> SavedJournals {
+        let mut saved = SavedJournals::default();
+        for (shard, mut worker) in (0..).zip(self.processes[node].take().expect("it runs").workers)
+        {
+            let journal = worker.engine.data().journal();
+            let is_current = journal.pending_bytes() == 0
+                && !journal.is_bypassed()
+                && worker.disk.faulty_until + Duration::from_secs(1) < self.now.monotonic;
+            worker.disk.disk.lose_process(&mut Survival::Everything);
+            let known = saved.services.len();
+            self.replay(node, shard, worker.disk.disk, &mut saved);
+            if is_current || !self.scenario.has_disk_faults && journal.pending_bytes() == 0 {
+                self.compare(node, worker.engine.data(), &saved.services[known..]);
+            }
+        }
+        saved
+    }
+
+    /// Kills a process in the middle of its writes, or cuts the power of its host.
+    pub(super) fn kill_with_torn_writes(&mut self, node: usize) -> SavedJournals {
+        let (mut saved, loses_power) = (SavedJournals::default(), self.random.chance(400));
+        self.log(|| format!("n{} tears its writes; loses power: {loses_power}", node + 1));
+        self.power_losses[node] += u8::from(loses_power);
+        self.has_lost_writes |= loses_power;
+        for (shard, worker) in (0..).zip(self.processes[node].take().expect("it runs").workers) {
+            let (mut disk, survival) = (worker.disk.disk, &mut Survival::Random(&mut self.random));
+            if loses_power {
+                disk.lose_power(survival);
+            } else {
+                disk.lose_process(survival);
+            }
+            self.replay(node, shard, disk, &mut saved);
+        }
+        saved
+    }
+
+    fn replay(&self, node: usize, shard: u16, mut disk: SimDisk, saved: &mut SavedJournals) {
+        disk.fail_until(Instant::default());
+        let found = disk.replay(shard, self.hash_seed, 0);
+        let has_rebooted = found
+            .former
+            .boot_id
+            .is_some_and(|id| id != self.boot_id(node));
+        saved.is_incomplete |= found.former.has_gap || has_rebooted;
+        saved.highest = saved.highest.max(Some(found.replayed.highest));
+        saved.services.extend(found.replayed.services);
+        saved.shards.push((disk, found.former));
     }
 
     fn compare(&mut self, node: usize, data: &Data, replayed: &[ReplayedService]) {

@@ -1,4 +1,4 @@
-//! The peer links of a cluster world. Messages are delayed, blocked in one direction, or lost with
+//! The data links of a cluster world. Messages are delayed, blocked in one direction, or lost with
 //! their link.
 //!
 //! As in production, each core sends over links that it dialed, to the incarnation of the peer in
@@ -8,155 +8,267 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use rollcall_core::cluster::link::{Backoff, PeerSilence};
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::data;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 
-use super::nodes::ClusterWorld;
+use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
-use super::processes::{CORES, SimProcess};
-use crate::world::node_id;
-
-/// The silence after which a link is closed, as in production.
-const SILENCE: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);
+use super::processes::CORES;
+use super::workers::CoreInput;
+use super::{NEVER, NODES_MAX};
 
 /// How long the kernel may keep sending the data of a process that has exited.
 const LINGER_MS_MAX: u64 = 5_000;
 
-pub(super) enum InFlightItem {
-    Message(Vec<u8>),
-    Linked,
+/// An encoded message, or without bytes the start of a new link.
+pub(super) struct InFlight {
+    pub(super) arrives_at: Instant,
+    pub(super) sender: NodeId,
+    pub(super) bytes: Option<Vec<u8>>,
 }
 
 /// The link from one core to another node.
 #[derive(Default)]
-pub(super) struct ClusterLink {
-    /// The incarnation of the peer to connect to. `None` if the slot table does not list the peer.
-    target: Option<Incarnation>,
+struct ClusterLink {
+    /// The peer to connect to. `None` if the slot table does not list it.
+    target: Option<(NodeId, Incarnation)>,
+    is_up: bool,
+    /// When the link last went up or down.
+    changed_at: Instant,
     /// When the link is dialed, if it is down.
-    dials_at: Option<Instant>,
-    in_flight: VecDeque<(Instant, InFlightItem)>,
+    dials_at: Instant,
+    backoff: Backoff,
+    in_flight: VecDeque<InFlight>,
 }
 
-/// A one-way network partition.
-pub(super) struct OneWayPartition {
-    pub(super) from: usize,
-    to: usize,
-    since: Instant,
-    until: Instant,
+#[derive(Default)]
+pub(super) struct ClusterLinks {
+    /// By sending node, sending core and receiving node.
+    all: [[[ClusterLink; NODES_MAX]; CORES.len()]; NODES_MAX],
+    /// No link of a node is dialed, and nothing arrives at it, before these times.
+    dials_at: [Instant; NODES_MAX],
+    arrives_at: [Instant; NODES_MAX],
+    /// Messages that arrive out of order, with their receivers.
+    pub(super) reordered: Vec<(usize, InFlight)>,
+}
+
+impl ClusterLinks {
+    fn get(&mut self, from: usize, core: CoreId, to: usize) -> &mut ClusterLink {
+        &mut self.all[from][core.index()][to]
+    }
+
+    /// Closes a link, and dials it again at the given time.
+    fn close(&mut self, now: Instant, (from, core, to): (usize, CoreId, usize), dials_at: Instant) {
+        let link = self.get(from, core, to);
+        (link.is_up, link.changed_at) = (false, now);
+        (link.dials_at, link.backoff) = (dials_at, Backoff::default());
+        self.dials_at[from] = self.dials_at[from].min(dials_at);
+    }
+
+    fn push(&mut self, (from, core, to): (usize, CoreId, usize), mut item: InFlight) {
+        self.arrives_at[to] = self.arrives_at[to].min(item.arrives_at);
+        let in_flight = &mut self.get(from, core, to).in_flight;
+        if let Some(last) = in_flight.back() {
+            item.arrives_at = item.arrives_at.max(last.arrives_at);
+        }
+        in_flight.push_back(item);
+    }
 }
 
 impl ClusterWorld {
-    /// Points the links of every core at the incarnations that this table lists.
-    pub(super) fn update_links(&mut self, from: usize, table: &SlotTable) {
-        for core in self.cores_of(from) {
-            for to in (0..self.processes.len()).filter(|to| *to != from) {
-                let target = table.node(node_id(to)).map(|node| node.incarnation);
+    /// Points the links of a core at the incarnations that this table lists.
+    pub(super) fn update_links(&mut self, from: usize, core: CoreId, table: &SlotTable) {
+        let mut targets = [None; NODES_MAX];
+        // A node that replaces another has the higher id.
+        for node in table.nodes() {
+            targets[node_index(node.id)] = Some((node.id, node.incarnation));
+        }
+        for to in (0..self.processes.len()).filter(|to| *to != from) {
+            let link = self.links.get(from, core, to);
+            if std::mem::replace(&mut link.target, targets[to]) != targets[to] {
                 let dials_at = self.later(100);
-                let link = self.links.entry((from, core, to)).or_default();
-                if link.target != target {
-                    (link.target, link.dials_at) = (target, Some(dials_at));
+                self.links
+                    .close(self.now.monotonic, (from, core, to), dials_at);
+            }
+        }
+    }
+
+    /// Dials the links of a node that are down.
+    pub(super) fn dial(&mut self, from: usize) {
+        let now = self.now.monotonic;
+        if now < self.links.dials_at[from] {
+            return;
+        }
+        let mut next = NEVER;
+        for core in self.cores_of(from) {
+            for to in 0..self.processes.len() {
+                let link = self.links.get(from, core, to);
+                if link.is_up || link.target.is_none() {
+                    continue;
+                }
+                if link.dials_at <= now && self.paused_since(from, core).is_none() {
+                    self.dial_link(from, core, to);
+                }
+                let link = self.links.get(from, core, to);
+                if !link.is_up {
+                    next = next.min(link.dials_at);
                 }
             }
         }
+        self.links.dials_at[from] = next;
     }
 
-    /// Dials the links that are down. Both ends learn of a link before any message crosses it.
-    pub(super) fn dial(&mut self, from: usize) {
+    /// Both ends learn of a link before any message crosses it.
+    fn dial_link(&mut self, from: usize, core: CoreId, to: usize) {
         let now = self.now.monotonic;
-        let is_due = |link: &ClusterLink| link.dials_at.is_some_and(|at| at <= now);
-        let links = self.links.iter();
-        let due = links.filter(|((node, ..), link)| *node == from && is_due(link));
-        let due: Vec<_> = due.map(|(link, _)| *link).collect();
-        for (_, core, to) in due {
-            let is_reached = self.is_running(to)
-                && !self.is_partitioned(from, to)
-                && !self.is_partitioned(to, from);
-            let answers = self.processes[to]
-                .as_ref()
-                .and_then(SimProcess::listening_incarnation);
-            let at = self.later(60);
-            let link = self.links.get_mut(&(from, core, to)).expect("it is due");
-            if !is_reached || link.target.is_none() || link.target != answers {
-                continue;
-            }
-            link.dials_at = None;
-            link.in_flight.retain(|(at, _)| *at <= now);
-            link.in_flight.push_back((at, InFlightItem::Linked));
-            self.on_linked(from, core, node_id(to));
-        }
-    }
-
-    pub(super) fn send(&mut self, from: usize, core: CoreId, to: usize, message: &PeerMessage) {
-        if self.is_omitted(from, to, message) {
+        let target = self.links.get(from, core, to).target;
+        let listener = self.processes[to].as_ref().and_then(|it| it.listener());
+        if listener != target || !self.network.can_dial(from, to) {
+            let link = self.links.get(from, core, to);
+            link.dials_at = now + link.backoff.next_delay(self.random.next());
             return;
         }
-        let at = self.later(60);
-        if let Some(link) = self.links.get_mut(&(from, core, to))
-            && link.dials_at.is_none()
-        {
-            let bytes = bincode::serialize(message).expect("it encodes");
-            let at = link.in_flight.back().map_or(at, |&(last, _)| last.max(at));
-            link.in_flight.push_back((at, InFlightItem::Message(bytes)));
+        // The handshake waits for a peer that is paused.
+        if self.paused_since(to, core).is_some() {
+            return;
+        }
+        let link = self.links.get(from, core, to);
+        let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
+        link.is_up = true;
+        link.in_flight.retain(|item| item.arrives_at <= now);
+        self.has_been_silent |= down_for > Duration::from_secs(2);
+        let linked = InFlight {
+            arrives_at: self.later(60),
+            sender: self.node_ids[from],
+            bytes: None,
+        };
+        self.links.push((from, core, to), linked);
+        self.post(from, core, CoreInput::Linked(self.node_ids[to]));
+    }
+
+    pub(super) fn send(&mut self, from: usize, core: CoreId, to: NodeId, message: &PeerMessage) {
+        let index = node_index(to);
+        if self.omitted.is_some() && self.is_omitted(from, index, message) {
+            return;
+        }
+        let link = self.links.get(from, core, index);
+        if link.is_up && link.target.is_some_and(|(id, _)| id == to) {
+            let arrives_at = self.later(60);
+            let item = self.encode(from, arrives_at, message);
+            self.links.push((from, core, index), item);
         }
     }
 
-    /// Delivers what has arrived from another node.
-    pub(super) fn receive_from_node(&mut self, from: usize, node: usize) {
-        if self.is_partitioned(from, node) {
+    pub(super) fn encode(
+        &self,
+        from: usize,
+        arrives_at: Instant,
+        message: &PeerMessage,
+    ) -> InFlight {
+        let mut bytes = Vec::with_capacity(256);
+        bincode::serialize_into(&mut bytes, message).expect("it encodes");
+        InFlight {
+            arrives_at,
+            sender: self.node_ids[from],
+            bytes: Some(bytes),
+        }
+    }
+
+    /// Delivers what has arrived from other nodes.
+    pub(super) fn receive_from_nodes(&mut self, node: usize) {
+        let now = self.now.monotonic;
+        if now < self.links.arrives_at[node] {
             return;
         }
-        let now = self.now.monotonic;
-        for core in CORES {
-            while let Some(link) = self.links.get_mut(&(from, core, node))
-                && let Some((_, item)) = link.in_flight.pop_front_if(|(at, _)| *at <= now)
-            {
-                self.deliver(from, node, item);
+        let mut next = NEVER;
+        for from in 0..self.processes.len() {
+            for core in CORES {
+                while let Some(item) = self.links.get(from, core, node).in_flight.front() {
+                    let arrives_at = item.arrives_at;
+                    if now < arrives_at || self.silent_since(from, node, (node, core)).is_some() {
+                        next = next.min(arrives_at);
+                        break;
+                    }
+                    let item = self.links.get(from, core, node).in_flight.pop_front();
+                    self.deliver(node, core, item.expect("it has arrived"));
+                }
             }
         }
+        self.links.arrives_at[node] = next;
     }
 
     /// Delivers the out-of-order messages that are due.
-    pub(super) fn receive_reordered(&mut self, node: usize) {
+    pub(super) fn receive_reordered(&mut self) {
         let now = self.now.monotonic;
-        let strays = std::mem::take(&mut self.reordered).into_iter();
-        let (due, later): (Vec<_>, Vec<_>) =
-            strays.partition(|(at, _, to, _)| *to == node && *at <= now);
-        self.reordered = later;
-        for (_, from, _, bytes) in due {
-            self.deliver(from, node, InFlightItem::Message(bytes));
+        let is_due = |(_, item): &mut (usize, InFlight)| item.arrives_at <= now;
+        let due: Vec<_> = self.links.reordered.extract_if(.., is_due).collect();
+        for (node, item) in due {
+            self.deliver(node, CORES[0], item);
         }
     }
 
-    fn deliver(&mut self, from: usize, node: usize, item: InFlightItem) {
-        match item {
-            // Any core may have lost messages from the sending core.
-            InFlightItem::Linked => {
-                for core in self.cores_of(node) {
-                    self.on_linked(node, core, node_id(from));
+    fn deliver(&mut self, node: usize, sending_core: CoreId, item: InFlight) {
+        if let Some(bytes) = item.bytes {
+            let message = bincode::deserialize(&bytes).expect("it decodes");
+            return self.on_peer_message(node, item.sender, message);
+        }
+        // Any core may have lost messages from the sending core.
+        for core in self.cores_of(node) {
+            self.post(node, core, CoreInput::Linked(item.sender));
+        }
+        // A node that reaches this one is probably reachable, so the accepting core dials at once.
+        if let Some(process) = &self.processes[node] {
+            let (core, now) = (process.core_for(sending_core), self.now.monotonic);
+            for link in &mut self.links.all[node][core.index()] {
+                link.dials_at = link.dials_at.min(now);
+            }
+            self.links.dials_at[node] = now;
+        }
+    }
+
+    /// Since when a link has carried nothing from one node to another, because of the network or
+    /// because the core at this end is paused.
+    fn silent_since(
+        &self,
+        from: usize,
+        to: usize,
+        (node, core): (usize, CoreId),
+    ) -> Option<Instant> {
+        let blocked_since = self.network.blocked_since(from, to);
+        blocked_since.or_else(|| self.paused_since(node, core))
+    }
+
+    /// The links of a core that are up, as it reports them to a probe.
+    pub(super) fn silences(&self, node: usize, core: CoreId) -> Vec<PeerSilence> {
+        let (now, process) = (self.now.monotonic, self.process(node));
+        let is_blind = matches!(
+            self.omitted,
+            Some(OmittedRule::LinksProbed | OmittedRule::CoresProbed)
+        );
+        let mut silences = Vec::with_capacity(2 * NODES_MAX);
+        for (peer, outbound) in self.links.all[node][core.index()].iter().enumerate() {
+            let Some((id, _)) = outbound.target else {
+                continue;
+            };
+            let inbound = CORES.into_iter().filter(|it| process.core_for(*it) == core);
+            let inbound = inbound.map(|it| (false, it, &self.links.all[peer][it.index()][node]));
+            for (is_outbound, peer_core, link) in inbound.chain([(true, core, outbound)]) {
+                let silent_since = self.silent_since(peer, node, (peer, peer_core));
+                let heard_at = last_heartbeat(link.changed_at, silent_since.unwrap_or(now));
+                if is_blind || link.is_up && id == self.node_ids[peer] {
+                    silences.push(PeerSilence {
+                        node: id,
+                        is_outbound,
+                        silent_for: now.since(if is_blind { now } else { heard_at }),
+                    });
                 }
             }
-            InFlightItem::Message(bytes) => {
-                let message = bincode::deserialize(&bytes).expect("it decodes");
-                self.on_peer_message(node, node_id(from), message);
-            }
         }
-    }
-
-    /// Notifies a core of a new link to or from another node.
-    fn on_linked(&mut self, node: usize, core: CoreId, other: NodeId) {
-        let Some(process) = &mut self.processes[node] else {
-            return;
-        };
-        process.member.leases.trust(other);
-        if self.omitted == Some(OmittedRule::ResentAfterLink) {
-            self.inject(node, core, data::Event::Linked(other));
-        } else if let Some(engine) = self.engine(node, core) {
-            engine.on_linked(other);
-        }
+        silences
     }
 
     /// Breaks all links between two nodes, losing some of the messages in flight.
@@ -168,69 +280,40 @@ impl ClusterWorld {
     }
 
     pub(super) fn cut_link(&mut self, from: usize, core: CoreId, to: usize) {
-        let dials_at = self.later(300);
-        let random = &mut self.random;
-        if let Some(link) = self.links.get_mut(&(from, core, to)) {
-            link.dials_at = Some(dials_at);
-            link.in_flight
-                .truncate(random.index(link.in_flight.len() + 1));
+        let link = self.links.get(from, core, to);
+        let kept = self.random.index(link.in_flight.len() + 1);
+        link.in_flight.truncate(kept);
+        if link.is_up {
+            let dials_at = self.later(300);
+            self.links
+                .close(self.now.monotonic, (from, core, to), dials_at);
         }
     }
 
-    /// Ends the links of a crashed process. Its last messages are still in flight, and some arrive
-    /// after those of its next incarnation.
+    /// Ends the links of a process that has exited. Its last messages are still in flight, and some
+    /// arrive after those of its next incarnation.
     pub(super) fn end_links(&mut self, node: usize) {
         let now = self.now.monotonic;
-        let random = &mut self.random;
-        for (&(from, _, to), link) in &mut self.links {
-            if from == node {
-                (link.target, link.dials_at) = (None, Some(now));
-                if random.chance(300) {
-                    let at = now + Duration::from_millis(random.below(LINGER_MS_MAX));
-                    let last = link.in_flight.drain(..);
-                    self.reordered
-                        .extend(last.filter_map(|(_, item)| match item {
-                            InFlightItem::Message(bytes) => Some((at, from, to, bytes)),
-                            InFlightItem::Linked => None,
-                        }));
+        for other in 0..self.processes.len() {
+            for core in CORES {
+                self.links.close(now, (other, core, node), now);
+                self.links.get(other, core, node).in_flight.clear();
+                let link = self.links.get(node, core, other);
+                (link.target, link.is_up) = (None, false);
+                if self.random.chance(300) {
+                    let arrives_at = now + Duration::from_millis(self.random.below(LINGER_MS_MAX));
+                    let last = std::mem::take(&mut link.in_flight).into_iter();
+                    let messages = last.filter(|item| item.bytes.is_some());
+                    let late = messages.map(|item| (other, InFlight { arrives_at, ..item }));
+                    self.links.reordered.extend(late);
                 }
-            } else if to == node {
-                link.dials_at = Some(now);
-                link.in_flight.clear();
             }
         }
     }
+}
 
-    /// Blocks the traffic from one node to another for a while. The other direction keeps working.
-    pub(super) fn partition(&mut self, from: usize, to: usize, up_to_ms: u64) {
-        let (since, until) = (self.now.monotonic, self.later(up_to_ms));
-        self.log(|| format!("n{} is not heard by n{}", from + 1, to + 1));
-        self.mark_unstable(until);
-        self.partitions.push(OneWayPartition {
-            from,
-            to,
-            since,
-            until,
-        });
-    }
-
-    pub(super) fn is_partitioned(&self, from: usize, to: usize) -> bool {
-        let mut holds = self.partitions.iter();
-        holds.any(|hold| (hold.from, hold.to) == (from, to))
-    }
-
-    /// Ends the partitions that have expired, and breaks the links across those that last too long.
-    pub(super) fn expire_partitions(&mut self) {
-        let now = self.now.monotonic;
-        let calm = self.calm;
-        self.partitions.retain(|hold| now < hold.until && !calm);
-        let silent = self
-            .partitions
-            .iter()
-            .filter(|hold| now.since(hold.since) >= SILENCE);
-        let silent: Vec<_> = silent.map(|hold| (hold.from, hold.to)).collect();
-        for (from, to) in silent {
-            self.cut(from, to);
-        }
-    }
+/// The last heartbeat up to this time, on a link that came up at `linked_at`.
+fn last_heartbeat(linked_at: Instant, until: Instant) -> Instant {
+    const INTERVAL_NS: u64 = limits::LINK_CHECK_INTERVAL.as_nanos() as u64;
+    Instant(linked_at.0 + until.0.saturating_sub(linked_at.0) / INTERVAL_NS * INTERVAL_NS)
 }

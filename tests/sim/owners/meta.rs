@@ -1,5 +1,5 @@
-//! Drives meta in a cluster world: the model log, the leader, and how far each node lags behind the
-//! commits.
+//! Drives meta in a cluster world: the model log, the leader, and how far each meta node lags behind
+//! the commits. A leader is elected, and commits, only with a connected majority.
 
 use std::cell::Ref;
 use std::time::Duration;
@@ -11,35 +11,43 @@ use rollcall_core::meta::consensus::{Consensus, ProposalId};
 use rollcall_core::model::names::{Incarnation, NodeId};
 
 use super::nodes::ClusterWorld;
+use super::scenario::OutageKind;
 use crate::model_log::ModelLog;
-use crate::world::node_id;
 
 pub(super) const SLOTS: SlotCount = SlotCount::new(8);
 
 /// The model log and its current leader.
 pub(super) struct SimMeta {
+    pub(super) cluster: ClusterId,
     pub(super) log: ModelLog,
     pub(super) leader: Option<usize>,
+    /// When there last was a leader.
+    pub(super) led_at: Instant,
     /// When the next leader is elected.
     elects_at: Instant,
+    /// A meta node that has lost its disk, and has not replaced its predecessor as a voter yet.
+    pub(super) learner: Option<usize>,
 }
 
 impl SimMeta {
-    /// Founds the cluster.
-    pub(super) fn founded() -> Self {
+    /// Founds a cluster.
+    pub(super) fn founded(cluster: ClusterId, now: Instant) -> Self {
         let log = ModelLog::default();
         log.lead(NodeId(0));
         let founded = ClusterCommand::Bootstrap {
-            cluster: ClusterId(1),
+            cluster,
             slots: SLOTS,
         };
         log.start(NodeId(0)).propose(ProposalId(0), founded);
         log.commit();
         log.depose();
         Self {
+            cluster,
             log,
             leader: None,
-            elects_at: Instant::default(),
+            led_at: now,
+            elects_at: now,
+            learner: None,
         }
     }
 
@@ -68,7 +76,7 @@ impl SimMeta {
 }
 
 impl ClusterWorld {
-    /// Commits commands, delivers them to the nodes, and changes leaders.
+    /// Commits commands, delivers them to the meta nodes, and changes leaders.
     pub(super) fn run_meta(&mut self) {
         self.elect();
         if self.calm {
@@ -82,39 +90,71 @@ impl ClusterWorld {
                 _ => {}
             }
         }
-        for node in 0..self.processes.len() {
-            let leader = self.meta.leader.filter(|leader| *leader != node);
-            let is_cut = leader
-                .is_some_and(|it| self.is_partitioned(it, node) || self.is_partitioned(node, it));
-            self.meta.log.cut(node_id(node), is_cut);
-            let is_current = self.calm || self.meta.leader == Some(node);
-            if is_current || self.random.chance(100) {
-                let entries = if is_current {
-                    u64::MAX / 2
-                } else {
-                    1 + self.random.below(20)
-                };
-                self.meta.log.inform(node_id(node), entries);
+        let Some(leader) = self.meta.leader else {
+            return;
+        };
+        for node in 0..self.scenario.meta_nodes {
+            let id = self.node_ids[node];
+            let is_full = self.outage.is_at(node, OutageKind::FullRaftDisk);
+            let is_cut = is_full || !self.network.is_connected(node, leader);
+            self.meta.log.cut(id, is_cut);
+            if self.calm || node == leader {
+                self.meta.log.inform(id, u64::MAX / 2);
+            } else if self.random.chance(100) {
+                self.meta.log.inform(id, 1 + self.random.below(20));
+                if self.is_running(node) && !is_cut {
+                    self.meta.learner.take_if(|learner| *learner == node);
+                }
             }
+        }
+        if self.calm {
+            self.meta.learner = None;
         }
     }
 
-    /// Deposes a leader that is down or frozen, and now and then a healthy one. Elects the next
-    /// after a delay.
+    /// Deposes a leader that has no majority, and now and then a healthy one. Elects the next after
+    /// a delay.
     fn elect(&mut self) {
         let now = self.now.monotonic;
-        let leads = self.meta.leader.is_some_and(|node| self.is_running(node));
-        if self.meta.leader.is_some() && (!leads || !self.calm && self.random.chance(2)) {
+        if let Some(leader) = self.meta.leader {
+            // The remedies for an outage take a leader that stays for a while.
+            let is_moody = !self.calm && (!self.outage.is_active() || self.random.chance(200));
+            if self.has_majority(leader) && !(is_moody && self.random.chance(2)) {
+                self.meta.led_at = now;
+                return;
+            }
             self.meta.log.depose();
             self.meta.leader = None;
             self.meta.elects_at = now + Duration::from_millis(self.random.below(500));
         }
-        if self.meta.leader.is_none() && self.meta.elects_at <= now {
-            let node = self.random.index(self.processes.len());
-            if self.is_running(node) {
-                self.meta.log.lead(node_id(node));
-                self.meta.leader = Some(node);
+        let node = self.random.index(self.scenario.meta_nodes);
+        if self.meta.elects_at <= now && self.has_majority(node) {
+            self.log(|| format!("n{} is elected", node + 1));
+            self.meta.log.lead(self.node_ids[node]);
+            self.meta.leader = Some(node);
+            // A frozen member names the old leader until the node has noticed that.
+            if let Some(frozen) = self.outage.victim_of(OutageKind::FrozenRaftDisk) {
+                self.mark_faulty(frozen, now);
             }
         }
+    }
+
+    fn has_majority(&self, node: usize) -> bool {
+        let voters = (0..self.scenario.meta_nodes).filter(|&voter| self.can_vote(voter));
+        let reached = voters.filter(|&voter| self.network.is_connected(node, voter));
+        self.can_vote(node) && 2 * reached.count() > self.scenario.meta_nodes
+    }
+
+    fn can_vote(&self, node: usize) -> bool {
+        self.is_running(node)
+            && self.meta.learner != Some(node)
+            && !self.outage.is_at(node, OutageKind::FullRaftDisk)
+            && !self.outage.is_at(node, OutageKind::FrozenRaftDisk)
+    }
+
+    /// Whether a node's Raft member is frozen. A leader still learns that it has lost its majority.
+    pub(super) fn is_raft_silent(&self, node: usize) -> bool {
+        self.outage.is_at(node, OutageKind::FrozenRaftDisk)
+            && self.process(node).control.membership.raft_leader() != Some(self.node_ids[node])
     }
 }

@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_core::cluster::exchange::{Removal, ToData, ToSession};
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
@@ -13,13 +14,15 @@ use rollcall_core::data::{self, Data, OwnerReport};
 use rollcall_core::engine::Observer;
 use rollcall_core::limits;
 use rollcall_core::machine::Now;
+use rollcall_core::meta::cluster::ClusterCommand;
+use rollcall_core::meta::membership::{Action, Event};
 use rollcall_core::model::clients::ClientSelector;
-use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
+use rollcall_core::model::names::{CoreId, Incarnation, NodeId, RegisterId};
+use rollcall_core::session::response::{ClientResponse, RegistrationKind, ReplyTo};
 use rollcall_core::session::{self, Session};
 
 use super::nodes::ClusterWorld;
 use super::sockets::CLIENTS_AT;
-use crate::world::{node_id, node_index};
 
 /// A disabled rule. Each variant describes the behavior without the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,24 @@ pub(crate) enum OmittedRule {
     ClaimsHeld,
     /// A remote data center does not subscribe again after a reconnect.
     FollowedAgain,
+    /// A stalled core looks like one that works, to its own node and to the others.
+    CoresProbed,
+    /// Every data link looks like one that works.
+    LinksProbed,
+    /// A meta node follows only its own Raft member.
+    FollowsOverLinks,
+    /// A node that cannot serve keeps its clients.
+    ClientsMoved,
+    /// An isolated node waits for the owners.
+    DegradedMode,
+    /// A registration that the owner does not confirm is answered with success after a while.
+    SuccessAwaitsOwner,
+    /// A node does not notice that its meta nodes belong to another cluster.
+    ForeignClusterReported,
+    /// The leader's own `copies` applies to the cluster.
+    CopiesRecorded,
+    /// A stopping node leaves before it drains.
+    LeavesLast,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
@@ -146,6 +167,46 @@ impl OmittingObserver {
 }
 
 impl ClusterWorld {
+    /// Whether the omitted rule drops this action of the membership, or forges its result.
+    pub(super) fn is_action_omitted(&mut self, node: usize, action: &Action) -> bool {
+        match (self.omitted, action) {
+            (Some(OmittedRule::CoresProbed), Action::ProbeCore(core)) => {
+                self.answer_probe(node, *core);
+                true
+            }
+            (Some(OmittedRule::FollowsOverLinks), Action::StartFollowing(_)) => {
+                node < self.scenario.meta_nodes
+            }
+            (Some(OmittedRule::CopiesRecorded), Action::Propose { command, .. }) => {
+                matches!(command, ClusterCommand::Admin(_))
+            }
+            (Some(OmittedRule::ClientsMoved), Action::MoveClients(_))
+            | (Some(OmittedRule::DegradedMode), Action::SetUnreachable(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Answers the requests of a client that have waited for half a second.
+    pub(super) fn forge_answers(&mut self, client: usize) {
+        let (Some(OmittedRule::SuccessAwaitsOwner), Some(wire)) =
+            (self.omitted, self.clients[client].connection)
+        else {
+            return;
+        };
+        for index in 0..self.clients[client].publishers.len() {
+            let one = &self.clients[client].publishers[index];
+            let is_late = |at| self.now.monotonic.since(at) >= Duration::from_millis(500);
+            if !one.is_answered && one.sent_at.is_some_and(is_late) {
+                let answer = ClientResponse::Registered {
+                    kind: RegistrationKind::Publisher,
+                    register_id: RegisterId::new(&one.id.to_string()),
+                    version: one.version,
+                };
+                self.on_answer(wire.node, wire.connect_id, ReplyTo::from_id(1), &answer);
+            }
+        }
+    }
+
     /// Whether the omitted rule drops or delays this message.
     pub(super) fn is_omitted(
         &mut self,
@@ -171,8 +232,8 @@ impl ClusterWorld {
             }
             (Some(OmittedRule::OneStream), PeerPayload::Resync(_)) => {
                 let at = self.later(1_000);
-                let bytes = bincode::serialize(peer_message).expect("it encodes");
-                self.reordered.push((at, from, to, bytes));
+                let late = self.encode(from, at, peer_message);
+                self.links.reordered.push((to, late));
                 true
             }
             (Some(OmittedRule::ResyncAgain), PeerPayload::Resync(_)) => {
@@ -231,8 +292,8 @@ impl ClusterWorld {
                     }),
                     ..peer_message.clone()
                 };
-                let bytes = bincode::serialize(&over).expect("it encodes");
-                self.reordered.push((at, from, to, bytes));
+                let late = self.encode(from, at, &over);
+                self.links.reordered.push((to, late));
             }
             _ => {}
         }
@@ -274,7 +335,7 @@ impl ClusterWorld {
         };
         let (is_over, cores) = (
             request.epoch < table.row(request.slot).epoch,
-            process.map_or(1, |it| it.member.me.weight),
+            process.map_or(1, |it| it.me().weight),
         );
         let PeerPayload::ToData(ToData::Put { token, .. }) = request.content else {
             return false;
@@ -285,14 +346,14 @@ impl ClusterWorld {
                 content: PeerPayload::ToSession(ToSession::Done { token, refused }),
                 ..request.clone()
             };
-            self.send(node, request.slot.core(cores), node_index(from), &done);
+            self.send(node, request.slot.core(cores), from, &done);
         }
         is_over
     }
 
     /// The incarnation of a starting process.
     pub(super) fn starting_incarnation(&self, node: usize, fresh: u64) -> u64 {
-        let former = self.meta.incarnation(node_id(node));
+        let former = self.meta.incarnation(self.node_ids[node]);
         let former = former.filter(|_| self.omitted == Some(OmittedRule::NewIncarnation));
         former.map_or(fresh, |former| former.0)
     }
@@ -373,12 +434,12 @@ impl ClusterWorld {
     /// Gives a new owner an empty resync from every session.
     pub(super) fn forge_resyncs(&mut self, node: usize, core: CoreId, table: &SlotTable) {
         let process = self.processes[node].as_ref().expect("it runs");
-        let cores = process.member.me.weight;
+        let cores = process.me().weight;
         if self.omitted != Some(OmittedRule::ResyncedByAll) {
             return;
         }
         for (slot, row) in table.rows().filter(|(slot, _)| slot.core(cores) == core) {
-            if row.owner != node_id(node) || !self.forged.insert((slot, row.epoch)) {
+            if row.owner != self.node_ids[node] || !self.forged.insert((slot, row.epoch)) {
                 continue;
             }
             for session in table.sessions() {
@@ -400,26 +461,22 @@ impl ClusterWorld {
 
     /// Reports every learner as in sync at once.
     pub(super) fn report_in_sync_early(&mut self, node: usize, table: &SlotTable) {
-        let Some(process) = &mut self.processes[node] else {
-            return;
-        };
         if self.omitted != Some(OmittedRule::InSyncOnly) {
             return;
         }
-        for (slot, row) in table.rows().filter(|(_, row)| row.owner == node_id(node)) {
+        let id = self.node_ids[node];
+        for (slot, row) in table.rows().filter(|(_, row)| row.owner == id) {
             let learner = row.learner().filter(|_| row.is_complete);
             let known_incarnation = learner.and_then(|learner| table.node(learner.node));
             if let (Some(learner), Some(known_incarnation)) = (learner, known_incarnation) {
-                process
-                    .member
-                    .reports
-                    .add(OwnerReport::InSync(InSyncReport {
-                        slot,
-                        epoch: row.epoch,
-                        learner: learner.node,
-                        incarnation: known_incarnation.incarnation,
-                        since: learner.since,
-                    }));
+                let report = OwnerReport::InSync(InSyncReport {
+                    slot,
+                    epoch: row.epoch,
+                    learner: learner.node,
+                    incarnation: known_incarnation.incarnation,
+                    since: learner.since,
+                });
+                self.notify(node, self.now.monotonic, Event::Owner(report));
             }
         }
     }

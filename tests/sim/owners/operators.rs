@@ -8,7 +8,6 @@ use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch};
 
 use super::nodes::ClusterWorld;
-use crate::world::node_id;
 
 const COPIES_MAX: u64 = 3;
 
@@ -42,12 +41,12 @@ impl ClusterWorld {
 
     /// Loses the meta nodes for good and restarts the cluster from the state of one node.
     fn restore_cluster(&mut self) {
-        let node = self.random.index(self.processes.len());
+        let node = self.random.index(self.scenario.meta_nodes);
         if !self.is_running(node) {
             return;
         }
         self.log(|| format!("the cluster begins anew from what n{} knows", node + 1));
-        self.meta.log.start_generation(node_id(node));
+        self.meta.log.start_generation(self.node_ids[node]);
         self.meta.leader = None;
         self.mark_unstable(self.now.monotonic + Duration::from_secs(5));
     }
@@ -57,13 +56,14 @@ impl ClusterWorld {
         let table = self.meta.table();
         table.is_some_and(|table| {
             let mut nodes = table.nodes().iter();
-            nodes
-                .any(|it| it.roles.data && it.state == NodeState::Working && it.id != node_id(node))
+            nodes.any(|it| {
+                it.roles.data && it.state == NodeState::Working && it.id != self.node_ids[node]
+            })
         })
     }
 
     fn set_state(&mut self, node: usize, state: NodeState) {
-        let node = node_id(node);
+        let node = self.node_ids[node];
         self.commit_command(ClusterCommand::Slots(TableChange::State { node, state }));
     }
 

@@ -4,7 +4,7 @@
 //! The same invariants apply to that subscriber as to local ones. It never reconnects, so its lists
 //! must never go back.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use rollcall_core::client::{ClientIdentity, ClientMachine, RegistrationKey, ServerEvent};
@@ -20,10 +20,12 @@ use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::{self, CenterList, Event, Session};
 
+use super::NEVER;
 use super::clients::{ClusterConnection, ClusterSubscriber, subscription};
 use super::nodes::{ClusterWorld, SERVICES};
 use super::omissions::OmittedRule;
-use super::sockets::{CLIENTS_AT, request_event, write_push};
+use super::pushes::write_push;
+use super::sockets::{CLIENTS_AT, request_event};
 use crate::random::Random;
 
 /// The name of the simulated cluster in the remote data center.
@@ -78,13 +80,9 @@ impl ClusterWorld {
             arrived: Vec::new(),
             subscriber: self.subscribers.len(),
         });
-        self.subscribers.push(ClusterSubscriber {
-            connection: None,
-            // It never connects to the simulated cluster.
-            reconnects_at: Instant(u64::MAX),
-            seen: BTreeMap::new(),
-            pushed: BTreeMap::new(),
-        });
+        // It never connects to the simulated cluster.
+        self.subscribers
+            .push(ClusterSubscriber::new(self.meta.cluster, NEVER));
         self.handle_at_remote(Event::Meta(MetaCommand::Put {
             data_info_id: Center::id(LOCAL_CENTER),
             version: 1,
@@ -144,13 +142,10 @@ impl ClusterWorld {
         }
     }
 
-    /// Disconnects the remote data center if it was connected to this node, which crashed.
-    pub(super) fn disconnect_remote(&mut self, node: usize) {
+    /// Disconnects the remote data center if its connection is one of these.
+    pub(super) fn disconnect_remote(&mut self, is_closed: impl Fn(&ClusterConnection) -> bool) {
         if let Some(remote) = &mut self.remote_center
-            && remote
-                .connection
-                .take_if(|wire| wire.node == node)
-                .is_some()
+            && remote.connection.take_if(|wire| is_closed(wire)).is_some()
         {
             let away = Duration::from_millis(remote.random.below(1_000));
             remote.dials_at = self.now.monotonic + away;
@@ -240,7 +235,7 @@ impl ClusterWorld {
                         write_push(&mut remote.session, connect_id, request_id)
                     {
                         if let Err(what) = self.check_push(position, &bytes) {
-                            self.violation.get_or_insert(format!("elsewhere: {what}"));
+                            self.report(format!("elsewhere: {what}"));
                         }
                         events
                             .into_iter()

@@ -17,21 +17,22 @@ use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::support::tables::Seed;
 
 use super::clients::ClusterPublisher;
+use super::invariants::PublisherId;
 
 pub(super) struct SimRustClient {
     client: ClientMachine,
     names: Interner,
     /// The world's id and the desired version of each registration.
-    desired: BTreeMap<RegistrationKey, (String, i64)>,
+    desired: BTreeMap<RegistrationKey, (PublisherId, i64)>,
     /// The world's id for each registration id on the wire.
-    ids: BTreeMap<RegisterId, String>,
+    ids: BTreeMap<RegisterId, PublisherId>,
 }
 
 /// A request from the Rust client.
 pub(super) struct RustClientRequest {
     pub(super) number: u32,
     /// The world's id of the registration.
-    pub(super) id: String,
+    pub(super) id: PublisherId,
     pub(super) request: ClientRequest,
 }
 
@@ -66,10 +67,8 @@ impl SimRustClient {
         one: &ClusterPublisher,
         ids: &[DataInfoId],
     ) -> bool {
-        let (_, number) = one.id.split_once('-').expect("a client and a number");
-        let number = number.parse().expect("a number");
-        let registration = RegistrationKey::Publisher(ids[one.service].clone(), number);
-        let desired = (one.id.clone(), one.version);
+        let registration = RegistrationKey::Publisher(ids[one.service].clone(), one.id.number);
+        let desired = (one.id, one.version);
         if self.desired.get(&registration) == Some(&desired) {
             return false;
         }
@@ -106,12 +105,13 @@ impl SimRustClient {
                 let text = boxes.texts().flatten().next().expect("one text");
                 let text = text.to_str().expect("plain");
                 let (id, _) = text.split_once(' ').expect("two parts");
-                self.ids.insert(info.register_id.clone(), id.to_owned());
+                let id = PublisherId::parse(id).expect("an id");
+                self.ids.insert(info.register_id.clone(), id);
                 let text = format!("{text} {connection}");
                 [text.as_str()].into_iter().collect()
             });
             let id = self.ids.get(&info.register_id);
-            let id = id.expect("it was to be listed before").clone();
+            let id = *id.expect("it was to be listed before");
             requests.push(RustClientRequest {
                 number: frame.request_id,
                 id,
@@ -127,11 +127,11 @@ impl SimRustClient {
         now: Instant,
         reply_to: ReplyTo,
         answer: &ClientResponse,
-    ) -> Option<(String, i64)> {
+    ) -> Option<(PublisherId, i64)> {
         let mut bytes = Vec::new();
         answer.encode(reply_to, &mut bytes);
         match self.receive(now, &bytes)? {
-            ServerEvent::Accepted(registration) => self.desired.get(&registration).cloned(),
+            ServerEvent::Accepted(registration) => self.desired.get(&registration).copied(),
             _ => None,
         }
     }

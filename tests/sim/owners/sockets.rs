@@ -1,21 +1,23 @@
-//! The client connections of a cluster world: requests, responses, and the checks on every push.
+//! The client connections of a cluster world: where clients connect, their requests and responses,
+//! and how a node sends them away.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use rollcall_core::cluster::slots::Epoch;
-use rollcall_core::model::names::{ConnectId, DataInfoId};
-use rollcall_core::protocol::bolt::{self, Decoded};
-use rollcall_core::protocol::sofa::ReceivedData;
+use rollcall_core::data::datum::Datum;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::protocol::bolt;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
-use rollcall_core::session::{self, ClosedBy, Session};
+use rollcall_core::session::{self, ClosedBy};
 
-use super::clients::{ClusterConnection, parse_entry, subscription};
-use super::invariants::PushedList;
+use super::clients::{ClusterConnection, subscription};
+use super::invariants::ConfirmedChange;
 use super::meta::SLOTS;
-use super::nodes::{ClusterWorld, SERVICES};
+use super::nodes::{ClusterWorld, SERVICES, node_index};
 use super::processes::SimProcess;
-use crate::world::{node_id, node_index};
 
 /// The address of all clients.
 pub(super) const CLIENTS_AT: SocketAddr =
@@ -28,20 +30,27 @@ impl ClusterWorld {
             let one = &self.clients[client];
             if one.connection.is_none()
                 && one.reconnects_at <= now
-                && let Some(wire) = self.open()
+                && let Some(wire) = self.open(one.only_node)
             {
                 self.clients[client].on_connected(now, wire);
+                if self.outage.is_active() {
+                    self.note_if_stranded(client);
+                }
             }
         }
         for subscriber in 0..self.subscribers.len() {
             let one = &self.subscribers[subscriber];
             if one.connection.is_none()
                 && one.reconnects_at <= now
-                && let Some(wire) = self.open()
+                && let Some(wire) = self.open(one.only_node)
             {
+                let cluster = self.process(wire.node).cluster;
                 let one = &mut self.subscribers[subscriber];
-                (one.connection, one.reconnects_at) = (Some(wire), now);
                 one.pushed.clear();
+                if std::mem::replace(&mut one.cluster, cluster) != cluster {
+                    one.forget();
+                }
+                (one.connection, one.reconnects_at) = (Some(wire), now);
                 for service in 0..SERVICES {
                     let request = subscription(service, &self.ids);
                     self.send_request(wire, 1, request);
@@ -50,8 +59,33 @@ impl ClusterWorld {
         }
     }
 
-    pub(super) fn open(&mut self) -> Option<ClusterConnection> {
-        let node = self.random.index(self.processes.len());
+    /// Notes whether a client neither reaches the cluster nor can be sent to a node that does.
+    pub(super) fn note_if_stranded(&mut self, client: usize) {
+        let Some(wire) = self.clients[client].connection else {
+            return;
+        };
+        let process = self.process(wire.node);
+        if self.clients[client].only_node.is_some()
+            || process.workers[wire.connect_id.core.index()]
+                .stalled_since
+                .is_some()
+            || process.cluster != self.meta.cluster
+        {
+            self.clients[client].stranded_through = wire.number;
+        }
+    }
+
+    /// Tries one node. Clients prefer ready nodes, which are named first, but one with an old list of
+    /// nodes may try another.
+    fn open(&mut self, only_node: Option<usize>) -> Option<ClusterConnection> {
+        let node = only_node.unwrap_or_else(|| self.random.index(self.processes.len()));
+        let is_ready = |it: &SimProcess| it.accepts_clients() && it.ready_since.is_some();
+        let is_preferred = only_node.is_some()
+            || self.processes[node].as_ref().is_some_and(is_ready)
+            || !self.processes.iter().flatten().any(is_ready);
+        if !is_preferred && (self.scenario.outage.is_some() || self.random.chance(500)) {
+            return None;
+        }
         let number = self.next_number();
         self.open_at(node, number)
     }
@@ -59,9 +93,8 @@ impl ClusterWorld {
     /// Opens the connection with this number to a node, if the node accepts clients.
     pub(super) fn open_at(&mut self, node: usize, number: u64) -> Option<ClusterConnection> {
         let wall_ms = self.now_at(node).wall_ms;
-        // A node serves clients once its cores have a slot table.
         let process = self.processes[node].as_mut();
-        let process = process.filter(|it| it.installed.is_some() && it.member.me.roles.session)?;
+        let process = process.filter(|it| it.accepts_clients())?;
         let core = process.accepting_core(number);
         let stamp = process.stamp(wall_ms);
         let worker = process.worker(core);
@@ -98,6 +131,10 @@ impl ClusterWorld {
 
     pub(super) fn send_requests(&mut self) {
         for client in 0..self.clients.len() {
+            if !self.clients[client].is_busy() {
+                continue;
+            }
+            self.forge_answers(client);
             let requests = self.clients[client].requests(self.now, &self.ids);
             let Some(wire) = self.clients[client].connection else {
                 continue;
@@ -108,18 +145,83 @@ impl ClusterWorld {
         }
     }
 
+    /// The connections that clients are using.
+    pub(super) fn connections(&self) -> impl Iterator<Item = ClusterConnection> {
+        let clients = self.clients.iter().map(|it| it.connection);
+        let subscribers = self.subscribers.iter().map(|it| it.connection);
+        let remote = self.remote_center.iter().map(|it| it.connection);
+        clients.chain(subscribers).chain(remote).flatten()
+    }
+
+    /// Closes the connections of a core over this time.
+    pub(super) fn move_clients(&mut self, node: usize, core: CoreId, window: Duration) {
+        let here = self
+            .connections()
+            .filter(|wire| (wire.node, wire.connect_id.core) == (node, core));
+        for wire in here.collect::<Vec<_>>() {
+            let delay = window * self.random.below(1_000) as u32 / 1_000;
+            self.moving.push((self.now.monotonic + delay, wire));
+        }
+    }
+
     pub(super) fn close_all(&mut self) {
         let now = self.now.monotonic;
-        let closing = std::mem::take(&mut self.closing);
-        let (due, later): (Vec<_>, Vec<_>) = closing.into_iter().partition(|(at, _)| *at <= now);
-        self.closing = later;
-        for (_, wire) in due {
-            let closed = session::Event::Closed {
-                connect_id: wire.connect_id,
-                closed_by: ClosedBy::Client,
-            };
-            self.enqueue(wire.node, wire.connect_id.core, closed);
+        let is_due = |(at, _): &(Instant, ClusterConnection)| *at <= now;
+        while let Some(index) = self.closing.iter().position(is_due) {
+            let (_, wire) = self.closing.remove(index);
+            self.close(wire, ClosedBy::Client);
         }
+        while let Some(index) = self.moving.iter().position(is_due) {
+            let (_, wire) = self.moving.remove(index);
+            if self.connections().any(|it| it == wire) {
+                let back_at = self.later(1_000);
+                self.disconnect(back_at, |it| *it == wire);
+                self.close(wire, ClosedBy::Server);
+            }
+        }
+    }
+
+    fn close(&mut self, wire: ClusterConnection, closed_by: ClosedBy) {
+        let connect_id = wire.connect_id;
+        self.enqueue(
+            wire.node,
+            connect_id.core,
+            session::Event::Closed {
+                connect_id,
+                closed_by,
+            },
+        );
+    }
+
+    /// Ends the connections of a process that has exited.
+    pub(super) fn disconnect_all(&mut self, node: usize) {
+        self.closing.retain(|(_, wire)| wire.node != node);
+        self.moving.retain(|(_, wire)| wire.node != node);
+        // Some clients take long to find another server.
+        let away_ms = if self.random.chance(300) {
+            10_000
+        } else {
+            1_000
+        };
+        let back_at = self.now.monotonic + Duration::from_millis(self.random.below(away_ms));
+        self.disconnect(back_at, |wire| wire.node == node);
+    }
+
+    fn disconnect(&mut self, back_at: Instant, is_closed: impl Fn(&ClusterConnection) -> bool) {
+        let clients = self
+            .clients
+            .iter_mut()
+            .map(|it| (&mut it.connection, &mut it.reconnects_at));
+        let subscribers = self
+            .subscribers
+            .iter_mut()
+            .map(|it| (&mut it.connection, &mut it.reconnects_at));
+        for (connection, reconnects_at) in clients.chain(subscribers) {
+            if connection.take_if(|wire| is_closed(wire)).is_some() {
+                *reconnects_at = back_at;
+            }
+        }
+        self.disconnect_remote(is_closed);
     }
 
     pub(super) fn on_answer(
@@ -140,127 +242,76 @@ impl ClusterWorld {
             answer.encode(reply_to, &mut bytes);
             remote.arrived.push(bytes);
         }
-        if is_late {
+        let mut clients = self.clients.iter();
+        let Some(client) = clients.position(|it| it.connection.is_some_and(is_here)) else {
+            return;
+        };
+        let (now, one) = (self.now.monotonic, &mut self.clients[client]);
+        if is_late && one.rust_client.is_some() {
+            one.lost_response_at = now;
+        }
+        if !is_late && let Some(index) = one.on_answer(now, reply_to, answer) {
+            self.on_confirmed(client, index, answer);
+        }
+    }
+
+    /// A success that does not come from degraded mode means that the owner has the change.
+    fn on_confirmed(&mut self, client: usize, index: usize, answer: &ClientResponse) {
+        let wire = self.clients[client].connection.expect("it was answered");
+        let degraded = self.process(wire.node).degraded.as_ref();
+        if degraded.is_some_and(|it| self.now.monotonic.since(it.end) < Duration::from_secs(1)) {
             return;
         }
-        let newest: Vec<_> = self.ids.iter().map(|id| self.newest(id, node)).collect();
-        for client in &mut self.clients {
-            if client.connection.is_some_and(is_here) {
-                let now = self.now.monotonic;
-                client.on_answer(now, reply_to, answer, &newest);
-            }
+        let service = self.clients[client].publishers[index].service;
+        let newest = self.newest(service, wire.node);
+        let one = &mut self.clients[client].publishers[index];
+        if let Some((above, epoch)) = newest {
+            let entry = one.is_registered.then_some((one.version, wire.number));
+            one.confirmed = Some(ConfirmedChange {
+                above,
+                epoch,
+                entry,
+            });
+        }
+        if one.is_registered
+            && let ClientResponse::Registered {
+                register_id,
+                version,
+                ..
+            } = answer
+        {
+            self.check_stored(service, register_id, *version);
         }
     }
 
     /// The highest version of a service on any node, and the epoch of its slot. `None` while the
     /// owner is down, if this node has the only copy, or if it was declared dead: then its clients
     /// count as dead too, whatever it confirms.
-    fn newest(&self, id: &DataInfoId, node: usize) -> Option<(i64, Epoch)> {
-        let table = self.meta.table()?;
-        table.session(node_id(node))?;
+    fn newest(&self, service: usize, node: usize) -> Option<(i64, Epoch)> {
+        let (table, id) = (self.meta.table()?, &self.ids[service]);
+        table.session(self.node_ids[node])?;
         let row = table.row(SLOTS.slot_of(id.ring_hash()));
         if row.first_replica.is_none() && node_index(row.owner) == node {
             return None;
         }
-        let owner = self.processes[node_index(row.owner)].as_ref()?;
-        let has_it = |process: &SimProcess| {
-            let mut cores = process.workers.iter();
-            cores.any(|core| core.engine.data().datum(id).is_some())
-        };
-        let processes = self.processes.iter().flatten();
-        let cores = processes.flat_map(|process| &process.workers);
-        let versions =
-            cores.filter_map(|core| Some(core.engine.data().datum(id)?.version().wire()));
-        let newest = versions.max().filter(|_| has_it(owner))?;
+        self.datum_at(self.processes[node_index(row.owner)].as_ref()?, service)?;
+        let newest = self
+            .datums(service)
+            .map(|datum| datum.version().wire())
+            .max()?;
         Some((newest, row.epoch))
     }
 
-    /// Writes a push and checks it. Returns the events that the session gets in response.
-    pub(super) fn push(
-        &mut self,
-        node: usize,
-        connect_id: ConnectId,
-        request_id: u32,
-    ) -> Option<[session::Event; 2]> {
-        let process = self.processes[node].as_mut().expect("it pushes");
-        let session = process.worker(connect_id.core).engine.session();
-        let (bytes, events) = write_push(session, connect_id, request_id)?;
-        let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);
-        if let Some(remote) = &mut self.remote_center
-            && remote.connection.is_some_and(is_here)
-        {
-            remote.arrived.push(bytes);
-            return Some(events);
-        }
-        let index = self
-            .subscribers
-            .iter()
-            .position(|one| one.connection.is_some_and(is_here));
-        if let Some(index) = index
-            && let Err(what) = self.check_push(index, &bytes)
-        {
-            self.violation.get_or_insert(what);
-        }
-        Some(events)
+    /// The copies of a service on all nodes.
+    pub(super) fn datums(&self, service: usize) -> impl Iterator<Item = &Datum> {
+        let processes = self.processes.iter().flatten();
+        processes.filter_map(move |process| self.datum_at(process, service))
     }
 
-    pub(super) fn check_push(&mut self, subscriber: usize, bytes: &[u8]) -> Result<(), String> {
-        let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
-            panic!("seed={}: a push is not a frame", self.seed);
-        };
-        let push = ReceivedData::decode(frame.content).expect("a push");
-        let service = self.ids.iter().position(|id| id.data_id() == push.data_id);
-        let service = service.expect("a known service");
-        let version = push.version.expect("never null");
-        let texts = push
-            .data
-            .iter()
-            .flat_map(|(_, boxes)| boxes.texts().flatten());
-        let list: PushedList = texts
-            .map(|text| parse_entry(&text.to_str().expect("plain")))
-            .collect();
-        self.trace = (self.trace ^ version.cast_unsigned() ^ list.len() as u64)
-            .wrapping_mul(0x0100_0000_01b3);
-        self.log(|| format!("s{subscriber} service {service} version {version} {list:?}"));
-        if version > 1 {
-            self.versions.check(service, version, &list)?;
-        }
-        let pushed = &mut self.subscribers[subscriber].pushed;
-        let former = pushed.insert(service, version);
-        if former.is_some_and(|former| former > version) {
-            return Err(format!(
-                "service {service} goes back from version {former:?} to {version}"
-            ));
-        }
-        // Every node that knew of the removal may have crashed.
-        let is_forgotten = |id: &str| {
-            let is_known = self.witnessed_removal.as_deref() == Some(id);
-            self.has_rejoined || self.crashes > 1 && !is_known
-        };
-        let table = self.meta.table().expect("somebody owns it");
-        let epoch = table.row(table.slot_of(&self.ids[service])).epoch;
-        drop(table);
-        let clients = &self.clients;
-        for (id, confirmed) in clients.iter().flat_map(|client| client.confirmed(service)) {
-            if confirmed.entry.is_some() || !is_forgotten(id) {
-                let checked = confirmed.check(id, version, epoch, &list);
-                checked.map_err(|what| format!("service {service} version {version}: {what}"))?;
-            }
-        }
-        let of = |id: &str| {
-            let mut clients = clients.iter();
-            clients.find_map(|client| client.registration(id, is_forgotten(id)))
-        };
-        let seen = self.subscribers[subscriber]
-            .seen
-            .entry(service)
-            .or_default();
-        if version > seen.version {
-            seen.update(version, list, of)
-                .map_err(|what| format!("service {service} version {version}: {what}"))
-        } else {
-            Ok(())
-        }
+    fn datum_at<'a>(&self, process: &'a SimProcess, service: usize) -> Option<&'a Datum> {
+        let id = &self.ids[service];
+        let core = SLOTS.slot_of(id.ring_hash()).core(process.me().weight);
+        process.workers[core.index()].engine.data().datum(id)
     }
 }
 
@@ -281,26 +332,4 @@ pub(super) fn request_event(
         reply_to,
         request,
     }
-}
-
-/// Returns the bytes of a push, and the events of a client that acknowledges it at once.
-pub(super) fn write_push(
-    session: &mut Session,
-    connect_id: ConnectId,
-    request_id: u32,
-) -> Option<(Vec<u8>, [session::Event; 2])> {
-    let mut bytes = Vec::new();
-    let written = session.write_push(connect_id, request_id, &mut bytes)?;
-    bytes.extend_from_slice(&written.body);
-    bytes.extend(written.checksum.into_iter().flatten());
-    let sent = session::Event::Sent {
-        connect_id,
-        request_id,
-    };
-    let acknowledged = session::Event::Acknowledged {
-        connect_id,
-        request_id,
-        is_delivered: true,
-    };
-    Some((bytes, [sent, acknowledged]))
 }

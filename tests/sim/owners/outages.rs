@@ -1,0 +1,285 @@
+//! The lasting fault of a world. Before it begins, the cluster settles and some clients gather on
+//! the node that it hits. No other node fails while it lasts.
+
+use std::time::Duration;
+
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::membership::{Event, LocalStatus, Problem};
+
+use super::meta::SimMeta;
+use super::network::Traffic;
+use super::nodes::{CLIENTS, ClusterWorld};
+use super::omissions::OmittedRule;
+use super::processes::CORES;
+use super::scenario::OutageKind;
+
+/// An outage is left out if the cluster does not settle within this time.
+const SETTLING_MAX: Duration = Duration::from_secs(15);
+const GATHERING: Duration = Duration::from_secs(1);
+/// By this time the wiped meta nodes are back, and the others have dialed them.
+const FOREIGN_CLUSTER_SEEN_AFTER: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Planned,
+    Settling,
+    Gathering,
+    Active,
+    Over,
+}
+
+pub(super) struct Outage {
+    kind: Option<OutageKind>,
+    stage: Stage,
+    /// When the stage ends at the earliest.
+    until: Instant,
+    /// The node that it hits, or that survives it.
+    victim: usize,
+    /// Since when that node has reached no other.
+    alone_since: Option<Instant>,
+}
+
+impl Outage {
+    pub(super) fn new(kind: Option<OutageKind>, at: Instant) -> Self {
+        Self {
+            kind,
+            stage: kind.map_or(Stage::Over, |_| Stage::Planned),
+            until: at,
+            victim: 0,
+            alone_since: None,
+        }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.stage == Stage::Active
+    }
+
+    /// Whether it is active or about to begin.
+    pub(super) fn is_underway(&self) -> bool {
+        !matches!(self.stage, Stage::Planned | Stage::Over)
+    }
+
+    pub(super) fn victim_of(&self, kind: OutageKind) -> Option<usize> {
+        (self.is_active() && self.kind == Some(kind)).then_some(self.victim)
+    }
+
+    pub(super) fn is_at(&self, node: usize, kind: OutageKind) -> bool {
+        self.victim_of(kind) == Some(node)
+    }
+
+    pub(super) fn alone_since(&self, node: usize) -> Option<Instant> {
+        self.alone_since.filter(|_| node == self.victim)
+    }
+}
+
+impl ClusterWorld {
+    pub(super) fn advance_outage(&mut self) {
+        let now = self.now.monotonic;
+        let Some(kind) = self.outage.kind.filter(|_| self.outage.until <= now) else {
+            return;
+        };
+        let (stage, duration) = match self.outage.stage {
+            Stage::Planned => (Stage::Settling, Duration::ZERO),
+            Stage::Settling if self.is_quiet() => {
+                self.gather(kind);
+                (Stage::Gathering, GATHERING)
+            }
+            Stage::Gathering if self.is_quiet() => (Stage::Active, self.begin_outage(kind)),
+            Stage::Settling | Stage::Gathering if now.since(self.outage.until) < SETTLING_MAX => {
+                return;
+            }
+            Stage::Settling | Stage::Gathering | Stage::Active => {
+                self.end_outage();
+                (Stage::Over, Duration::ZERO)
+            }
+            Stage::Over => return self.restart_foreign_nodes(),
+        };
+        self.log(|| format!("{kind:?} of n{} is {stage:?}", self.outage.victim + 1));
+        (self.outage.stage, self.outage.until) = (stage, now + duration);
+    }
+
+    fn is_quiet(&self) -> bool {
+        let mut processes = self.processes.iter().flatten();
+        self.is_stable()
+            && processes.all(|process| process.ready_since.is_some())
+            && self
+                .clients
+                .iter()
+                .all(|client| client.connection.is_some())
+    }
+
+    /// Chooses the victim. It gets a steady client, two others and a subscriber, and another node
+    /// gets a steady client and a subscriber.
+    fn gather(&mut self, kind: OutageKind) {
+        let scenario = self.scenario;
+        let sessions = || (0..scenario.nodes).filter(|&node| scenario.roles_of(node).session);
+        let is_eligible = |&node: &usize| match kind {
+            OutageKind::FullRaftDisk | OutageKind::FrozenRaftDisk => node < scenario.meta_nodes,
+            _ => node > 0 || scenario.meta_nodes > 1,
+        };
+        let victims: Vec<_> = sessions().filter(is_eligible).collect();
+        let victim = victims[self.random.index(victims.len())];
+        let others: Vec<_> = sessions().filter(|&node| node != victim).collect();
+        let other = others[self.random.index(others.len())];
+        self.outage.victim = victim;
+        for (client, node) in [
+            (0, victim),
+            (1, victim),
+            (CLIENTS - 1, victim),
+            (CLIENTS - 2, other),
+        ] {
+            self.clients[client].only_node = Some(node);
+            if self.clients[client]
+                .connection
+                .is_some_and(|wire| wire.node != node)
+            {
+                self.leave(client, 0);
+            }
+        }
+        for (subscriber, node) in self.subscribers.iter_mut().zip([victim, other]) {
+            subscriber.only_node = Some(node);
+            let left = subscriber.connection.take_if(|wire| wire.node != node);
+            self.closing
+                .extend(left.map(|wire| (self.now.monotonic, wire)));
+        }
+    }
+
+    /// Lets the clients reach all nodes again, except those that are confined to this one.
+    fn release_clients(&mut self, confined_to: Option<usize>) {
+        let clients = self.clients.iter_mut().map(|it| &mut it.only_node);
+        let subscribers = self.subscribers.iter_mut().map(|it| &mut it.only_node);
+        for only_node in clients.chain(subscribers) {
+            only_node.take_if(|node| Some(*node) != confined_to);
+        }
+    }
+
+    /// Returns how long the outage lasts.
+    fn begin_outage(&mut self, kind: OutageKind) -> Duration {
+        let (now, victim) = (self.now.monotonic, self.outage.victim);
+        let duration = Duration::from_millis(6_000 + self.random.below(28_000));
+        let (until, nodes) = (now + duration, self.processes.len());
+        let others = (0..nodes).filter(|&node| node != victim);
+        self.release_clients((kind == OutageKind::CutOffWithClients).then_some(victim));
+        self.mark_unstable(until);
+        match kind {
+            OutageKind::CutOff | OutageKind::CutOffWithClients => {
+                for other in others {
+                    self.partition(victim, other, Traffic::All, until);
+                    self.partition(other, victim, Traffic::All, until);
+                }
+                self.outage.alone_since = Some(now);
+                self.mark_victim(until);
+            }
+            OutageKind::OneWayLink | OutageKind::OneWayDataLink => {
+                let other = (victim + 1 + self.random.index(nodes - 1)) % nodes;
+                let traffic = if kind == OutageKind::OneWayLink {
+                    Traffic::All
+                } else {
+                    Traffic::Data
+                };
+                let (from, to) = if self.random.chance(500) {
+                    (victim, other)
+                } else {
+                    (other, victim)
+                };
+                self.break_direction(from, to, traffic, until);
+            }
+            OutageKind::Undialable => {
+                self.network.undialable = Some(victim);
+                for (other, core) in others.flat_map(|other| CORES.map(|core| (other, core))) {
+                    self.cut_link(other, core, victim);
+                }
+                self.mark_victim(until);
+            }
+            OutageKind::StalledCore => {
+                let core = self.random.index(self.process(victim).workers.len());
+                self.process_mut(victim).workers[core].stalled_since = Some(now);
+                self.mark_faulty(victim, until);
+                self.has_been_silent = true;
+            }
+            // The node's other roles must carry on.
+            OutageKind::FullRaftDisk | OutageKind::FrozenRaftDisk => {}
+            OutageKind::LostMajority => self.kill_majority(until),
+            OutageKind::WipedMeta => self.wipe_meta_nodes(),
+            OutageKind::SlowStop => self.begin_stop(victim, duration),
+        }
+        for client in 0..CLIENTS {
+            self.note_if_stranded(client);
+        }
+        duration
+    }
+
+    /// Of two nodes, nobody can tell which one has the network fault.
+    fn mark_victim(&mut self, until: Instant) {
+        self.mark_faulty(self.outage.victim, until);
+        if self.processes.len() == 2 {
+            self.mark_faulty(1 - self.outage.victim, until);
+        }
+    }
+
+    fn kill_majority(&mut self, until: Instant) {
+        let (survivor, nodes) = (self.outage.victim, self.processes.len());
+        let is_last = nodes <= 3 || self.random.chance(300);
+        let count = if is_last {
+            nodes
+        } else {
+            self.scenario.meta_nodes.div_ceil(2)
+        };
+        self.outage.alone_since = is_last.then_some(self.now.monotonic);
+        for node in (0..nodes).filter(|&node| node != survivor).take(count) {
+            let restarts_at = until + Duration::from_millis(self.random.below(5_000));
+            self.mark_faulty(node, restarts_at);
+            self.crash(node).restarts_at = restarts_at;
+        }
+        self.forget_unwritten();
+    }
+
+    fn wipe_meta_nodes(&mut self) {
+        let (now, meta_nodes) = (self.now.monotonic, self.scenario.meta_nodes);
+        for node in 0..meta_nodes {
+            self.crash(node);
+            self.wipe(node);
+        }
+        self.meta = SimMeta::founded(ClusterId(2), now);
+        self.links.reordered.clear();
+        self.forget_history();
+        self.has_been_silent = true;
+        let status = LocalStatus {
+            has_foreign_meta_nodes: self.omitted != Some(OmittedRule::ForeignClusterReported),
+            ..LocalStatus::default()
+        };
+        for node in meta_nodes..self.processes.len() {
+            self.notify(
+                node,
+                now + FOREIGN_CLUSTER_SEEN_AFTER,
+                Event::Status(status.clone()),
+            );
+        }
+    }
+
+    fn end_outage(&mut self) {
+        self.release_clients(None);
+        (self.network.undialable, self.outage.alone_since) = (None, None);
+        if let Some(process) = &mut self.processes[self.outage.victim] {
+            process
+                .workers
+                .iter_mut()
+                .for_each(|it| it.stalled_since = None);
+        }
+    }
+
+    /// The operator restarts the nodes that ask for it, because they belong to a lost cluster.
+    fn restart_foreign_nodes(&mut self) {
+        for node in self.scenario.meta_nodes..self.processes.len() {
+            let process = self.processes[node].as_ref();
+            if process
+                .is_some_and(|it| it.control.membership.problem() == Some(&Problem::ForeignCluster))
+            {
+                self.crash(node);
+                // The new cluster refuses the links of the old one.
+                self.links.reordered.clear();
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! What kind of cluster a seed simulates, and which faults it has. Each world has only a few kinds,
+//! so that a run stays short.
+
+use rollcall_core::cluster::link::Roles;
+
+use super::NODES_MAX;
+use crate::random::Random;
+
+/// A fault that lasts longer than the timeouts of the membership. A world has at most one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OutageKind {
+    /// One node is cut off from all others. Its clients still reach it, and the others too.
+    CutOff,
+    /// The same, but some clients reach no other node.
+    CutOffWithClients,
+    /// One node does not hear another.
+    OneWayLink,
+    /// The same, but only on their data links.
+    OneWayDataLink,
+    /// Nobody can dial one node.
+    Undialable,
+    /// One data core makes no progress.
+    StalledCore,
+    /// A meta node cannot write its Raft log, and reports no leader.
+    FullRaftDisk,
+    /// A meta node's Raft member stops without notice.
+    FrozenRaftDisk,
+    /// Most meta nodes are killed, and sometimes all nodes but one.
+    LostMajority,
+    /// All meta nodes return with empty disks, and found another cluster.
+    WipedMeta,
+    /// An orderly stop whose drain is longer than the grace period.
+    SlowStop,
+}
+
+const OUTAGES: [OutageKind; 14] = [
+    OutageKind::CutOff,
+    OutageKind::CutOffWithClients,
+    OutageKind::CutOffWithClients,
+    OutageKind::OneWayLink,
+    OutageKind::OneWayDataLink,
+    OutageKind::Undialable,
+    OutageKind::StalledCore,
+    OutageKind::FullRaftDisk,
+    OutageKind::FrozenRaftDisk,
+    OutageKind::LostMajority,
+    OutageKind::LostMajority,
+    OutageKind::LostMajority,
+    OutageKind::WipedMeta,
+    OutageKind::SlowStop,
+];
+
+/// The parameters of one world.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scenario {
+    pub(crate) nodes: usize,
+    /// The first nodes have the meta role. The others follow them over links.
+    pub(crate) meta_nodes: usize,
+    /// The replication factor.
+    pub(crate) copies: u8,
+    /// Whether some nodes are configured with a single copy.
+    pub(crate) has_odd_copies: bool,
+    /// Whether all nodes may crash while one is already down.
+    pub(crate) has_storms: bool,
+    /// Whether all nodes may crash after that node's successor has served for a while without meta
+    /// knowing.
+    pub(crate) has_late_storms: bool,
+    /// Whether operators change the cluster. Some nodes of such a world have only one serving role.
+    pub(crate) has_operators: bool,
+    /// Whether nodes are also stopped in an orderly way.
+    pub(crate) has_stops: bool,
+    /// Whether the disks of the journals fill up, freeze, tear writes and lose power.
+    pub(crate) has_disk_faults: bool,
+    pub(crate) has_remote_center: bool,
+    /// Whether half of the clients use the Rust client.
+    pub(crate) has_rust_clients: bool,
+    pub(crate) outage: Option<OutageKind>,
+}
+
+impl Scenario {
+    pub(crate) fn of(seed: u64) -> Self {
+        let mut random = Random::new(seed.rotate_left(32) ^ 0x5eed);
+        let nodes = 1 + (seed % NODES_MAX as u64) as usize;
+        let meta_nodes = match (nodes, random.below(10)) {
+            (1, _) | (2, 0..4) | (_, 0) => 1,
+            (2, _) => 2,
+            (5.., 1..5) => 5,
+            _ => 3,
+        };
+        let has_remote_center = seed % 16 == 11;
+        let outage = OUTAGES[random.index(OUTAGES.len())];
+        let is_possible = match outage {
+            OutageKind::FullRaftDisk | OutageKind::FrozenRaftDisk => meta_nodes >= 3,
+            _ => nodes > 1 && !has_remote_center,
+        };
+        Self {
+            nodes,
+            meta_nodes,
+            copies: 2 + (seed % 2) as u8,
+            has_odd_copies: random.chance(120),
+            has_storms: seed % 4 == 1,
+            has_late_storms: seed % 64 == 38,
+            has_operators: seed % 8 == 7,
+            has_stops: random.chance(200),
+            has_disk_faults: random.chance(200) && !has_remote_center,
+            has_remote_center,
+            has_rust_clients: seed / 16 % 7 == 4,
+            outage: (random.chance(500) && is_possible).then_some(outage),
+        }
+    }
+
+    /// In a world with operators the fourth node has no data role and the fifth no session role.
+    pub(super) fn roles_of(&self, node: usize) -> Roles {
+        Roles {
+            session: !self.has_operators || node != 4,
+            data: !self.has_operators || node != 3,
+            meta: node < self.meta_nodes,
+        }
+    }
+
+    /// The largest difference between two wall clocks. A client that leaves an isolated node gets
+    /// the cluster's lists at once only if the clocks are close.
+    pub(super) fn clock_skew_ms_max(&self) -> u64 {
+        if self.outage.is_some() {
+            1_000
+        } else {
+            120_000
+        }
+    }
+}
