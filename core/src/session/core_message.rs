@@ -48,9 +48,11 @@ pub enum ClosedBy {
     Client,
     /// The client was idle for too long. Its publishers are removed at once.
     IdleTimeout,
-    /// The server closed it (drain, limit, slow reader, bad input). Its publishers stay for a grace
-    /// period.
+    /// The server closed it (limit, slow reader, bad input). Its publishers stay for a grace period.
     Server,
+    /// The server sent the client to another node. This is like `Server`, but degraded lists keep
+    /// its publishers, because an isolated node cannot see them register elsewhere.
+    Redirect,
 }
 
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.

@@ -232,6 +232,8 @@ impl ServiceHandler<'_> {
                 connect_id,
                 closed_by,
             } => {
+                let degraded = &mut self.side.degraded;
+                degraded.on_closed(connect_id, closed_by, registrations);
                 registrations.on_closed(now, connect_id, closed_by, actions);
                 self.perform_registration_actions();
             }

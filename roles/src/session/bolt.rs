@@ -136,6 +136,7 @@ impl FrameService<Bolt> for ClientHandler {
             SocketEndedBy::Silent => session::ClosedBy::IdleTimeout,
             // The client may not publish again, so its publishers get no grace period.
             SocketEndedBy::Us(CloseReason::NoRight) => session::ClosedBy::Client,
+            SocketEndedBy::Us(CloseReason::Drain) => session::ClosedBy::Redirect,
             // An operator closes a connection to make the client reconnect, so its publishers get a
             // grace period. So do those of a client that left during a stall of this core, which
             // may have been the cause.

@@ -13,16 +13,16 @@ mod list;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use crate::cluster::exchange::{ToData, Token};
 use crate::cluster::slots::Slot;
 use crate::data::Data;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::DataInfoId;
-use crate::model::publisher::{Publisher, Publishers};
+use crate::model::names::{ConnectId, DataInfoId};
+use crate::model::publisher::Publishers;
 use crate::model::version::{DatumVersion, DegradedIssuer};
+use crate::session::core_message::ClosedBy;
 use crate::session::identity::SessionIdentity;
 
 use super::interests::{InterestAction, Interests};
@@ -40,6 +40,8 @@ pub(super) struct DegradedMode {
     /// The services to refresh, each listed once.
     due: BTreeSet<(Instant, DataInfoId)>,
     next_scan: Instant,
+    /// An upper bound of the publishers that the lists keep for redirected clients.
+    redirected_count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -108,7 +110,13 @@ impl DegradedMode {
     pub(super) fn on_request(&mut self, message: &ToData) {
         let id = message.data_info_id();
         match message {
-            ToData::Put { token, .. } => self.answer_when_visible(id, *token),
+            ToData::Put {
+                publisher, token, ..
+            } => {
+                let service = self.schedule(id);
+                service.list.on_registered(publisher);
+                service.waiting.push(*token);
+            }
             ToData::Remove {
                 register_id,
                 removal,
@@ -116,13 +124,32 @@ impl DegradedMode {
                 ..
             } => {
                 let service = self.schedule(id);
-                service.list.remove(register_id, removal.precedence);
+                service.list.on_removed(register_id, removal);
                 service.waiting.push(*token);
             }
             ToData::Interest { .. } => {
                 self.schedule(id);
             }
             ToData::NoInterest { .. } => {}
+        }
+    }
+
+    /// Keeps the publishers of a client that was sent to another node, beyond their grace period.
+    /// They are kept only in degraded lists, so that healing revives none that has stopped since.
+    pub(super) fn on_closed(
+        &mut self,
+        connect_id: ConnectId,
+        closed_by: ClosedBy,
+        registrations: &SessionRegistrations,
+    ) {
+        if closed_by != ClosedBy::Redirect || self.slots.unreachable.is_empty() {
+            return;
+        }
+        for (id, publisher) in registrations.listable_of(connect_id) {
+            if self.slots.contains(id) && self.redirected_count < limits::DEGRADED_REDIRECTED_MAX {
+                self.redirected_count += 1;
+                self.schedule(id).list.on_redirected(publisher);
+            }
         }
     }
 
@@ -157,7 +184,7 @@ impl DegradedMode {
 
     fn schedule(&mut self, id: &DataInfoId) -> &mut DegradedService {
         // Bounded by the services that are watched, were changed since the last scan, or have a
-        // last known list with a removed publisher.
+        // history, which the known lists and `DEGRADED_REDIRECTED_MAX` bound.
         let service = self.services.entry(id.clone()).or_default();
         if !std::mem::replace(&mut service.is_scheduled, true) {
             self.due.insert((service.merges_until, id.clone()));
@@ -209,8 +236,10 @@ impl DegradedHandler<'_> {
                 changed.push(id.clone());
                 return true;
             }
-            is_watched || service.is_scheduled || service.list.has_removals()
+            is_watched || service.is_scheduled || service.list.has_history()
         });
+        let redirected = services.values().map(|it| it.list.redirected_count());
+        self.mode.redirected_count = redirected.sum();
         for id in changed {
             self.mode.schedule(&id);
         }
@@ -314,8 +343,8 @@ impl DegradedHandler<'_> {
         let has_waited = service
             .answered_at
             .is_some_and(|at| now.since(at) >= limits::DEGRADED_AGREEMENT_TIMEOUT);
-        let claims: Vec<&Arc<Publisher>> = self.registrations.listable(id).collect();
-        if !has_waited && !service.list.agrees(view, &overlay.publishers, &claims) {
+        let claims = self.registrations.listable(id).cloned().collect();
+        if !has_waited && !service.list.agrees(view, &overlay.publishers, claims) {
             return false;
         }
         self.interests.clear_overlay(id);

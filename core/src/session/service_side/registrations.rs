@@ -102,6 +102,19 @@ impl SessionRegistrations {
         service.flat_map(ServiceRegistrations::listable)
     }
 
+    /// The claims of a connection that are active and that the owner has not rejected.
+    pub(super) fn listable_of(
+        &self,
+        connect_id: ConnectId,
+    ) -> impl Iterator<Item = (&DataInfoId, &Arc<Publisher>)> {
+        let claims = self.ledger.claims_of(connect_id);
+        claims.filter_map(move |(register_id, data_info_id)| {
+            let active = self.ledger.find(data_info_id, register_id)?;
+            let is_own = active.publisher.holder.connect_id == connect_id;
+            (is_own && !active.is_refused()).then_some((data_info_id, &active.publisher))
+        })
+    }
+
     /// The number of publishers of a service on this node.
     pub(super) fn count_of(&self, data_info_id: &DataInfoId) -> usize {
         self.ledger
@@ -368,12 +381,12 @@ impl SessionRegistrations {
             ClosedBy::Client | ClosedBy::IdleTimeout => {
                 self.remove_all_of(connect_id, true, actions)
             }
-            ClosedBy::Server if self.ledger.claim_count(connect_id) == 0 => {}
+            ClosedBy::Server | ClosedBy::Redirect if self.ledger.claim_count(connect_id) == 0 => {}
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
             // Bounded by the stored publishers: only a connection that has some gets a grace
             // period.
-            ClosedBy::Server => {
+            ClosedBy::Server | ClosedBy::Redirect => {
                 let grace = if connect_id.is_gateway() {
                     self.grace_period.max(limits::NACOS_GRACE_MIN)
                 } else {

@@ -73,6 +73,42 @@ fn a_connection_that_the_node_closed_has_its_grace_period() {
 }
 
 #[test]
+fn a_provider_that_was_sent_away_stays_listed_until_the_owner_is_back() {
+    let (mut cluster, subscriber) = watching();
+    let (local, elsewhere) = (cluster.open(A), cluster.subscribe(C));
+    cluster.publish(local, "local", 1);
+    cluster.isolate(A);
+    cluster.remove(A);
+
+    cluster.close(local, ClosedBy::Redirect);
+    cluster.advance(3 * limits::GRACE);
+    let other = cluster.open(A);
+    cluster.publish(other, "other", 1);
+    assert_eq!(cluster.list(subscriber), ["local", "other", "remote"]);
+
+    cluster.heal(A);
+    assert_eq!(cluster.list(elsewhere), ["other", "remote"]);
+    cluster.advance(limits::DEGRADED_AGREEMENT_TIMEOUT);
+    assert_eq!(cluster.list(subscriber), ["other", "remote"]);
+}
+
+#[test]
+fn a_provider_that_returns_after_it_was_sent_away_leaves_the_list_as_usual() {
+    let (mut cluster, subscriber) = watching();
+    let first = cluster.open(A);
+    cluster.publish(first, "local", 1);
+    cluster.isolate(A);
+    cluster.close(first, ClosedBy::Redirect);
+    let second = cluster.open(A);
+    cluster.publish(second, "local", 1);
+
+    cluster.close(second, ClosedBy::Client);
+    cluster.advance(limits::GRACE);
+
+    assert_eq!(cluster.list(subscriber), ["remote"]);
+}
+
+#[test]
 fn a_provider_that_moves_here_is_listed_once_and_stays_removed() {
     let (mut cluster, subscriber) = watching();
     cluster.isolate(A);

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::exchange::Removal;
 use crate::limits;
 use crate::model::names::RegisterId;
-use crate::model::publisher::{Precedence, Publisher, Publishers};
+use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
 use crate::model::version::DatumVersion;
 use crate::session::identity::SessionIdentity;
 
@@ -34,7 +35,11 @@ pub(super) struct DegradedList {
     /// The newest list seen. It is retained, because the shard may drop its copy.
     base: Option<KnownList>,
     /// The local removals that apply to `base`.
-    removed: BTreeMap<RegisterId, Precedence>,
+    removed: BTreeMap<RegisterId, (Holder, Precedence)>,
+    /// The publishers of `base` that have registered here since the owner fell silent.
+    registered: BTreeSet<RegisterId>,
+    /// The publishers whose clients were sent to another node and have not returned.
+    redirected: BTreeMap<RegisterId, Arc<Publisher>>,
 }
 
 /// A last known list with the local changes.
@@ -61,8 +66,13 @@ impl DegradedList {
         base.is_some_and(|base| look_the_same(&base.publishers, publishers))
     }
 
-    pub(super) fn has_removals(&self) -> bool {
-        !self.removed.is_empty()
+    /// Whether anything is recorded that the claims and the known lists do not show.
+    pub(super) fn has_history(&self) -> bool {
+        !(self.removed.is_empty() && self.registered.is_empty() && self.redirected.is_empty())
+    }
+
+    pub(super) fn redirected_count(&self) -> usize {
+        self.redirected.len()
     }
 
     /// Takes a list as the last known one, if it is newer.
@@ -81,24 +91,63 @@ impl DegradedList {
         }
     }
 
-    /// Records that a local client unregistered, or that its claim ended with its connection.
-    pub(super) fn remove(&mut self, register_id: &RegisterId, precedence: Precedence) {
+    /// Records a registration that the owner has not confirmed.
+    pub(super) fn on_registered(&mut self, publisher: &Publisher) {
+        let id = &publisher.register_id;
         // Bounded by the last known list: `merge` drops the others.
-        let highest = self.removed.entry(register_id.clone());
-        let highest = highest.or_insert(precedence);
-        *highest = precedence.max(*highest);
+        self.registered.insert(id.clone());
+        self.end_redirect_unless(id, publisher.holder);
+    }
+
+    /// Records that a local client unregistered, or that its claim ended with its connection.
+    pub(super) fn on_removed(&mut self, register_id: &RegisterId, removal: &Removal) {
+        self.end_redirect_unless(register_id, removal.holder);
+        if self.redirected.contains_key(register_id) {
+            return;
+        }
+        // Bounded by the last known list: `merge` drops the others.
+        let entry = self.removed.entry(register_id.clone());
+        let (_, highest) = entry.or_insert((removal.holder, removal.precedence));
+        *highest = removal.precedence.max(*highest);
+    }
+
+    /// Keeps the publisher of a client that was sent to another node, until the client returns.
+    pub(super) fn on_redirected(&mut self, publisher: &Arc<Publisher>) {
+        let id = publisher.register_id.clone();
+        self.removed.remove(&id);
+        self.redirected.insert(id, Arc::clone(publisher));
+    }
+
+    /// Forgets a redirected publisher if a request about it comes from another connection.
+    fn end_redirect_unless(&mut self, id: &RegisterId, holder: Holder) {
+        let kept = self.redirected.get(id);
+        if kept.is_some_and(|it| it.holder.connect_id != holder.connect_id) {
+            self.redirected.remove(id);
+        }
+    }
+
+    /// Adds the redirected publishers whose claim has ended.
+    fn with_redirected(&self, mut claims: Vec<Arc<Publisher>>) -> Vec<Arc<Publisher>> {
+        let mut redirected = self.redirected.clone();
+        for claim in &claims {
+            redirected.remove(&claim.register_id);
+        }
+        claims.extend(redirected.into_values());
+        claims
     }
 
     /// Builds the list. `claims` are the active claims of this session.
     pub(super) fn merge(
         &mut self,
-        mut claims: Vec<Arc<Publisher>>,
+        claims: Vec<Arc<Publisher>>,
         identity: &SessionIdentity,
         bytes_max: usize,
     ) -> MergedList {
         let base = self.base.as_ref();
-        self.removed
-            .retain(|id, _| base.is_some_and(|base| base.publishers.find(id).is_some()));
+        let is_known = |id: &RegisterId| base.is_some_and(|it| it.publishers.find(id).is_some());
+        self.removed.retain(|id, _| is_known(id));
+        self.registered.retain(is_known);
+        let mut claims = self.with_redirected(claims);
         let mut publishers = self.remaining(&claims, identity);
         let mut omitted = BTreeSet::new();
         // If the list is full, the earlier registrations stay in it.
@@ -140,12 +189,23 @@ impl DegradedList {
         remaining.cloned().collect()
     }
 
-    /// Whether a local removal applies to a publisher. It spares a later registration that the
-    /// client made at another node.
+    /// Whether a local removal applies to a publisher. If it is listed through another node, the
+    /// client must have come here from there. Otherwise only its old connection has closed.
     fn is_removed(&self, listed: &Publisher) -> bool {
-        self.removed
-            .get(&listed.register_id)
-            .is_some_and(|&it| listed.awaits_client() || !listed.precedence.supersedes_late(it))
+        let Some(&(holder, removal)) = self.removed.get(&listed.register_id) else {
+            return false;
+        };
+        let Precedence {
+            version,
+            timestamp,
+            stamp,
+        } = listed.precedence;
+        let came_here = self.registered.contains(&listed.register_id)
+            || timestamp <= removal.timestamp && stamp <= removal.stamp;
+        listed.awaits_client()
+            || listed.holder.is_same_node(holder)
+            || version < removal.version
+            || version == removal.version && came_here
     }
 
     /// Whether an owner's list has the local changes that the overlay shows.
@@ -153,9 +213,10 @@ impl DegradedList {
         &self,
         owners: &Publishers,
         overlay: &Publishers,
-        claims: &[&Arc<Publisher>],
+        claims: Vec<Arc<Publisher>>,
     ) -> bool {
-        let is_kept = |claim: &&Arc<Publisher>| {
+        let claims = self.with_redirected(claims);
+        let is_kept = |claim: &Arc<Publisher>| {
             overlay.find(&claim.register_id).is_none_or(|shown| {
                 owners.find(&claim.register_id).is_some_and(|listed| {
                     listed.looks_the_same_as(shown)

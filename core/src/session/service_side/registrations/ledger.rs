@@ -146,6 +146,15 @@ impl ClaimLedger {
         claims.map_or(0, ClaimSet::len)
     }
 
+    /// The claims of a connection.
+    pub(super) fn claims_of(
+        &self,
+        connect_id: ConnectId,
+    ) -> impl Iterator<Item = &(RegisterId, DataInfoId)> {
+        let claims = self.by_connection.get(&connect_id).into_iter();
+        claims.flat_map(ClaimSet::iter)
+    }
+
     /// The claims that a connection holds for these clients.
     pub(super) fn claims_for(
         &self,
