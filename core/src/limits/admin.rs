@@ -59,6 +59,9 @@ pub const BLACKLIST_ADDRESSES_MAX: usize = 10_000;
 pub const CLIENTS_OFF_MAX: usize = 100_000;
 /// Maximum number of disabled clients in one command of an import or a restore.
 pub const CLIENTS_OFF_BATCH_MAX: usize = 128;
+/// Maximum size of the committed commands that wait to be appended to a cluster node's settings
+/// file. Beyond it, the whole state is written instead.
+pub const UNSAVED_SETTINGS_BYTES_MAX: u64 = 16 << 20;
 /// Maximum encoded size of one stored value, address or disabled client, apart from its texts.
 pub const SETTING_OVERHEAD_BYTES: usize = 80;
 /// Maximum encoded size of the admin settings, which follows from the limits of their parts. The

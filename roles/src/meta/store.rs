@@ -38,6 +38,8 @@ const CLUSTER_KEY: &str = "cluster";
 const BACKUP_EXTENSION: &str = "alone.redb";
 /// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
+/// A log with more commands is compacted, however large the state is, so that it replays quickly.
+const LOG_COMMANDS_MAX: u64 = 4_096;
 
 /// The open settings file. Every call blocks.
 #[derive(Debug)]
@@ -117,6 +119,20 @@ impl SettingsStore {
         self.finish_write(written)
     }
 
+    /// Stores the state of a cluster. If `commands` lead to it from the stored state, only they are
+    /// written.
+    pub(crate) fn save(
+        &mut self,
+        cluster: ClusterId,
+        commands: Option<&[MetaCommand]>,
+        after: &MetaState,
+    ) -> Result<(), SettingsWriteError> {
+        match commands.filter(|_| self.cluster == Some(cluster)) {
+            Some(commands) => self.record_all(commands, after),
+            None => self.replace(after, Some(cluster)),
+        }
+    }
+
     /// Copies the file before its content is replaced, and returns the path of the copy.
     pub(crate) fn back_up(&self) -> std::io::Result<PathBuf> {
         let backup = self.path.with_extension(BACKUP_EXTENSION);
@@ -151,8 +167,16 @@ impl SettingsStore {
         command: &MetaCommand,
         after: &MetaState,
     ) -> Result<(), SettingsWriteError> {
+        self.record_all(std::slice::from_ref(command), after)
+    }
+
+    fn record_all(
+        &mut self,
+        commands: &[MetaCommand],
+        after: &MetaState,
+    ) -> Result<(), SettingsWriteError> {
         let written = match self.database.take() {
-            Some(database) => self.write(database, command, after),
+            Some(database) => self.write(database, commands, after),
             // The failed command may or may not be in the file, so write the whole state.
             None => SPEC
                 .reopen(&self.path)
@@ -180,18 +204,23 @@ impl SettingsStore {
     fn write(
         &mut self,
         database: Database,
-        command: &MetaCommand,
+        commands: &[MetaCommand],
         after: &MetaState,
     ) -> Result<Database, redb::Error> {
-        let bytes = encode(command);
-        if self.log_bytes + bytes.len() > self.state_bytes.max(LOG_BYTES_MIN) {
+        let encoded: Vec<_> = commands.iter().map(encode).collect();
+        let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
+        let next = self.next + commands.len() as u64;
+        if log_bytes > self.state_bytes.max(LOG_BYTES_MIN) || next > LOG_COMMANDS_MAX {
             return self.write_state(database, after);
         }
         let write = begin_write(&database)?;
-        write.open_table(COMMANDS)?.insert(self.next, &*bytes)?;
+        let mut log = write.open_table(COMMANDS)?;
+        for (index, bytes) in (self.next..).zip(&encoded) {
+            log.insert(index, bytes.as_slice())?;
+        }
+        drop(log);
         write.commit()?;
-        self.next += 1;
-        self.log_bytes += bytes.len();
+        (self.next, self.log_bytes) = (next, log_bytes);
         Ok(database)
     }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_channel::oneshot;
 use rollcall_core::cluster::link::Backoff;
+use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_io::executor::rt;
@@ -32,6 +33,24 @@ pub(crate) struct AdminSettings {
     /// The state changed after the last write began.
     is_dirty: Cell<bool>,
     is_saving: Cell<bool>,
+    /// The changes since the last write began, or `None` if the whole state must be written.
+    unsaved: RefCell<Option<UnsavedCommands>>,
+}
+
+/// Committed commands that are not in the file yet.
+#[derive(Default)]
+struct UnsavedCommands {
+    commands: Vec<MetaCommand>,
+    bytes: u64,
+}
+
+impl UnsavedCommands {
+    /// Appends a command. `None` beyond the limit.
+    fn with(mut self, command: &MetaCommand) -> Option<Self> {
+        self.bytes += size_of::<MetaCommand>() as u64 + bincode::serialized_size(command).ok()?;
+        self.commands.push(command.clone());
+        (self.bytes <= limits::UNSAVED_SETTINGS_BYTES_MAX).then_some(self)
+    }
 }
 
 impl AdminSettings {
@@ -44,6 +63,7 @@ impl AdminSettings {
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
+            unsaved: RefCell::default(),
         }
     }
 
@@ -54,7 +74,10 @@ impl AdminSettings {
     /// Applies a command that the cluster has committed.
     pub(crate) fn apply_committed(&self, command: MetaCommand) -> CoreReplies {
         // A command that the cluster's state refused is refused here in the same way.
-        let _ = self.state.borrow_mut().apply(command.clone());
+        if self.state.borrow_mut().apply(command.clone()).is_ok() {
+            let unsaved = self.unsaved.take().and_then(|it| it.with(&command));
+            self.unsaved.replace(unsaved);
+        }
         self.send_to_cores(&command)
     }
 
@@ -63,6 +86,7 @@ impl AdminSettings {
         self.cores
             .broadcast(|| ToCore::Replace(Box::new(state.clone())));
         self.state.replace(state);
+        self.unsaved.replace(None);
     }
 
     /// Saves the cluster's settings for the next start, in the background. Changes that arrive
@@ -79,9 +103,11 @@ impl AdminSettings {
             while settings.is_dirty.replace(false) {
                 let store = Arc::clone(&settings.store);
                 let state = settings.state().clone();
+                let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
                 let written = rt::spawn_blocking(move || {
                     let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
-                    store.replace(&state, Some(cluster))
+                    let commands = unsaved.as_ref().map(|it| it.commands.as_slice());
+                    store.save(cluster, commands, &state)
                 });
                 if let Ok(Err(error)) = written.await {
                     let backoff = retries.get_or_insert_with(|| {

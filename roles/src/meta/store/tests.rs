@@ -129,6 +129,28 @@ fn directory() -> TempDir {
 }
 
 #[test]
+fn a_cluster_node_writes_only_the_commands_once_the_file_has_its_state() {
+    let (directory, cluster) = (directory(), ClusterId(7));
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    apply_and_record(&mut store, &mut state, put("standalone", 1, "value"));
+    let mut state = MetaState::default();
+    let commands = every_kind();
+    let (first, later) = commands.split_at(2);
+
+    for (batch, logged) in [(first, 0), (later, later.len() as u64)] {
+        for command in batch {
+            state.apply(command.clone()).expect("a good command");
+        }
+        store.save(cluster, Some(batch), &state).expect("room");
+        assert_eq!(store.next, logged);
+    }
+
+    drop(store);
+    let (store, stored) = SettingsStore::open(directory.path()).expect("sound");
+    assert_eq!((store.cluster(), stored), (Some(cluster), state));
+}
+
+#[test]
 fn every_command_is_there_after_a_restart() {
     let directory = directory();
     let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
