@@ -126,6 +126,23 @@ impl Drop for ThinDisk {
     }
 }
 
+/// Blocks all writes to a file system until it is dropped.
+struct Frozen(PathBuf);
+
+impl Frozen {
+    fn at(place: PathBuf) -> Self {
+        run(Command::new("fsfreeze").arg("--freeze").arg(&place));
+        Self(place)
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        let mut thaw = Command::new("fsfreeze");
+        let _ = thaw.arg("--unfreeze").arg(&self.0).status();
+    }
+}
+
 fn run(command: &mut Command) {
     let status = command.status().expect("every host has it");
     assert!(status.success(), "{command:?}: {status}");
@@ -210,6 +227,29 @@ fn shows_again(node: &Rollcall, round: i64, shown: &[List]) {
             "{before:?} before {list:?}"
         );
     }
+}
+
+#[test]
+fn a_disk_is_reported_as_slow_only_if_it_stays_slow() {
+    let disk = ThinDisk::mount();
+    let node = Rollcall::on(Options::cores(1), &disk.data_dir());
+    let (mut publisher, mut observer) = (node.client(), observer(&node));
+    let one = &services()[..1];
+    let mut push_while_frozen = |round| {
+        let frozen = Frozen::at(disk.place());
+        publisher.publish_all(one, "a", round, &value(round));
+        observer.lists_until(one, &[&value(round)]);
+        frozen
+    };
+
+    drop(push_while_frozen(1));
+    assert!(!is_degraded(&node), "one write was late");
+
+    let frozen = push_while_frozen(2);
+    eventually("the disk is reported", || is_degraded(&node));
+    assert!(health(&node).iter().all(|it| it.contains("slow disk")));
+    drop(frozen);
+    heals(&node);
 }
 
 on_one_and_two_cores! {

@@ -210,12 +210,7 @@ fn an_unresponsive_core_causes_an_error_not_a_partial_response() {
     });
     let port = TestPort::of(&node, SESSION);
 
-    for path in [
-        "/digest/data/count",
-        "/connections/query",
-        "/metrics",
-        "/api/servers/queryWithWeight",
-    ] {
+    for path in ["/digest/data/count", "/connections/query"] {
         let response = port.get(path);
         assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
         assert_eq!(
@@ -223,7 +218,11 @@ fn an_unresponsive_core_causes_an_error_not_a_partial_response() {
             "core 1 did not respond: it is busy"
         );
     }
-    assert_eq!(port.get("/api/servers/query").status, StatusCode::OK);
+    for path in ["/api/servers/query", "/api/servers/queryWithWeight"] {
+        assert_eq!(port.get(path).status, StatusCode::OK, "{path}");
+    }
+    let metrics = port.get("/metrics").body;
+    assert!(metrics.contains("rollcall_ready") && !metrics.contains("rollcall_publishers"));
 }
 
 #[test]
