@@ -120,11 +120,25 @@ pub(super) async fn find_foreign(
     for address in resolve(address).await.unwrap_or_default() {
         match identify_any(local, address, is_tls).await {
             Ok(found) if found.cluster_id.is_some_and(|id| id != ours) => return found.cluster_id,
-            Ok(_) | Err(DialError::Refused(_)) => result = None,
+            Ok(found) => {
+                check_generation(local, &found);
+                result = None;
+            }
+            Err(DialError::Refused(_)) => result = None,
             Err(_) => {}
         }
     }
     result
+}
+
+/// Refuses a peer of a later generation, as its own dialing would have made this node do. The
+/// recovered cluster does not dial the meta nodes that it has excluded.
+fn check_generation(local: &LinkEndpoint, peer: &NodeIdentity) {
+    let mine = local.identity();
+    let (theirs, ours) = (peer.generation, mine.generation);
+    if mine.roles.meta && peer.cluster_id == mine.cluster_id && theirs > ours {
+        local.count(&LinkRefusal::LaterGeneration { theirs, ours }.into());
+    }
 }
 
 /// Returns the authenticated node at `address`, whatever its cluster id.

@@ -137,7 +137,7 @@ impl ClusterMember {
         let broken = self.raft_status().and_then(|health| health.fatal_error);
         let lost = || {
             let is_lost = self.leader().is_none();
-            is_lost.then(|| "no Raft leader: admin settings and membership cannot change; nodes keep serving with the last known cluster state".to_owned())
+            is_lost.then(|| "no Raft leader: admin settings and membership cannot change, so failed nodes are not replaced and lists may be stale".to_owned())
         };
         let differences = self.machine().setting_differences().to_vec();
         broken
