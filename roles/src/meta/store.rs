@@ -34,7 +34,7 @@ const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
 const STATE_KEY: &str = "state";
 /// The key of the id of the cluster that the state belongs to. A standalone node has none.
 const CLUSTER_KEY: &str = "cluster";
-/// The extension of the backup that is made before a cluster's state replaces the standalone state.
+/// The extension of the backup that is made before a cluster's state replaces any other state.
 const BACKUP_EXTENSION: &str = "alone.redb";
 /// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
@@ -54,6 +54,8 @@ pub(crate) struct SettingsStore {
     is_new: bool,
     /// The cluster that the state belongs to; `None` for a standalone node.
     cluster: Option<ClusterId>,
+    /// The file had any settings when it was opened.
+    had_settings: bool,
 }
 
 /// A change that could not be saved. The previous settings stay in effect.
@@ -82,8 +84,10 @@ impl SettingsStore {
             state_bytes: 0,
             is_new,
             cluster: None,
+            had_settings: false,
         };
         let state = store.load(&database, format)?;
+        store.had_settings = state != MetaState::default();
         store.database = if format == SPEC.format {
             Some(database)
         } else {
@@ -110,6 +114,9 @@ impl SettingsStore {
         state: &MetaState,
         cluster: Option<ClusterId>,
     ) -> Result<(), SettingsWriteError> {
+        if self.had_settings && self.cluster.is_some_and(|former| Some(former) != cluster) {
+            self.back_up_former_cluster()?;
+        }
         self.cluster = cluster;
         let database = match self.database.take() {
             Some(database) => Ok(database),
@@ -138,6 +145,22 @@ impl SettingsStore {
         let backup = self.path.with_extension(BACKUP_EXTENSION);
         std::fs::copy(&self.path, &backup)?;
         Ok(backup)
+    }
+
+    /// After all meta nodes were wiped, the other nodes hold the last copies of the settings.
+    fn back_up_former_cluster(&self) -> Result<(), SettingsWriteError> {
+        let backup = self.back_up().map_err(|error| {
+            let path = self.path.display();
+            SettingsWriteError(format!(
+                "cannot copy {path}, which has the settings of another cluster: {error}"
+            ))
+        })?;
+        tracing::warn!(
+            target: "rollcall::control",
+            file = %backup.display(),
+            "this cluster's admin settings replace those of the node's former cluster; a copy of those was saved"
+        );
+        Ok(())
     }
 
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {

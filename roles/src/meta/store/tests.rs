@@ -269,6 +269,31 @@ fn versions_only_grow_over_a_restart() {
 }
 
 #[test]
+fn the_settings_of_a_former_cluster_are_copied_before_they_are_replaced() {
+    let (directory, elsewhere) = (directory(), directory());
+    let backup = directory.path().join("operators.alone.redb");
+    let (mut former, empty) = (MetaState::default(), MetaState::default());
+    former.apply(put("kept", 1, "yes")).expect("room");
+    let save = |state: &MetaState, cluster| {
+        let (mut store, _) = SettingsStore::open(directory.path()).expect("a sound file");
+        for _ in 0..2 {
+            store
+                .replace(state, Some(ClusterId(cluster)))
+                .expect("room");
+        }
+    };
+    save(&former, 1);
+    save(&former, 1);
+    assert!(!backup.exists());
+
+    save(&empty, 2);
+    save(&empty, 3);
+
+    std::fs::rename(backup, elsewhere.path().join(SPEC.file)).expect("a copy");
+    assert_eq!(reopened(&elsewhere), former);
+}
+
+#[test]
 fn a_long_log_is_compacted() {
     let directory = directory();
     let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
