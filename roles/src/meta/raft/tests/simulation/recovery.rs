@@ -101,6 +101,8 @@ fn the_only_voter_resumes_after_any_disk_fault() {
     for_each_seed(|world| async move {
         start_fast_cluster(&world).await;
         (2..=NODE_COUNT).for_each(|id| world.lose_power(id));
+        let has_no_leader = |world: &World| world.leader().is_none();
+        world.until("no leader", TIMEOUT, has_no_leader).await;
         let member = world.member(1).expect("a running node");
         world.executor.spawn_at(1, async move {
             member.recover().await.expect("it has a log");
