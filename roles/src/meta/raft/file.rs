@@ -252,12 +252,13 @@ impl RaftFile {
 
     /// Removes the entries up to and including this one.
     pub(crate) fn purge(&self, to: LogId) -> Result<(), RaftFileError> {
-        self.transact(|write| {
-            write
-                .open_table(LOG)?
-                .retain_in(..=to.index, |_, _| false)?;
-            Ok(put(write, PURGED, &to)?)
-        })
+        self.transact(|write| purge_log(write, to))
+    }
+
+    /// Whether the stored snapshot includes this entry.
+    pub(crate) fn has_snapshot_of(&self, entry: LogId) -> Result<bool, RaftFileError> {
+        let stored = self.with_path(self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META))?;
+        Ok(stored.is_some_and(|stored| stored.meta.last_log_id >= Some(entry)))
     }
 
     /// The latest snapshot.
@@ -291,12 +292,32 @@ impl RaftFile {
         data: &[u8],
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
-            let stored = self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META)?;
-            if stored.is_some_and(|stored| stored.meta.last_log_id > meta.last_log_id) {
+            if self.has_newer_snapshot(meta)? {
                 return Ok(());
             }
             put_snapshot(write, meta, data)
         })
+    }
+
+    /// Saves a leader's snapshot and, in the same transaction, purges the entries that it includes. Does nothing if a newer one is stored.
+    pub(crate) fn install_snapshot(
+        &self,
+        meta: &RaftSnapshotMeta,
+        data: &[u8],
+    ) -> Result<(), RaftFileError> {
+        self.transact(|write| {
+            if self.has_newer_snapshot(meta)? {
+                return Ok(());
+            }
+            put_snapshot(write, meta, data)?;
+            meta.last_log_id
+                .map_or(Ok(()), |last| purge_log(write, last))
+        })
+    }
+
+    fn has_newer_snapshot(&self, meta: &RaftSnapshotMeta) -> Result<bool, RaftStorageFault> {
+        let stored = self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META)?;
+        Ok(stored.is_some_and(|stored| stored.meta.last_log_id > meta.last_log_id))
     }
 
     /// Replaces the snapshot and clears the log, which then continues after the snapshot.
@@ -376,6 +397,13 @@ impl RaftFile {
 fn missing(path: &Path, node: u64) -> OpenError {
     let what = format!("the file is missing, but this node (id {node:016x}) has voted with it");
     SPEC.damaged(path, what)
+}
+
+fn purge_log(write: &WriteTransaction, to: LogId) -> Result<(), RaftStorageFault> {
+    write
+        .open_table(LOG)?
+        .retain_in(..=to.index, |_, _| false)?;
+    Ok(put(write, PURGED, &to)?)
 }
 
 fn put_snapshot(

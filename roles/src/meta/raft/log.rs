@@ -22,6 +22,8 @@ pub(crate) struct RaftLog {
     /// index.
     committed: Rc<Cell<Option<LogId>>>,
     last_write_duration: Rc<Cell<Duration>>,
+    /// Entries are purged only if the stored snapshot includes them. openraft's storage test suite purges without any snapshot.
+    pub(super) purges_need_snapshot: bool,
 }
 
 impl RaftLog {
@@ -31,6 +33,7 @@ impl RaftLog {
             disk,
             committed: Rc::default(),
             last_write_duration: Rc::default(),
+            purges_need_snapshot: true,
         }
     }
 
@@ -176,7 +179,16 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn purge(&mut self, to: LogId) -> Result<(), StorageError> {
-        let done = self.disk.run(move |file| file.purge(to)).await;
-        done.map_err(storage_error(ErrorSubject::Log(to), ErrorVerb::Delete))
+        // openraft purges for a leader's snapshot before that is saved. If the save then failed, the file would have neither the entries nor
+        // the snapshot. So that purge is left to the transaction that saves the snapshot.
+        let needs_snapshot = self.purges_need_snapshot;
+        let done = self.disk.run(move |file| {
+            if needs_snapshot && !file.has_snapshot_of(to)? {
+                return Ok(());
+            }
+            file.purge(to)
+        });
+        done.await
+            .map_err(storage_error(ErrorSubject::Log(to), ErrorVerb::Delete))
     }
 }

@@ -171,7 +171,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
         self.disk.snapshot_size().set(snapshot.len());
         let installed = self.disk.run_on_snapshot(move |file| {
             let applied = decode_snapshot(file, meta.clone(), &snapshot)?;
-            file.save_snapshot(&meta, &snapshot)?;
+            file.install_snapshot(&meta, &snapshot)?;
             Ok(applied)
         });
         let subject = ErrorSubject::Snapshot(Some(signature));

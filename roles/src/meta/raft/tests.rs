@@ -30,7 +30,9 @@ impl StoreBuilder<TypeConfig, RaftLog, ClusterStateMachine, TempDir> for Stores 
         let replica = ClusterStateMachine::load(disk.clone(), feed, Rc::default())
             .await
             .expect("an empty file");
-        Ok((directory, RaftLog::new(disk), replica))
+        let mut log = RaftLog::new(disk);
+        log.purges_need_snapshot = false;
+        Ok((directory, log, replica))
     }
 }
 

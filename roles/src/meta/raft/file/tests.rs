@@ -135,6 +135,20 @@ fn an_older_snapshot_never_replaces_a_newer_one() {
 }
 
 #[test]
+fn an_installed_snapshot_purges_the_entries_that_it_includes() {
+    let directory = directory();
+    let file = filled(&directory);
+    assert_eq!(file.has_snapshot_of(log_id(20)), Ok(false));
+
+    file.install_snapshot(&meta(20), b"state").expect("room");
+    file.install_snapshot(&meta(15), b"older").expect("room");
+
+    assert_eq!(file.has_snapshot_of(log_id(20)), Ok(true));
+    assert_eq!(file.purged(), Ok(Some(log_id(20))));
+    assert_eq!(file.last(), Ok(None));
+}
+
+#[test]
 fn a_file_is_reopened_with_its_content_but_never_created() {
     let (directory, empty) = (directory(), directory());
     drop(filled(&directory));

@@ -141,6 +141,35 @@ fn a_node_resumes_after_a_failure_at_any_point_of_a_snapshot_and_a_purge() {
 }
 
 #[test]
+fn a_node_resumes_after_a_failure_at_any_point_of_installing_a_snapshot() {
+    for_each_seed(|world| async move {
+        start_fast_cluster(&world).await;
+        for calls in (0..40).step_by(2) {
+            let leader = world.leader().expect("a settled cluster");
+            let behind = leader % NODE_COUNT + 1;
+            let cut = [(leader, behind)];
+            world.network.cut.replace(cut.into());
+            commit(&world, leader).await;
+            commit(&world, leader).await;
+            // The first round takes the snapshot that the second purges for.
+            for _ in 0..2 {
+                world.purge_log(leader);
+                Runtime::sleep(Duration::from_millis(100)).await;
+            }
+
+            let fault = DiskFault::Fails(StorageFault::FailsAfter(calls));
+            set_fault(&world, behind, Some(fault));
+            world.network.cut.take();
+            Runtime::sleep(Duration::from_secs(2)).await;
+            set_fault(&world, behind, None);
+            settle(&world).await;
+        }
+        let processes = world.processes.borrow();
+        assert!(processes.values().any(|it| it.machine.snapshots > 0));
+    });
+}
+
+#[test]
 fn a_leader_whose_disk_freezes_during_a_snapshot_is_replaced_without_any_proposal() {
     for_each_seed(|world| async move {
         let first = start_fast_cluster(&world).await;
