@@ -40,11 +40,10 @@ impl<P: RaftPeers> Consensus for RaftConsensus<P> {
             node.proposals.set(node.proposals.get() - 1);
             let mut events = node.events.borrow_mut();
             match committed {
+                // The command may not reach this node for a long time.
+                Ok(_) if node.has_failed() => events.refuse(proposal, NotCommitted::Unknown),
                 Ok((index, outcome)) => events.complete(index, proposal, outcome),
                 Err(why) => events.refuse(proposal, why),
-            }
-            if node.has_failed() {
-                events.abandon_early_results();
             }
         });
     }
