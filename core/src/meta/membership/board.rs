@@ -11,6 +11,8 @@ use crate::model::names::NodeId;
 #[derive(Debug, Default)]
 pub(super) struct HealthBoard {
     reports: BTreeMap<NodeId, (HealthReport, SteadyTime)>,
+    /// When each node's current incarnation first reported.
+    first_reported_at: BTreeMap<NodeId, SteadyTime>,
     /// A report has changed something that the summary shows.
     has_news: bool,
 }
@@ -36,6 +38,9 @@ impl HealthBoard {
         let is_same =
             |it: &HealthReport| it.is_ready == report.is_ready && it.reasons == report.reasons;
         let is_news = !previous.is_some_and(is_same);
+        if previous.is_none_or(|it| it.incarnation != report.incarnation) {
+            self.first_reported_at.insert(node, time);
+        }
         self.reports.insert(node, (report, time));
         self.has_news |= is_news;
         is_news
@@ -49,6 +54,14 @@ impl HealthBoard {
     pub(super) fn expire(&mut self, time: SteadyTime, state: &ClusterState) {
         self.reports
             .retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
+        self.first_reported_at
+            .retain(|node, _| self.reports.contains_key(node));
+    }
+
+    /// Whether a node has joined so recently that its links may never have worked.
+    pub(super) fn is_newcomer(&self, time: SteadyTime, node: NodeId) -> bool {
+        let first = self.first_reported_at.get(&node);
+        first.is_some_and(|at| time.since(*at) < limits::LINK_UNREADY_TIMEOUT)
     }
 
     /// The recent reports, in id order.

@@ -128,7 +128,13 @@ impl Leader {
         }
         let expendable = |node: &NodeRecord| {
             let is_unready = self.board.of(node).is_some_and(|report| !report.is_ready);
-            (turn.is_replaceable(node), is_unready, node.id != turn.me.id)
+            let is_newcomer = self.board.is_newcomer(turn.time, node.id);
+            (
+                turn.is_replaceable(node),
+                is_unready,
+                is_newcomer,
+                node.id != turn.me.id,
+            )
         };
         let node = self.board.least_reachable(turn.time, state, expendable)?;
         turn.is_replaceable(node).then_some(node)
