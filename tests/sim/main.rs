@@ -375,6 +375,20 @@ fn a_leader_with_other_copies_keeps_the_replicas() {
     clusters_hold_with(6, |it| it.has_odd_copies && it.meta_nodes > 1);
 }
 
+#[test]
+fn a_client_that_moves_between_two_isolated_nodes_stays_listed() {
+    clusters_hold_with(16, |it| {
+        it.outage == Some(OutageKind::CutOff) && it.meta_nodes == 2
+    });
+}
+
+#[test]
+fn the_healthy_one_of_two_nodes_stays_when_a_core_of_the_other_stalls() {
+    clusters_hold_with(16, |it| {
+        it.outage == Some(OutageKind::StalledCore) && it.meta_nodes == 2
+    });
+}
+
 macro_rules! outages {
     ($($name:ident: $kind:ident),* $(,)?) => {
         mod every_ready_node_serves {
@@ -475,37 +489,37 @@ macro_rules! omitted {
 }
 
 omitted! {
-    replica_first: ReplicaFirst at 0,
-    declared_by_all: ResyncedByAll at 0,
-    interest_again: InterestAgain at 0,
-    declare_again: ResyncAgain at 0,
-    one_stream: OneStream at 0,
-    fenced_by_counter: FencedByEpoch at 0,
-    copied_again: ReplicatedAgain at 0,
-    told_again: ResentAfterLink at 0,
-    level_only: InSyncOnly at 0,
-    declared_anew: SessionRejoins at 0,
-    keepers_first: PreviousReplicasFirst at 0,
-    keepers_asked: PreviousReplicasQueried at 0,
-    shown_declared: CachedListsResynced at 0,
-    removed_declared: RemovalsResynced at 0,
-    sessions_fenced_by_life: SessionsFencedByIncarnation at 0,
-    former_owner_silent: FormerOwnerSilent at 0,
-    numbered_anew: NewIncarnation at 0,
-    whole_alone: OnlyFirstReplicaIsWhole at 0,
-    grace_of_the_dead: GraceForDeadSessions at 0,
-    taken_back_at_once: UnregisteredAtOnce at 0,
-    claims_held: ClaimsHeld at 0,
-    followed_again: FollowedAgain at 0,
-    cores_probed: CoresProbed at 0,
-    links_probed: LinksProbed at 0,
-    follows_over_links: FollowsOverLinks at 0,
-    clients_moved: ClientsMoved at 0,
-    degraded_mode: DegradedMode at 0,
-    success_awaits_owner: SuccessAwaitsOwner at 0,
-    foreign_cluster_reported: ForeignClusterReported at 0,
-    copies_recorded: CopiesRecorded at 0,
-    leaves_last: LeavesLast at 0,
+    replica_first: ReplicaFirst at 57,
+    declared_by_all: ResyncedByAll at 2,
+    interest_again: InterestAgain at 2,
+    declare_again: ResyncAgain at 2,
+    one_stream: OneStream at 2,
+    fenced_by_counter: FencedByEpoch at 20,
+    copied_again: ReplicatedAgain at 43,
+    told_again: ResentAfterLink at 5,
+    level_only: InSyncOnly at 27,
+    declared_anew: SessionRejoins at 40,
+    keepers_first: PreviousReplicasFirst at 5,
+    keepers_asked: PreviousReplicasQueried at 10_918,
+    shown_declared: CachedListsResynced at 207,
+    removed_declared: RemovalsResynced at 2_650,
+    sessions_fenced_by_life: SessionsFencedByIncarnation at 494,
+    former_owner_silent: FormerOwnerSilent at 38,
+    numbered_anew: NewIncarnation at 30,
+    whole_alone: OnlyFirstReplicaIsWhole at 4,
+    grace_of_the_dead: GraceForDeadSessions at 20,
+    taken_back_at_once: UnregisteredAtOnce at 24,
+    claims_held: ClaimsHeld at 2,
+    followed_again: FollowedAgain at 11,
+    cores_probed: CoresProbed at 18,
+    links_probed: LinksProbed at 1,
+    follows_over_links: FollowsOverLinks at 130,
+    clients_moved: ClientsMoved at 16,
+    degraded_mode: DegradedMode at 10,
+    success_awaits_owner: SuccessAwaitsOwner at 16,
+    foreign_cluster_reported: ForeignClusterReported at 19,
+    copies_recorded: CopiesRecorded at 19,
+    leaves_last: LeavesLast at 303,
 }
 
 macro_rules! planted {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use rollcall_core::cluster::slots::Epoch;
+use rollcall_core::model::version::DatumVersion;
 
 /// The registration id of a publisher.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +47,22 @@ pub(super) type PushedList = BTreeMap<PublisherId, ListedEntry>;
 pub(super) struct VersionedList {
     pub(super) version: i64,
     pub(super) list: Rc<PushedList>,
+}
+
+impl VersionedList {
+    /// Whether an isolated node has made the list up.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.datum_version().is_degraded()
+    }
+
+    /// The wall clock time that the version stands for.
+    pub(super) fn issued_ms(&self) -> u64 {
+        self.datum_version().issued_ms().unwrap_or_default()
+    }
+
+    fn datum_version(&self) -> DatumVersion {
+        DatumVersion::new(self.version.cast_unsigned())
+    }
 }
 
 /// A registration or removal that the owner confirmed to its client.

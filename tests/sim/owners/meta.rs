@@ -21,6 +21,8 @@ pub(super) struct SimMeta {
     pub(super) cluster: ClusterId,
     pub(super) log: ModelLog,
     pub(super) leader: Option<usize>,
+    /// A new cluster elects its first leader only when all meta nodes are up.
+    is_new: bool,
     /// When there last was a leader.
     pub(super) led_at: Instant,
     /// When the next leader is elected.
@@ -45,6 +47,7 @@ impl SimMeta {
             cluster,
             log,
             leader: None,
+            is_new: true,
             led_at: now,
             elects_at: now,
             learner: None,
@@ -128,7 +131,10 @@ impl ClusterWorld {
             self.meta.elects_at = now + Duration::from_millis(self.random.below(500));
         }
         let node = self.random.index(self.scenario.meta_nodes);
-        if self.meta.elects_at <= now && self.has_majority(node) {
+        if self.meta.is_new && (0..self.scenario.meta_nodes).all(|voter| self.can_vote(voter)) {
+            self.meta.is_new = false;
+        }
+        if !self.meta.is_new && self.meta.elects_at <= now && self.has_majority(node) {
             self.log(|| format!("n{} is elected", node + 1));
             self.meta.log.lead(self.node_ids[node]);
             self.meta.leader = Some(node);

@@ -7,7 +7,6 @@
 use std::rc::Rc;
 
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{self, Decoded};
 use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::{self, Session};
@@ -107,14 +106,14 @@ impl ClusterWorld {
             self.versions.check(service, pushed)?;
         }
         if let Some(wire) = wire {
-            if is_degraded(pushed) && self.process(wire.node).degraded.is_none() {
+            if pushed.is_degraded() && self.process(wire.node).degraded.is_none() {
                 return Err(format!("n{} is not isolated", wire.node + 1));
             }
-            if let Some(former) = former.filter(|it| is_degraded(it) || is_degraded(pushed)) {
+            if let Some(former) = former.filter(|it| it.is_degraded() || pushed.is_degraded()) {
                 self.check_degraded_step(wire.node, &former, pushed)?;
             }
         }
-        if is_degraded(pushed) {
+        if pushed.is_degraded() {
             return Ok(());
         }
         self.check_owners_list(subscriber, service, pushed)
@@ -158,13 +157,13 @@ impl ClusterWorld {
         pushed: &VersionedList,
     ) -> Result<(), String> {
         let is_alone =
-            is_degraded(former) && is_degraded(pushed) && self.outage.alone_since(node).is_some();
+            former.is_degraded() && pushed.is_degraded() && self.outage.alone_since(node).is_some();
         for (&id, &(version, connection)) in former.list.iter() {
             let client = &self.clients[id.client];
             let status = client.registration(id, false);
             let is_live = status.is_registered && connection > status.closed_through;
             let must_stay = match client.connection.filter(|wire| wire.node == node) {
-                Some(wire) => is_live && (wire.number == connection || is_degraded(pushed)),
+                Some(wire) => is_live && (wire.number == connection || pushed.is_degraded()),
                 // The node cannot know where its former client is.
                 None if client.last_connections[node] >= connection => false,
                 None => is_alone || is_live && connection > status.stranded_through,
@@ -179,10 +178,6 @@ impl ClusterWorld {
         }
         Ok(())
     }
-}
-
-fn is_degraded(pushed: &VersionedList) -> bool {
-    DatumVersion::new(pushed.version.cast_unsigned()).is_degraded()
 }
 
 /// Returns the bytes of a push, and the events of a client that acknowledges it at once.

@@ -10,7 +10,7 @@ use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::RegisterId;
 
 use super::clients::{ClusterConnection, ClusterPublisher, ClusterSubscriber};
-use super::invariants::PublisherId;
+use super::invariants::{PublisherId, VersionedList};
 use super::nodes::{ClusterWorld, node_index};
 use super::scenario::OutageKind;
 use super::{NEVER, NODES_MAX};
@@ -149,6 +149,16 @@ impl ClusterWorld {
             .filter(|_| is_ready(wire.node))
         {
             let held = subscriber.held.get(&one.service);
+            // After a restart, versions run ahead of the clock. A healthy node cannot know how far an
+            // isolated one has counted from there.
+            let is_reachable = |it: &&VersionedList| {
+                !it.is_degraded()
+                    || it.issued_ms() + SERVES_WITHIN.as_millis() as u64
+                        <= self.now_at(node).wall_ms
+            };
+            let held = held
+                .filter(is_reachable)
+                .or(subscriber.pushed.get(&one.service));
             let shown = held.and_then(|held| held.list.get(&id));
             if is_ready(node) && shown.is_none_or(|(shown, _)| *shown < version) {
                 let node = node + 1;

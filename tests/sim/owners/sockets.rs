@@ -174,10 +174,22 @@ impl ClusterWorld {
         while let Some(index) = self.moving.iter().position(is_due) {
             let (_, wire) = self.moving.remove(index);
             if self.connections().any(|it| it == wire) {
+                self.note_if_sent_nowhere(wire);
                 let back_at = self.later(1_000);
                 self.disconnect(back_at, |it| *it == wire);
-                self.close(wire, ClosedBy::Server);
+                self.close(wire, ClosedBy::Redirect);
             }
+        }
+    }
+
+    /// Without a majority, a client that an isolated node sends away may only reach another isolated
+    /// node. Its grace period then ends before an owner hears of it.
+    fn note_if_sent_nowhere(&mut self, wire: ClusterConnection) {
+        let is_hopeless =
+            self.meta.leader.is_none() && self.process(wire.node).control.membership.is_isolated();
+        let mut clients = self.clients.iter_mut();
+        if let Some(client) = clients.find(|it| is_hopeless && it.connection == Some(wire)) {
+            client.stranded_through = wire.number;
         }
     }
 
