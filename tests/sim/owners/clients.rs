@@ -38,6 +38,9 @@ pub(super) struct ClusterClient {
     pub(super) closed_through: u64,
     /// See [`RegistrationStatus::stranded_through`].
     pub(super) stranded_through: u64,
+    /// The number of the last connection whose node exited before an outage. The grace period of its
+    /// registrations also ends at an owner that has been isolated since.
+    pub(super) orphaned_through: u64,
     /// The number of its last connection to each node.
     pub(super) last_connections: [u64; NODES_MAX],
     /// When a response to the Rust client was last lost. It takes long to send a request again.

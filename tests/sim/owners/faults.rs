@@ -186,6 +186,7 @@ impl ClusterWorld {
     pub(super) fn crash(&mut self, node: usize) -> &mut DownNode {
         self.log(|| format!("n{} ends", node + 1));
         self.crashes += 1;
+        self.has_lost_degraded_versions |= self.process(node).degraded.is_some();
         self.witnessed_removal = None;
         let journals = if self.scenario.has_disk_faults {
             self.kill_with_torn_writes(node)

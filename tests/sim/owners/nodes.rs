@@ -13,7 +13,7 @@ use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
 use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
-use super::invariants::{ListsByVersion, PublisherId, PushedList};
+use super::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};
 use super::links::ClusterLinks;
 use super::meta::SimMeta;
 use super::network::ClusterNetwork;
@@ -95,6 +95,8 @@ pub(super) struct ClusterWorld {
     pub(super) exited_at: Instant,
     /// Whether some journal may have lacked what was pushed.
     pub(super) has_lost_writes: bool,
+    /// Whether a node may have exited before it raised the owners above its degraded versions.
+    pub(super) has_lost_degraded_versions: bool,
     /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
     /// half-open connection has seen it leave the list.
     pub(super) witnessed_removal: Option<PublisherId>,
@@ -156,6 +158,7 @@ impl ClusterWorld {
             crashes: 0,
             exited_at: Instant::default(),
             has_lost_writes: false,
+            has_lost_degraded_versions: false,
             witnessed_removal: None,
             skews_ms: vec![0; nodes],
             omitted,
@@ -337,7 +340,14 @@ impl ClusterWorld {
             let clients = self.clients.iter();
             let expected: PushedList = clients.flat_map(|it| it.published(service)).collect();
             for (index, subscriber) in self.subscribers.iter().enumerate() {
-                let held = subscriber.held.get(&service).cloned().unwrap_or_default();
+                // Such a version hides the owner's list until the service changes.
+                let is_known =
+                    |it: &&VersionedList| !(it.is_degraded() && self.has_lost_degraded_versions);
+                let held = subscriber.held.get(&service).filter(is_known);
+                let held = held
+                    .or(subscriber.pushed.get(&service))
+                    .cloned()
+                    .unwrap_or_default();
                 if *held.list != expected {
                     return Err(format!(
                         "s{index} holds {held:?} of service {service}, not {expected:?}"

@@ -260,6 +260,10 @@ impl ClusterWorld {
 
     fn end_outage(&mut self) {
         self.release_clients(None);
+        // The last dialer to leave its backoff has one silent link, and so has the victim.
+        if self.network.undialable.is_some() {
+            (0..self.processes.len()).for_each(|node| self.mark_faulty(node, self.now.monotonic));
+        }
         (self.network.undialable, self.outage.alone_since) = (None, None);
         if let Some(process) = &mut self.processes[self.outage.victim] {
             process

@@ -166,6 +166,7 @@ impl ClusterWorld {
                 Some(wire) => is_live && (wire.number == connection || pushed.is_degraded()),
                 // The node cannot know where its former client is.
                 None if client.last_connections[node] >= connection => false,
+                None if client.orphaned_through >= connection => false,
                 None => is_alone || is_live && connection > status.stranded_through,
             };
             let shown = pushed.list.get(&id);

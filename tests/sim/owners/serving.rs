@@ -153,8 +153,9 @@ impl ClusterWorld {
             // isolated one has counted from there.
             let is_reachable = |it: &&VersionedList| {
                 !it.is_degraded()
-                    || it.issued_ms() + SERVES_WITHIN.as_millis() as u64
-                        <= self.now_at(node).wall_ms
+                    || !self.has_lost_degraded_versions
+                        && it.issued_ms() + SERVES_WITHIN.as_millis() as u64
+                            <= self.now_at(node).wall_ms
             };
             let held = held
                 .filter(is_reachable)

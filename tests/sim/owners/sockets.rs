@@ -209,6 +209,15 @@ impl ClusterWorld {
     pub(super) fn disconnect_all(&mut self, node: usize) {
         self.closing.retain(|(_, wire)| wire.node != node);
         self.moving.retain(|(_, wire)| wire.node != node);
+        for client in self
+            .clients
+            .iter_mut()
+            .filter(|_| !self.outage.is_underway())
+        {
+            if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
+                client.orphaned_through = wire.number;
+            }
+        }
         // Some clients take long to find another server.
         let away_ms = if self.random.chance(300) {
             10_000
