@@ -212,6 +212,13 @@ impl SimWorld {
             // The client sends the request again.
             return;
         }
+        // A request that was overtaken before a remote owner confirmed it is not a success.
+        if let ClientResponse::Refused(refused) = &answer
+            && refused.refusal == RefusalReason::Unconfirmed
+            && !self.is_lossless()
+        {
+            return;
+        }
         let ClientResponse::Registered {
             register_id,
             version,
