@@ -11,8 +11,9 @@ use super::event::{Action, Notice};
 use super::health::Health;
 use super::proposals::Purpose;
 use super::report::{HealthSummary, UnhealthyNode};
-use super::steady_clock::Streak;
+use super::steady_clock::{SteadyTime, Streak};
 use crate::limits;
+use crate::machine::Instant;
 use crate::meta::cluster::{ClusterCommand, ClusterState, NodeRecord};
 use crate::meta::cluster_settings::ClusterSetting;
 use crate::meta::leases::NodeLeases;
@@ -25,6 +26,10 @@ pub(super) struct Leader {
     /// The number of configured meta nodes.
     meta_nodes: usize,
     leading: Streak,
+    /// When the machine last acted.
+    acted_at: Instant,
+    /// No node is removed for its links before this time.
+    judges_links_from: SteadyTime,
     /// A node is suspected, and the leases have not been checked since.
     has_new_suspect: bool,
     /// How long all nodes have agreed on a new value of each setting.
@@ -39,6 +44,8 @@ impl Leader {
             board: HealthBoard::default(),
             meta_nodes,
             leading: Streak::default(),
+            acted_at: Instant::default(),
+            judges_links_from: SteadyTime::default(),
             has_new_suspect: false,
             agreements: BTreeMap::new(),
             summary: HealthSummary::default(),
@@ -56,6 +63,7 @@ impl Leader {
     /// Forgets what this node knew as the leader. Recent reports stay, because other nodes may learn
     /// of an election before its winner has applied the log.
     pub(super) fn step_down(&mut self, turn: &mut Turn<'_>) {
+        self.note_pause(turn);
         self.leases.step_down();
         self.board.expire(turn.time, &ClusterState::default());
         self.leading = Streak::default();
@@ -71,6 +79,7 @@ impl Leader {
         health: &Health,
         departures: &Departures,
     ) -> HealthSummary {
+        self.note_pause(turn);
         let is_new = !self
             .leading
             .has_lasted(turn.time, std::time::Duration::ZERO);
@@ -94,6 +103,14 @@ impl Leader {
         self.summary.clone()
     }
 
+    /// The peers of a process that was paused report its links as silent until those are redialed.
+    fn note_pause(&mut self, turn: &Turn<'_>) {
+        let acted_at = std::mem::replace(&mut self.acted_at, turn.now);
+        if turn.now.since(acted_at) > limits::HEALTH_CLOCK_STEP_MAX {
+            self.judges_links_from = turn.time + limits::LINK_RETRY_MAX;
+        }
+    }
+
     fn remove_failed_nodes(&mut self, turn: &mut Turn<'_>, term: u64, health: &Health) {
         let (state, me) = (turn.state(), turn.me);
         let others = state.nodes().filter(|node| node.id != me.id);
@@ -107,6 +124,7 @@ impl Leader {
             failed.push(me);
         }
         if failed.is_empty()
+            && self.judges_links_from <= turn.time
             && let Some(node) = self.unreachable_node(turn)
         {
             turn.notify(Notice::RemovingUnreachable(node.clone()));

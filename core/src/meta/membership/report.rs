@@ -162,7 +162,12 @@ impl Reporter {
                 .into_iter()
                 .chain(warnings)
                 .collect(),
-            silent_peers: health.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER),
+            // A node that is rejoining has only the silences of its previous incarnation.
+            silent_peers: if turn.is_member() {
+                health.faulty_peers(turn.time, limits::LINK_SUSPECT_AFTER)
+            } else {
+                Vec::new()
+            },
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
         }
