@@ -78,6 +78,7 @@ impl Session {
                 identity,
                 options,
                 meta: MetaState::default(),
+                is_isolated: false,
                 stats: Stats::default(),
             },
         }
@@ -101,6 +102,8 @@ impl Session {
     /// Sets the nodes that this isolated node cannot reach, and with them the degraded slots.
     pub(crate) fn set_unreachable(&mut self, now: Now, nodes: &[NodeId], out: &mut Vec<Effect>) {
         self.services(now, out).set_unreachable(nodes);
+        self.context.is_isolated = !nodes.is_empty();
+        self.send_hold_graces(out);
     }
 
     /// Refreshes the degraded lists that are due. They build on the copies in this core's shard.

@@ -19,6 +19,8 @@ pub(super) struct SessionContext {
     pub(super) options: SessionOptions,
     /// This core's replica of the operator settings.
     pub(super) meta: MetaState,
+    /// The node is cut off from its cluster.
+    pub(super) is_isolated: bool,
     pub(super) stats: Stats,
 }
 

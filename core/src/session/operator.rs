@@ -138,9 +138,11 @@ impl Session {
         out.push(Effect::respond(origin, ClientResponse::Cancelled));
     }
 
-    /// Notifies this core's data shard whether grace periods may expire.
+    /// Notifies this core's data shard whether grace periods may expire. An isolated node cannot know
+    /// whether their clients have registered elsewhere.
     pub(super) fn send_hold_graces(&self, out: &mut Vec<Effect>) {
-        out.push(Effect::HoldGraces(self.context.meta.is_expiry_paused()));
+        let is_held = self.context.meta.is_expiry_paused() || self.context.is_isolated;
+        out.push(Effect::HoldGraces(is_held));
     }
 
     /// Drops the registrations of these clients. They stay connected, and can register again.

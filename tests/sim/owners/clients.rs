@@ -39,7 +39,7 @@ pub(super) struct ClusterClient {
     /// See [`RegistrationStatus::stranded_through`].
     pub(super) stranded_through: u64,
     /// The number of the last connection whose node exited before an outage. The grace period of its
-    /// registrations also ends at an owner that has been isolated since.
+    /// registrations may end at an owner that has not noticed its isolation yet.
     pub(super) orphaned_through: u64,
     /// The number of its last connection to each node.
     pub(super) last_connections: [u64; NODES_MAX],

@@ -16,7 +16,7 @@ use crate::model::names::{CoreId, NodeId};
 /// The last contact with each listed node that this node exchanges slot messages with.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
-    /// This node's listed incarnation. The peers dial each one anew.
+    /// This node's listed incarnation. The peers dial each incarnation separately.
     listed_as: Option<u64>,
     state_version: u64,
     peers: BTreeMap<NodeId, PeerContact>,
@@ -50,7 +50,7 @@ impl PeerContact {
 }
 
 impl LinkWatch {
-    /// Follows the member list. Returns whether this node has joined anew.
+    /// Follows the member list. Returns whether this node has just joined or rejoined.
     pub(super) fn update(
         &mut self,
         time: SteadyTime,

@@ -151,6 +151,24 @@ fn closing_an_old_connection_spares_the_registration_at_another_node() {
 }
 
 #[test]
+fn the_grace_period_of_a_lost_node_does_not_end_during_isolation() {
+    let mut cluster = TestCluster::new(replicated(A, B));
+    let remote = cluster.open(C);
+    cluster.publish(remote, "remote", 1);
+    let subscriber = cluster.subscribe(A);
+    cluster.cut(C);
+    cluster.remove(C);
+    cluster.isolate(A);
+
+    cluster.advance(2 * limits::GRACE);
+    assert_eq!(cluster.list(subscriber), ["remote"]);
+
+    cluster.heal(A);
+    cluster.advance(10 * SECOND);
+    assert!(cluster.list(subscriber).is_empty());
+}
+
+#[test]
 fn a_newcomer_gets_the_copy_that_the_node_owns_or_replicates() {
     for row in [replicated(A, B), replicated(B, A)] {
         let mut cluster = TestCluster::new(row);
