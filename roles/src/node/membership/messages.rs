@@ -68,8 +68,8 @@ pub(super) struct TransferRequest {
 pub(super) enum Wanted {
     /// A long poll, like [`FOLLOW`].
     Changes(FollowRequest),
-    /// The bytes of a parcel from this offset on.
-    Piece(Parcel, usize),
+    /// The bytes of a payload from this offset on.
+    Piece(Payload, usize),
 }
 
 /// The response to a [`TransferRequest`].
@@ -82,35 +82,35 @@ pub(super) enum TransferResponse {
         has_more: bool,
     },
     /// The next change must be fetched in pieces.
-    Offer(Parcel),
+    Offer(Payload),
     /// The requested bytes.
     Piece(ByteBuf),
-    /// The meta node no longer has the requested parcel.
+    /// The meta node no longer has the requested payload.
     Gone,
 }
 
-/// Identifies an encoded change that is fetched in pieces. Equal parcels have the same bytes on
+/// Identifies an encoded change that is fetched in pieces. Equal payloads have the same bytes on
 /// every meta node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Parcel {
-    pub(super) content: ParcelContent,
+pub(super) struct Payload {
+    pub(super) content: PayloadContent,
     pub(super) index: LogIndex,
     pub(super) bytes: usize,
     /// The CRC-32 of the bytes.
     pub(super) checksum: u32,
 }
 
-/// What a [`Parcel`] decodes to.
+/// What a [`Payload`] decodes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum ParcelContent {
-    /// The [`ClusterState`] at the parcel's index.
+pub(super) enum PayloadContent {
+    /// The [`ClusterState`] at the payload's index.
     State,
     /// The [`ClusterCommand`] at that index.
     Command,
 }
 
-impl Parcel {
-    pub(super) fn of(content: ParcelContent, index: LogIndex, encoded: &[u8]) -> Self {
+impl Payload {
+    pub(super) fn of(content: PayloadContent, index: LogIndex, encoded: &[u8]) -> Self {
         Self {
             content,
             index,

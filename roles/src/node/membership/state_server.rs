@@ -19,7 +19,7 @@ use rollcall_io::log_limit::KeyedLogLimiter;
 
 use super::change_signal::ChangeSignal;
 use super::messages::{
-    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Parcel, ParcelContent, TRANSFER,
+    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Payload, PayloadContent, TRANSFER,
     TransferRequest, TransferResponse, Wanted,
 };
 use super::recent::RecentCommands;
@@ -33,7 +33,7 @@ pub(super) struct StateServer(Rc<ServerState>);
 struct ServerState {
     recent: RefCell<RecentCommands>,
     leader: Cell<Option<NodeId>>,
-    snapshot: RefCell<Option<(Parcel, Vec<u8>)>>,
+    snapshot: RefCell<Option<(Payload, Vec<u8>)>>,
     is_encoding: Cell<bool>,
     /// When a follower that is catching up was last served.
     used_at: Cell<Instant>,
@@ -142,8 +142,8 @@ impl StateServer {
         let bytes_max = request.bytes_max.min(limits::STATE_PIECE_BYTES_MAX);
         let follow = match request.wanted {
             Wanted::Changes(follow) => follow,
-            Wanted::Piece(parcel, offset) => {
-                let piece = self.piece(parcel, offset, bytes_max);
+            Wanted::Piece(payload, offset) => {
+                let piece = self.piece(payload, offset, bytes_max);
                 return piece.map_or(TransferResponse::Gone, |piece| {
                     TransferResponse::Piece(piece.into())
                 });
@@ -156,7 +156,7 @@ impl StateServer {
         if let Some((index, encoded)) = self.0.recent.borrow().after(follow.after).next()
             && encoded.len() > bytes_max
         {
-            return TransferResponse::Offer(Parcel::of(ParcelContent::Command, index, encoded));
+            return TransferResponse::Offer(Payload::of(PayloadContent::Command, index, encoded));
         }
         let (commands, has_more) = self.batch(follow.after, bytes_max);
         TransferResponse::Commands { commands, has_more }
@@ -173,13 +173,13 @@ impl StateServer {
         (commands, has_more)
     }
 
-    fn piece(&self, parcel: Parcel, offset: usize, bytes_max: usize) -> Option<Vec<u8>> {
+    fn piece(&self, payload: Payload, offset: usize, bytes_max: usize) -> Option<Vec<u8>> {
         self.retain_for_catch_up();
         let (recent, snapshot) = (self.0.recent.borrow(), self.0.snapshot.borrow());
-        let encoded = match parcel.content {
-            ParcelContent::Command => recent.at(parcel.index)?,
-            ParcelContent::State => {
-                let (_, encoded) = snapshot.as_ref().filter(|(held, _)| *held == parcel)?;
+        let encoded = match payload.content {
+            PayloadContent::Command => recent.at(payload.index)?,
+            PayloadContent::State => {
+                let (_, encoded) = snapshot.as_ref().filter(|(held, _)| *held == payload)?;
                 encoded.as_slice()
             }
         };
@@ -201,7 +201,7 @@ impl StateServer {
         let encoded = server.changed.wait_until(|| !server.is_encoding.get());
         rt::timeout(limits::META_POLL_TIMEOUT, encoded).await;
         match self.usable_snapshot() {
-            Some(parcel) => TransferResponse::Offer(parcel),
+            Some(payload) => TransferResponse::Offer(payload),
             None => TransferResponse::Commands {
                 commands: Vec::new(),
                 has_more: true,
@@ -210,17 +210,17 @@ impl StateServer {
     }
 
     /// The encoded snapshot, if the retained commands continue from it.
-    fn usable_snapshot(&self) -> Option<Parcel> {
-        let parcel = self.0.snapshot.borrow().as_ref()?.0;
-        let is_continued = self.0.recent.borrow().has_all_after(parcel.index);
-        is_continued.then_some(parcel)
+    fn usable_snapshot(&self) -> Option<Payload> {
+        let payload = self.0.snapshot.borrow().as_ref()?.0;
+        let is_continued = self.0.recent.borrow().has_all_after(payload.index);
+        is_continued.then_some(payload)
     }
 
     /// Encodes on another thread, because this one must keep up with the leases.
     async fn encode_snapshot(self, index: LogIndex, state: ClusterState) {
         let snapshot = rt::on_thread(move || {
             let encoded = encode(&state);
-            (Parcel::of(ParcelContent::State, index, &encoded), encoded)
+            (Payload::of(PayloadContent::State, index, &encoded), encoded)
         });
         let snapshot = snapshot.await;
         if snapshot.is_none() {

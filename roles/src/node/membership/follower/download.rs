@@ -1,4 +1,4 @@
-//! Reassembles a parcel from its pieces, and sizes the pieces for the link.
+//! Reassembles a payload from its pieces, and sizes the pieces for the link.
 
 use std::time::Duration;
 
@@ -6,35 +6,35 @@ use rollcall_core::limits;
 use rollcall_core::meta::consensus::ConsensusEvent;
 
 use crate::meta::database::decode;
-use crate::node::membership::messages::{Parcel, ParcelContent, Wanted};
+use crate::node::membership::messages::{Payload, PayloadContent, Wanted};
 
-/// The received part of one parcel.
+/// The received part of one payload.
 pub(super) struct Download {
-    parcel: Parcel,
+    payload: Payload,
     received: Vec<u8>,
 }
 
 impl Download {
-    /// Continues `previous` if it is the same parcel. `None` if there is no room for the parcel.
-    pub(super) fn resume(previous: Option<Self>, parcel: Parcel) -> Option<Self> {
-        if let Some(same) = previous.filter(|previous| previous.parcel == parcel) {
+    /// Continues `previous` if it is the same payload. `None` if there is no room for the payload.
+    pub(super) fn resume(previous: Option<Self>, payload: Payload) -> Option<Self> {
+        if let Some(same) = previous.filter(|previous| previous.payload == payload) {
             return Some(same);
         }
         let mut received = Vec::new();
-        let has_room = parcel.bytes <= limits::STATE_TRANSFER_BYTES_MAX
-            && received.try_reserve_exact(parcel.bytes).is_ok();
-        has_room.then_some(Self { parcel, received })
+        let has_room = payload.bytes <= limits::STATE_TRANSFER_BYTES_MAX
+            && received.try_reserve_exact(payload.bytes).is_ok();
+        has_room.then_some(Self { payload, received })
     }
 
-    /// The request for the next piece, or `None` if the parcel is complete.
+    /// The request for the next piece, or `None` if the payload is complete.
     pub(super) fn wanted(&self) -> Option<Wanted> {
         let offset = self.received.len();
-        (offset < self.parcel.bytes).then_some(Wanted::Piece(self.parcel, offset))
+        (offset < self.payload.bytes).then_some(Wanted::Piece(self.payload, offset))
     }
 
     /// Appends a piece. Returns false if it is empty or too long.
     pub(super) fn add(&mut self, piece: &[u8]) -> bool {
-        let missing = self.parcel.bytes - self.received.len();
+        let missing = self.payload.bytes - self.received.len();
         let fits = (1..=missing).contains(&piece.len());
         if fits {
             self.received.extend_from_slice(piece);
@@ -42,15 +42,15 @@ impl Download {
         fits
     }
 
-    /// Decodes the parcel. `None` if the bytes are not those that were offered.
+    /// Decodes the payload. `None` if the bytes are not those that were offered.
     pub(super) fn finish(self) -> Option<ConsensusEvent> {
-        let Parcel { content, index, .. } = self.parcel;
-        if Parcel::of(content, index, &self.received) != self.parcel {
+        let Payload { content, index, .. } = self.payload;
+        if Payload::of(content, index, &self.received) != self.payload {
             return None;
         }
         Some(match content {
-            ParcelContent::State => ConsensusEvent::Snapshot(index, decode(&self.received)?),
-            ParcelContent::Command => ConsensusEvent::Committed(index, decode(&self.received)?),
+            PayloadContent::State => ConsensusEvent::Snapshot(index, decode(&self.received)?),
+            PayloadContent::Command => ConsensusEvent::Committed(index, decode(&self.received)?),
         })
     }
 }
@@ -98,24 +98,24 @@ mod tests {
     use super::*;
     use crate::meta::database::encode;
 
-    fn snapshot(index: u64) -> (Parcel, Vec<u8>) {
+    fn snapshot(index: u64) -> (Payload, Vec<u8>) {
         let encoded = encode(&ClusterState::default());
-        let parcel = Parcel::of(ParcelContent::State, LogIndex(index), &encoded);
-        (parcel, encoded)
+        let payload = Payload::of(PayloadContent::State, LogIndex(index), &encoded);
+        (payload, encoded)
     }
 
-    fn begun(parcel: Parcel, piece: &[u8]) -> Download {
-        let mut download = Download::resume(None, parcel).expect("a small parcel");
+    fn begun(payload: Payload, piece: &[u8]) -> Download {
+        let mut download = Download::resume(None, payload).expect("a small payload");
         assert!(download.add(piece));
         download
     }
 
     #[test]
-    fn a_download_continues_only_with_the_same_parcel() {
-        let (parcel, encoded) = snapshot(7);
-        let interrupted = || Some(begun(parcel, &encoded[..10]));
+    fn a_download_continues_only_with_the_same_payload() {
+        let (payload, encoded) = snapshot(7);
+        let interrupted = || Some(begun(payload, &encoded[..10]));
 
-        let mut same = Download::resume(interrupted(), parcel).expect("room");
+        let mut same = Download::resume(interrupted(), payload).expect("room");
         let other = Download::resume(interrupted(), snapshot(8).0).expect("room");
 
         assert!(matches!(other.wanted(), Some(Wanted::Piece(_, 0))));
@@ -128,14 +128,14 @@ mod tests {
 
     #[test]
     fn bytes_that_were_not_offered_are_rejected() {
-        let (parcel, mut encoded) = snapshot(7);
+        let (payload, mut encoded) = snapshot(7);
         let bytes = limits::STATE_TRANSFER_BYTES_MAX + 1;
         encoded[1] ^= 1;
 
-        assert!(Download::resume(None, Parcel { bytes, ..parcel }).is_none());
-        assert!(!begun(parcel, &encoded[..1]).add(&[]));
-        assert!(!begun(parcel, &encoded[..1]).add(&encoded));
-        assert_eq!(begun(parcel, &encoded).finish(), None);
+        assert!(Download::resume(None, Payload { bytes, ..payload }).is_none());
+        assert!(!begun(payload, &encoded[..1]).add(&[]));
+        assert!(!begun(payload, &encoded[..1]).add(&encoded));
+        assert_eq!(begun(payload, &encoded).finish(), None);
     }
 
     /// The times in seconds for which successive pieces occupy a link.

@@ -16,7 +16,7 @@ use super::download::{Download, PieceSize};
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
 use crate::meta::database::{decode, encode};
 use crate::node::membership::messages::{
-    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Parcel, ParcelContent, TRANSFER,
+    ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Payload, PayloadContent, TRANSFER,
     TransferRequest, TransferResponse, Wanted,
 };
 
@@ -38,7 +38,7 @@ pub(super) struct ChangeFetcher {
     /// The node that was polled last.
     source: NodeId,
     piece_size: PieceSize,
-    /// Kept after a failure, in case the same parcel is offered again.
+    /// Kept after a failure, in case the same payload is offered again.
     download: Option<Download>,
 }
 
@@ -120,8 +120,8 @@ impl ChangeFetcher {
                 }
                 Some(self.on_commands(commands, has_more))
             }
-            TransferResponse::Offer(parcel) if parcel.index > follow.after => {
-                self.fetch(parcel).await
+            TransferResponse::Offer(payload) if payload.index > follow.after => {
+                self.fetch(payload).await
             }
             TransferResponse::Offer(_) | TransferResponse::Piece(_) | TransferResponse::Gone => {
                 None
@@ -171,18 +171,18 @@ impl ChangeFetcher {
         PollOutcome::Changes
     }
 
-    /// Fetches a parcel and delivers it. It stays with the source even if another becomes better,
+    /// Fetches a payload and delivers it. It stays with the source even if another becomes better,
     /// so that elections cannot keep a long transfer from ending.
-    async fn fetch(&mut self, parcel: Parcel) -> Option<PollOutcome> {
-        let Parcel { index, bytes, .. } = parcel;
-        self.download = Download::resume(self.download.take(), parcel);
+    async fn fetch(&mut self, payload: Payload) -> Option<PollOutcome> {
+        let Payload { index, bytes, .. } = payload;
+        self.download = Download::resume(self.download.take(), payload);
         if self.download.is_none() {
             let max = limits::STATE_TRANSFER_BYTES_MAX;
             tracing::error!(target: "rollcall::cluster::member", bytes, max, "the cluster state is too large for this node to receive");
             rt::sleep(limits::STATE_REQUEST_TIMEOUT).await;
             return None;
         }
-        if parcel.content == ParcelContent::State {
+        if payload.content == PayloadContent::State {
             let node = format!("{:016x}", self.source.0);
             tracing::info!(target: "rollcall::cluster::member", node, index = index.0, bytes, "receiving the cluster state from a meta node");
         }

@@ -131,7 +131,7 @@ impl SimStorage {
     fn call(&self) -> io::Result<MutexGuard<'_, SimStorageContent>> {
         let mut content = self.content();
         match &mut content.fault {
-            Some(StorageFault::FailsAfter(0)) => return Err(io::Error::other("the medium fails")),
+            Some(StorageFault::FailsAfter(0)) => return Err(io::Error::other("the disk fails")),
             Some(StorageFault::FailsAfter(left)) => *left -= 1,
             _ => {}
         }
