@@ -2,6 +2,7 @@
 //! cluster raises no alarm.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::process::Command;
 
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
@@ -9,7 +10,7 @@ use rollcall_tests::cluster_checks::{
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
-use rollcall_tests::program::free_port;
+use rollcall_tests::program::{binary, free_port};
 use rollcall_tests::stall::StalledCore;
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
@@ -138,9 +139,18 @@ fn a_healthy_cluster_raises_no_alarm() {
     wait_until_settled(&nodes);
     assert_no_alarm(&nodes, "after slots have moved");
 
+    // Without a drain, the cluster would wait for the node's replicas to return.
+    let mut drain = Command::new(binary());
+    drain.args([
+        "drain",
+        "added",
+        "--http",
+        &nodes[0].addresses.meta.to_string(),
+    ]);
+    assert!(drain.output().expect("the program runs").status.success());
     assert!(nodes.remove(3).stop().success());
     wait_until_settled(&nodes);
-    assert_no_alarm(&nodes, "after an orderly stop");
+    assert_no_alarm(&nodes, "after an orderly removal");
 }
 
 #[test]
