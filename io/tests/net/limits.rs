@@ -261,17 +261,26 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
 
     // A client that connects before the accept is cancelled is refused. A later one waits, and is
     // served.
-    let mut waiting = loop {
+    let (mut waiting, refused_before) = loop {
         let before = refused();
         let mut client = server.connect();
         let write_result = client.write_all(&frame(b"patient"));
         if write_result.is_ok() && [refused(), refused()] == [before; 2] {
-            break client;
+            break (client, before);
         }
     };
     assert_eq!(server.query(0, |net, _| net.connections()), 2);
     drop(first);
 
+    // The kernel may have accepted the client in that window, and reported it only later.
+    if waiting.peek(&mut [0]).is_err() {
+        assert_eq!(refused(), refused_before + 1);
+        server.closed();
+        waiting = server.connect();
+        waiting
+            .write_all(&frame(b"patient"))
+            .expect("an open connection");
+    }
     assert_eq!(receive(&mut waiting, 11), frame(b"patient"));
 }
 
