@@ -13,7 +13,9 @@ from urllib.parse import parse_qsl
 
 
 def say(event, at=None, **fields):
-    print(json.dumps({'event': event, 'at': at or time.monotonic_ns(), **fields}), flush=True)
+    # One write, because listeners run on other threads and `print` writes the line end separately.
+    sys.stdout.write(json.dumps({'event': event, 'at': at or time.monotonic_ns(), **fields}) + '\n')
+    sys.stdout.flush()
 
 
 async def obey(commands):
