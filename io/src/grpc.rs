@@ -327,6 +327,7 @@ impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
                     }
                 }
             }
+            GrpcEvent::StreamOpened => queue.on_stream_opened(),
             GrpcEvent::StreamMessage(message) => service.on_stream_message(connection, message),
             GrpcEvent::StreamEnded => is_over = true,
         };

@@ -76,6 +76,8 @@ pub enum GrpcEvent<'a> {
         /// The request message.
         message: Bytes,
     },
+    /// The client opened its bidirectional stream.
+    StreamOpened,
     /// A message on the bidirectional stream.
     StreamMessage(&'a [u8]),
     /// The bidirectional stream ended, so the client cannot receive pushes.
@@ -254,6 +256,9 @@ impl GrpcConnection {
         if call > self.last_stream_id {
             self.last_stream_id = call;
             self.open(now, call, target, out);
+            if self.stream == Some(call) {
+                emit(GrpcEvent::StreamOpened);
+            }
         } else if !ends_stream {
             // A second header block is valid only as trailers.
             return Err(Http2Error::Protocol);

@@ -53,6 +53,7 @@ pub struct GrpcSendQueue {
     /// Where to schedule a flush. `None` for a client without a connection.
     flush_list: Option<(Rc<FlushList>, ConnectId)>,
     is_scheduled: Cell<bool>,
+    has_stream: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
     /// The bytes of stream messages not yet written.
     pending_bytes: Cell<usize>,
@@ -69,6 +70,15 @@ impl GrpcSendQueue {
             flush_list: Some((flush_list, connection)),
             ..Self::default()
         }
+    }
+
+    /// Whether the client has opened its stream. The connection closes when the stream ends.
+    pub fn has_stream(&self) -> bool {
+        self.has_stream.get()
+    }
+
+    pub(super) fn on_stream_opened(&self) {
+        self.has_stream.set(true);
     }
 
     /// Whether another message may be queued. If not, the service is notified when there is room.

@@ -90,6 +90,7 @@ impl FrameClient {
                     format!("{call}: {}", String::from_utf8_lossy(&message))
                 }
                 GrpcEvent::StreamMessage(message) => String::from_utf8_lossy(message).into_owned(),
+                GrpcEvent::StreamOpened => return,
                 GrpcEvent::StreamEnded => "over".to_owned(),
             });
         };
