@@ -190,19 +190,32 @@ fn a_meta_node_that_lost_only_its_raft_files_does_not_vote_with_its_old_id() {
     wait_until_whole(&cluster, &nodes);
 }
 
+/// The election timeout is long, so that the empty nodes ask to join while the leader still has its lease.
 #[test]
 fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().set("meta.election_timeout_ms", 3000);
     let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "yes");
-    let id = view(&nodes[0])["id"].clone();
-    (1..3).for_each(|index| wipe(&cluster, &mut nodes[index], index));
-
-    for (index, node) in nodes.iter_mut().enumerate().skip(1) {
-        *node = Rollcall::start_unjoined_on(cluster.options(index), &cluster.data_dir(index));
+    let (id, leader) = (
+        view(&nodes[0])["id"].take(),
+        view(&nodes[0])["leader"].take(),
+    );
+    let survivor = nodes.iter().position(|node| view(node)["node"] == leader);
+    let survivor = survivor.unwrap_or_default();
+    eventually("the survivor has the value", || {
+        has_value(&nodes[survivor], "yes")
+    });
+    let wiped = [(survivor + 1) % 3, (survivor + 2) % 3];
+    for index in wiped {
+        wipe(&cluster, &mut nodes[index], index);
     }
 
-    for node in &nodes[1..] {
+    for index in wiped {
+        nodes[index] =
+            Rollcall::start_unjoined_on(cluster.options(index), &cluster.data_dir(index));
+    }
+
+    for node in wiped.map(|index| &nodes[index]) {
         eventually("the remedy is logged", || {
             let has_remedy =
                 |line: &String| line.contains(NO_LEADER) && line.contains("meta recover");
@@ -210,8 +223,8 @@ fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
         });
         assert!(node.logged("bootstrapping a new cluster").is_empty());
     }
-    assert!(succeeds(&nodes[0], &["meta", "recover", "--yes"]));
-    for node in &nodes[1..] {
+    assert!(succeeds(&nodes[survivor], &["meta", "recover", "--yes"]));
+    for node in wiped.map(|index| &nodes[index]) {
         eventually("it is ready", || !node.logged("ready").is_empty());
     }
     wait_until_whole(&cluster, &nodes);

@@ -122,6 +122,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
         let address = node.addr.clone();
         self.predecessor_of(id, &address).await?;
+        self.confirm_majority().await?;
         // Changes run one at a time, so any other learner is left from an interrupted one.
         let learners = current.membership().learner_ids();
         let abandoned: BTreeSet<_> = learners.filter(|learner| *learner != id).collect();
@@ -148,6 +149,22 @@ impl<P: RaftPeers> RaftNode<P> {
             "adding a meta node to the Raft group"
         );
         promoted.map(drop).map_err(|_| Declined::Unknown)
+    }
+
+    /// Waits until a majority has acknowledged this leader anew. The lease is not enough: it outlasts the loss of the majority, and a
+    /// learner that got the log in that time could not be promoted, and would be excluded by the recovery that follows.
+    async fn confirm_majority(&self) -> Result<(), Declined> {
+        let started_at = Instant::now();
+        while self.has_lease() {
+            // Read first, so that the age is measured later and errs on the high side.
+            let waited = started_at.elapsed();
+            let age = self.quorum_acknowledgement_age();
+            if age.is_some_and(|age| age <= waited) {
+                return Ok(());
+            }
+            Runtime::sleep(self.timings.heartbeat()).await;
+        }
+        Err(Declined::NotLeader(None))
     }
 
     /// Records the address of a voter. Messages are routed by id, so this cannot give one node two votes.
