@@ -2,7 +2,40 @@
 
 use std::process::{Command, Output};
 
+use crate::http;
 use crate::program::{Rollcall, binary};
+
+/// The credentials of an access key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key {
+    /// The key's name.
+    pub name: String,
+    /// The key's secret.
+    pub secret: String,
+}
+
+impl Key {
+    /// Creates a key with these flags of `add-key`, on a node that trusts its own host.
+    pub fn add(node: &Rollcall, name: &str, permissions: &[&str]) -> Self {
+        Self {
+            name: name.to_owned(),
+            secret: add_key(node, name, permissions),
+        }
+    }
+
+    /// The `Authorization` header, with its line end.
+    pub fn bearer(&self) -> String {
+        format!("Authorization: Bearer {}:{}\r\n", self.name, self.secret)
+    }
+
+    /// Logs in as a Nacos client. Returns the token, or `None` if that is refused.
+    pub fn log_in(&self, node: &Rollcall) -> Option<String> {
+        let form = format!("username={}&password={}", self.name, self.secret);
+        let reply = http::post_form(node.nacos(), "/nacos/v1/auth/login", &form);
+        let token = (reply.status == 200).then(|| reply.json()["accessToken"].take())?;
+        token.as_str().map(str::to_owned)
+    }
+}
 
 /// Runs `rollcall access` with these arguments against the node.
 pub fn run_access(node: &Rollcall, args: &[&str]) -> Output {

@@ -17,6 +17,7 @@ pub mod drivers;
 mod epoll_tier;
 pub mod events;
 pub mod frame;
+pub mod grpc;
 pub mod health;
 pub mod heartbeats;
 pub mod hessian;

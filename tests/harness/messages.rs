@@ -1,7 +1,11 @@
 //! The SOFARegistry client messages that raw clients send and receive.
 
 use std::collections::BTreeMap;
+use std::time::UNIX_EPOCH;
 
+use rollcall_core::auth::Signer;
+
+use crate::access::Key;
 use crate::hessian::Value;
 use crate::text::Text;
 
@@ -31,6 +35,8 @@ pub struct Registration {
     pub version: i64,
     /// The client's wall-clock time, in milliseconds.
     pub timestamp: i64,
+    /// The attributes, which carry the signature of an access key.
+    pub attributes: Vec<(String, String)>,
 }
 
 impl Registration {
@@ -45,6 +51,7 @@ impl Registration {
             regist_id: regist_id.into(),
             version: 1,
             timestamp: 1_790_000_000_000,
+            attributes: Vec::new(),
         }
     }
 
@@ -65,6 +72,23 @@ impl Registration {
     pub fn app(self, app: &str) -> Self {
         Self {
             app: app.into(),
+            ..self
+        }
+    }
+
+    /// Signs the registration with an access key. The signature is valid for the default tenant.
+    pub fn signed(self, key: &Key) -> Self {
+        let now = UNIX_EPOCH.elapsed().expect("a time after 1970").as_millis();
+        let signer = Signer::new(&key.name, &key.secret);
+        let credentials = signer.sign("", u64::try_from(now).expect("a time in milliseconds"));
+        let attributes = [
+            ("!AccessKey", credentials.access_key),
+            ("!Timestamp", credentials.timestamp),
+            ("!Signature", credentials.signature),
+        ];
+        let attributes = attributes.map(|(name, value)| (name.to_owned(), value.into_owned()));
+        Self {
+            attributes: attributes.into(),
             ..self
         }
     }
@@ -111,6 +135,9 @@ impl Registration {
 
     fn fields(&self, event: &str) -> Vec<(String, Value)> {
         let text = |text: &Text| Value::Text(text.clone());
+        let plain = |text: &str| Value::Text(text.into());
+        let attributes = self.attributes.iter();
+        let attributes = attributes.map(|(name, value)| (plain(name), plain(value)));
         [
             ("instanceId", Value::text_or_null(self.instance.clone())),
             ("zone", text(&self.zone)),
@@ -126,7 +153,7 @@ impl Registration {
             ("eventType", Value::Text(event.into())),
             ("version", Value::Long(self.version)),
             ("timestamp", Value::Long(self.timestamp)),
-            ("attributes", Value::Map(Vec::new())),
+            ("attributes", Value::Map(attributes.collect())),
         ]
         .map(|(name, value)| (name.to_owned(), value))
         .into()

@@ -306,6 +306,12 @@ impl Rollcall {
         port.parse().expect("an address")
     }
 
+    /// The address of the Nacos gRPC port.
+    pub fn nacos_grpc(&self) -> SocketAddr {
+        let http = self.nacos();
+        SocketAddr::new(http.ip(), http.port() + NACOS_OFFSET)
+    }
+
     /// The process id.
     pub fn pid(&self) -> u32 {
         self.process.id()

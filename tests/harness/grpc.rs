@@ -1,0 +1,266 @@
+//! A raw client of the Nacos gRPC API. It answers the server's requests in the background, as the SDKs do.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use serde_json::{Value as Json, json};
+
+use crate::WAIT_TIMEOUT;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+const END_STREAM: u8 = 1;
+const ACK: u8 = 1;
+const END_HEADERS: u8 = 4;
+const FRAME_BYTES_MAX: usize = 16_384;
+const WINDOW_DEFAULT: u32 = 65_535;
+const WINDOW_MAX: u32 = (1 << 31) - 1;
+/// The stream on which the server sends requests.
+const PUSH_STREAM: u32 = 1;
+
+/// One connection. It closes on drop.
+#[derive(Debug)]
+pub struct NacosGrpcClient {
+    /// The access token for further calls.
+    pub token: Option<String>,
+    writer: Writer,
+    last_stream: u32,
+    responses: Receiver<Json>,
+    pushes: Receiver<Json>,
+}
+
+impl NacosGrpcClient {
+    /// Connects and opens the client's stream.
+    pub fn connect(server: SocketAddr) -> Self {
+        let client = Self::connect_without_stream(server);
+        let setup = json!({"clientVersion": "raw", "labels": {"AppName": "raw"}});
+        let setup = encode("ConnectionSetupRequest", &setup, None);
+        let head = head(PUSH_STREAM, "/BiRequestStream/requestBiStream");
+        let frames = [head, frame(DATA, 0, PUSH_STREAM, &setup)];
+        client.writer.send(&frames.concat());
+        client
+    }
+
+    /// Connects like a proxy that uses a connection for each call.
+    pub fn connect_without_stream(server: SocketAddr) -> Self {
+        let socket = TcpStream::connect(server).expect("the gRPC port accepts connections");
+        socket.set_nodelay(true).expect("a socket");
+        let writer = Writer(Arc::new(Mutex::new(socket.try_clone().expect("a socket"))));
+        let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
+        let increment = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
+        writer.send(PREFACE);
+        writer.send(&frame(SETTINGS, 0, 0, &initial_window));
+        writer.send(&frame(WINDOW_UPDATE, 0, 0, &increment));
+        let (response_sender, responses) = mpsc::channel();
+        let (push_sender, pushes) = mpsc::channel();
+        let reader = Reader {
+            socket,
+            writer: writer.clone(),
+            responses: response_sender,
+            pushes: push_sender,
+        };
+        thread::spawn(move || reader.run());
+        Self {
+            token: None,
+            writer,
+            last_stream: PUSH_STREAM,
+            responses,
+            pushes,
+        }
+    }
+
+    /// Makes a call and returns the response. That is null if the call or the connection ends without one.
+    pub fn call(&mut self, kind: &str, body: &Json) -> Json {
+        self.last_stream += 2;
+        let message = encode(kind, body, self.token.as_deref());
+        let mut bytes = head(self.last_stream, "/Request/request");
+        let mut chunks = message.chunks(FRAME_BYTES_MAX).peekable();
+        while let Some(chunk) = chunks.next() {
+            let flags = chunks.peek().map_or(END_STREAM, |_| 0);
+            bytes.extend(frame(DATA, flags, self.last_stream, chunk));
+        }
+        self.writer.send(&bytes);
+        receive(&self.responses).unwrap_or_default()
+    }
+
+    /// Registers an ephemeral instance, such as `{"ip": "10.0.0.1", "port": 80}`.
+    pub fn register(&mut self, service: &str, instance: &Json) -> Json {
+        let body =
+            json!({"serviceName": service, "type": "registerInstance", "instance": instance});
+        self.call("InstanceRequest", &body)
+    }
+
+    /// Deregisters an ephemeral instance.
+    pub fn deregister(&mut self, service: &str, instance: &Json) -> Json {
+        let body =
+            json!({"serviceName": service, "type": "deregisterInstance", "instance": instance});
+        self.call("InstanceRequest", &body)
+    }
+
+    /// Subscribes to a service in the default group.
+    pub fn subscribe(&mut self, service: &str) -> Json {
+        let body = json!({"serviceName": service, "subscribe": true, "clusters": ""});
+        self.call("SubscribeServiceRequest", &body)
+    }
+
+    /// Waits for the next pushed `serviceInfo`. Returns `None` once the connection has ended.
+    pub fn next_push(&self) -> Option<Json> {
+        receive(&self.pushes)
+    }
+}
+
+impl Drop for NacosGrpcClient {
+    fn drop(&mut self) {
+        // The server may have closed it already.
+        let _ = self.writer.0.lock().map(|it| it.shutdown(Shutdown::Both));
+    }
+}
+
+fn receive(messages: &Receiver<Json>) -> Option<Json> {
+    match messages.recv_timeout(WAIT_TIMEOUT) {
+        Err(RecvTimeoutError::Timeout) => panic!("the gRPC server is silent"),
+        received => received.ok(),
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Writer(Arc<Mutex<TcpStream>>);
+
+impl Writer {
+    /// If the connection has ended, the reader reports it.
+    fn send(&self, bytes: &[u8]) {
+        let _ = self.0.lock().map(|mut socket| socket.write_all(bytes));
+    }
+}
+
+struct Reader {
+    socket: TcpStream,
+    writer: Writer,
+    responses: Sender<Json>,
+    pushes: Sender<Json>,
+}
+
+impl Reader {
+    /// Reads until the connection ends.
+    fn run(mut self) -> io::Result<()> {
+        let mut received = BTreeMap::<u32, Vec<u8>>::new();
+        let mut last_ended = PUSH_STREAM;
+        loop {
+            let mut header = [0; 9];
+            self.socket.read_exact(&mut header)?;
+            let [l0, l1, l2, kind, flags, stream @ ..] = header;
+            let stream = u32::from_be_bytes(stream);
+            let mut payload = vec![0; u32::from_be_bytes([0, l0, l1, l2]) as usize];
+            self.socket.read_exact(&mut payload)?;
+            match kind {
+                SETTINGS if flags & ACK == 0 => self.writer.send(&frame(SETTINGS, ACK, 0, &[])),
+                PING if flags & ACK == 0 => self.writer.send(&frame(PING, ACK, 0, &payload)),
+                DATA => received.entry(stream).or_default().extend(payload),
+                _ => {}
+            }
+            while let Some(request) = take_message(received.entry(PUSH_STREAM).or_default()) {
+                self.on_request(request);
+            }
+            let has_ended = kind == RST_STREAM || kind == HEADERS && flags & END_STREAM != 0;
+            if has_ended && stream > last_ended {
+                last_ended = stream;
+                let response = take_message(&mut received.remove(&stream).unwrap_or_default());
+                let _ = self.responses.send(response.unwrap_or_default());
+            }
+        }
+    }
+
+    fn on_request(&self, mut request: Json) {
+        let list = request.get_mut("serviceInfo").map(Json::take);
+        let kind = match list {
+            Some(_) => "NotifySubscriberResponse",
+            None => "ClientDetectionResponse",
+        };
+        let response = json!({"requestId": request["requestId"], "resultCode": 200});
+        let response = encode(kind, &response, None);
+        self.writer.send(&frame(DATA, 0, PUSH_STREAM, &response));
+        if let Some(list) = list {
+            let _ = self.pushes.send(list);
+        }
+    }
+}
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = length_of(payload);
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+fn length_of(bytes: &[u8]) -> [u8; 4] {
+    let length = u32::try_from(bytes.len()).expect("a small message");
+    length.to_be_bytes()
+}
+
+/// `POST`, `http`, the path and the content type, with names from HPACK's static table.
+fn head(stream: u32, path: &str) -> Vec<u8> {
+    let literal = |text: &str| [&length_of(text.as_bytes())[3..], text.as_bytes()].concat();
+    let block = [
+        &[0x83, 0x86, 0x04][..],
+        &literal(path),
+        &[0x0f, 0x10],
+        &literal("application/grpc"),
+    ];
+    frame(HEADERS, END_HEADERS, stream, &block.concat())
+}
+
+/// A length-delimited Protocol Buffers field.
+fn field(number: u8, value: &[u8]) -> Vec<u8> {
+    let (mut bytes, mut length) = (vec![number << 3 | 2], value.len());
+    while length > 0x7f {
+        bytes.push(length.to_le_bytes()[0] | 0x80);
+        length >>= 7;
+    }
+    bytes.push(length.to_le_bytes()[0]);
+    bytes.extend(value);
+    bytes
+}
+
+/// A Nacos payload as a gRPC message.
+fn encode(kind: &str, body: &Json, token: Option<&str>) -> Vec<u8> {
+    let mut metadata = field(3, kind.as_bytes());
+    if let Some(token) = token {
+        let header = [field(1, b"accessToken"), field(2, token.as_bytes())];
+        metadata.extend(field(7, &header.concat()));
+    }
+    let body = field(2, body.to_string().as_bytes());
+    let payload = [field(2, &metadata), field(3, &body)].concat();
+    [&[0][..], &length_of(&payload), &payload].concat()
+}
+
+/// Removes the first gRPC message if it is complete, and returns its JSON body.
+fn take_message(bytes: &mut Vec<u8>) -> Option<Json> {
+    let [_, length @ ..] = *bytes.first_chunk::<5>()?;
+    let end = 5 + u32::from_be_bytes(length) as usize;
+    let payload = bytes.get(5..end)?;
+    let body = serde_json::from_slice(find_field(find_field(payload, 3), 2));
+    bytes.drain(..end);
+    Some(body.expect("a JSON body"))
+}
+
+/// The value of a field in a message that has only length-delimited fields.
+fn find_field(mut message: &[u8], number: u8) -> &[u8] {
+    loop {
+        let (tag, rest) = message.split_first().expect("the field is present");
+        let digits = 1 + rest.iter().take_while(|byte| **byte > 0x7f).count();
+        let length = rest[..digits].iter().rev();
+        let length = length.fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f));
+        let (value, rest) = rest[digits..].split_at(length);
+        if tag >> 3 == number {
+            return value;
+        }
+        message = rest;
+    }
+}
