@@ -25,6 +25,7 @@ mod recent_changes;
 mod replication;
 mod report;
 mod retention;
+mod state;
 mod store;
 mod topology;
 
@@ -37,12 +38,9 @@ pub use crate::cluster::slots::OwnerReport;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::ClientSelector;
-use crate::model::memory::PublisherTotals;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
-use crate::model::tombstones::Tombstones;
-use crate::model::version::{DatumVersion, VersionClock};
-use crate::stats::Stats;
+use crate::model::version::DatumVersion;
 use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
 
@@ -52,17 +50,14 @@ pub use event::Event;
 use interests::InterestHandler;
 use journal::replay::ReplayedService;
 use journal::{DiskOperation, DiskQueue, Journal};
-use outbox::{PendingInterest, SessionOutbox};
-use recent_changes::RecentChanges;
+use outbox::PendingInterest;
 use replication::Replicator;
 use replication::cluster::ShardCluster;
 pub use replication::cluster::ShardIdentity;
 pub use report::DataReport;
-use retention::Retention;
-use retention::empty_datums::EmptyDatums;
-use retention::protection::{self, ListProtection};
+use retention::protection;
 use retention::restart::{self, RestartHandler};
-use store::DatumStore;
+use state::ShardState;
 use topology::Topology;
 
 /// An output of a data shard.
@@ -103,41 +98,10 @@ pub struct Data {
     cluster: Option<Box<ShardCluster>>,
 }
 
-/// The state that a shard has both on a single node and in a cluster.
-#[derive(Debug)]
-struct ShardState {
-    datums: DatumStore,
-    versions: VersionClock,
-    recent_changes: RecentChanges,
-    outbox: SessionOutbox,
-    tombstones: Tombstones,
-    empty_datums: EmptyDatums,
-    protection: ListProtection,
-    retention: Retention,
-    /// The number and size of the listed publishers.
-    stored: PublisherTotals,
-    capacity: ShardCapacity,
-    journal: Journal,
-    stats: Stats,
-}
-
 impl Data {
     /// Creates an empty shard that issues only versions above `floor`.
     pub fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
-        let state = ShardState {
-            datums: DatumStore::new(seed),
-            versions: VersionClock::new(floor, 0),
-            recent_changes: RecentChanges::default(),
-            outbox: SessionOutbox::default(),
-            tombstones: Tombstones::new(seed),
-            empty_datums: EmptyDatums::default(),
-            protection: ListProtection::default(),
-            retention: Retention::default(),
-            stored: PublisherTotals::default(),
-            capacity: ShardCapacity::default(),
-            journal,
-            stats: Stats::default(),
-        };
+        let state = ShardState::new(seed, floor, journal);
         let cluster = None;
         Self { state, cluster }
     }
@@ -656,34 +620,6 @@ impl Topology for Standalone {
 
     fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
         out.append(effects);
-    }
-}
-
-impl ShardState {
-    /// Drops a datum that existed only for hidden claims or for interested sessions. If it was
-    /// ever published, schedules its expiry instead.
-    fn release_if_unused(&mut self, now: Instant, data_info_id: &DataInfoId) {
-        let Some(datum) = self.datums.get(data_info_id) else {
-            return;
-        };
-        if datum.was_never_published() && datum.is_unused() {
-            self.datums.remove(data_info_id);
-        } else if datum.expires_at.is_none() {
-            self.schedule_expiry(now, data_info_id);
-        }
-    }
-
-    /// If the datum is empty, restarts the period for which its version is remembered.
-    fn schedule_expiry(&mut self, now: Instant, data_info_id: &DataInfoId) {
-        if let Some(datum) = self.datums.get_mut(data_info_id) {
-            self.empty_datums.schedule(now, data_info_id, datum);
-        }
-    }
-
-    fn cancel_expiry(&mut self, data_info_id: &DataInfoId) {
-        if let Some(datum) = self.datums.get_mut(data_info_id) {
-            self.empty_datums.cancel(data_info_id, datum);
-        }
     }
 }
 

@@ -1,0 +1,81 @@
+//! The state of a data shard, which `Data` lends to its handlers.
+
+use crate::machine::Instant;
+use crate::model::memory::PublisherTotals;
+use crate::model::names::DataInfoId;
+use crate::model::tombstones::Tombstones;
+use crate::model::version::{DatumVersion, VersionClock};
+use crate::stats::Stats;
+use crate::support::tables::Seed;
+
+use super::capacity::ShardCapacity;
+use super::journal::Journal;
+use super::outbox::SessionOutbox;
+use super::recent_changes::RecentChanges;
+use super::retention::Retention;
+use super::retention::empty_datums::EmptyDatums;
+use super::retention::protection::ListProtection;
+use super::store::DatumStore;
+
+/// The state that a shard has both on a single node and in a cluster.
+#[derive(Debug)]
+pub(super) struct ShardState {
+    pub(super) datums: DatumStore,
+    pub(super) versions: VersionClock,
+    pub(super) recent_changes: RecentChanges,
+    pub(super) outbox: SessionOutbox,
+    pub(super) tombstones: Tombstones,
+    pub(super) empty_datums: EmptyDatums,
+    pub(super) protection: ListProtection,
+    pub(super) retention: Retention,
+    /// The number and size of the listed publishers.
+    pub(super) stored: PublisherTotals,
+    pub(super) capacity: ShardCapacity,
+    pub(super) journal: Journal,
+    pub(super) stats: Stats,
+}
+
+impl ShardState {
+    pub(super) fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
+        Self {
+            datums: DatumStore::new(seed),
+            versions: VersionClock::new(floor, 0),
+            recent_changes: RecentChanges::default(),
+            outbox: SessionOutbox::default(),
+            tombstones: Tombstones::new(seed),
+            empty_datums: EmptyDatums::default(),
+            protection: ListProtection::default(),
+            retention: Retention::default(),
+            stored: PublisherTotals::default(),
+            capacity: ShardCapacity::default(),
+            journal,
+            stats: Stats::default(),
+        }
+    }
+
+    /// Drops a datum that existed only for hidden claims or for interested sessions. If it was
+    /// ever published, schedules its expiry instead.
+    pub(super) fn release_if_unused(&mut self, now: Instant, data_info_id: &DataInfoId) {
+        let Some(datum) = self.datums.get(data_info_id) else {
+            return;
+        };
+        if datum.was_never_published() && datum.is_unused() {
+            self.datums.remove(data_info_id);
+        } else if datum.expires_at.is_none() {
+            self.schedule_expiry(now, data_info_id);
+        }
+    }
+
+    /// If the datum is empty, restarts the period for which its version is remembered.
+    pub(super) fn schedule_expiry(&mut self, now: Instant, data_info_id: &DataInfoId) {
+        if let Some(datum) = self.datums.get_mut(data_info_id) {
+            self.empty_datums.schedule(now, data_info_id, datum);
+        }
+    }
+
+    pub(super) fn cancel_expiry(&mut self, data_info_id: &DataInfoId) {
+        if let Some(datum) = self.datums.get_mut(data_info_id) {
+            self.empty_datums.cancel(data_info_id, datum);
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
+
+use crate::machine::{Instant, Now};
+use crate::model::memory;
+use crate::model::names::{CoreId, NodeId};
+use crate::model::version::DatumVersion;
+use crate::session::connection_side::ConnectionSide;
+use crate::session::context::SessionContext;
+use crate::session::core_message::{CoreMessage, ToSocket};
+use crate::session::event::{Effect, Event};
+use crate::session::options::SessionOptions;
+use crate::stats::Stats;
+use crate::support::tables::Seed;
+
+use super::arrivals::Arrivals;
+use super::centers::RemoteCenters;
+use super::cluster::SessionCluster;
+use super::degraded::DegradedMode;
+use super::interests::{InterestAction, Interests};
+use super::queries::ServiceQueries;
+use super::registrations::{RegistrationAction, SessionRegistrations};
+use super::{ServiceHandler, prefetch};
+
+/// The state of the services whose home is this core.
+#[derive(Debug)]
+pub(in crate::session) struct ServiceSide {
+    pub(super) registrations: SessionRegistrations,
+    pub(super) interests: Interests,
+    pub(super) centers: RemoteCenters,
+    /// `None` on a standalone node.
+    pub(super) cluster: Option<Box<SessionCluster>>,
+    pub(super) degraded: DegradedMode,
+    pub(super) arrivals: Arrivals,
+    /// The credit of the watch requests handled and the responses delayed in this turn, by sending
+    /// core.
+    pub(super) credit_owed: Vec<u32>,
+    /// The highest version of an empty list that any core has pushed to a blocked client.
+    pub(super) empty_version: DatumVersion,
+    /// Reused buffers, empty between events.
+    pub(super) registration_actions: Vec<RegistrationAction>,
+    pub(super) interest_actions: Vec<InterestAction>,
+}
+
+impl ServiceSide {
+    pub(in crate::session) fn new(cores: u16, seed: Seed, options: &SessionOptions) -> Self {
+        Self {
+            registrations: SessionRegistrations::new(seed, options),
+            interests: Interests::new(seed, options),
+            centers: RemoteCenters::new(seed, options),
+            cluster: None,
+            degraded: DegradedMode::default(),
+            arrivals: Arrivals::default(),
+            credit_owed: vec![0; usize::from(cores)],
+            empty_version: DatumVersion::UNKNOWN,
+            registration_actions: Vec::new(),
+            interest_actions: Vec::new(),
+        }
+    }
+
+    pub(in crate::session) fn handler<'a>(
+        &'a mut self,
+        now: Now,
+        context: &'a mut SessionContext,
+        connection_side: &'a mut ConnectionSide,
+        out: &'a mut Vec<Effect>,
+    ) -> ServiceHandler<'a> {
+        ServiceHandler {
+            now,
+            side: self,
+            context,
+            connection_side,
+            out,
+        }
+    }
+
+    pub(in crate::session) fn queries(&self) -> ServiceQueries<'_> {
+        ServiceQueries {
+            registrations: &self.registrations,
+            interests: &self.interests,
+        }
+    }
+
+    pub(in crate::session) fn prefetch(&self, events: &[Event]) {
+        prefetch::registrations_of(events, &self.registrations);
+    }
+
+    pub(in crate::session) fn set_incarnation(&mut self, incarnation: u64) {
+        self.registrations.set_incarnation(incarnation);
+    }
+
+    pub(in crate::session) fn drain(&mut self) {
+        self.registrations.drain();
+    }
+
+    /// Whether new subscribers must be reported to the home core of their service.
+    pub(in crate::session) fn expects_arrivals(&self, now: Instant) -> bool {
+        self.arrivals.are_expected(now)
+    }
+
+    pub(in crate::session) fn forget_idle_centers(&mut self) {
+        self.centers.forget_idle();
+    }
+
+    pub(in crate::session) fn on_congestion(&mut self, core: CoreId, is_full: bool) {
+        for interests in std::iter::once(&mut self.interests).chain(self.centers.all()) {
+            if is_full {
+                interests.on_congested(core);
+            } else {
+                interests.on_uncongested(core);
+            }
+        }
+    }
+
+    /// Returns the credit owed in this turn, in one message per core.
+    pub(in crate::session) fn return_credit(&mut self, local: CoreId, out: &mut Vec<Effect>) {
+        for (owed, core) in self.credit_owed.iter_mut().zip((0..).map(CoreId)) {
+            let owed = std::mem::take(owed);
+            if owed > 0 && core != local {
+                let message = CoreMessage::ToSocket(ToSocket::Credit(owed));
+                out.push(Effect::ToCore { core, message });
+            }
+        }
+    }
+
+    pub(in crate::session) fn next_timeout(&self) -> Option<Instant> {
+        let owes_credit = self.credit_owed.iter().any(|&owed| owed > 0);
+        let parts = [
+            self.registrations.next_timeout(),
+            self.interests.next_timeout(),
+            self.centers.next_timeout(),
+            self.cluster.as_ref().map(|it| it.next_timeout()),
+            self.degraded.next_timeout(),
+            self.arrivals.next_timeout(),
+            owes_credit.then(Instant::default),
+        ];
+        parts.into_iter().flatten().min()
+    }
+
+    /// Sets this side's gauges, and adds its share to those that the connection side has set.
+    pub(in crate::session) fn add_gauges(&self, node: NodeId, stats: &mut Stats) {
+        let mut remote_share = 0.0;
+        if let Some(cluster) = &self.cluster {
+            remote_share = cluster.remote_share(node);
+            cluster.set_gauges(stats);
+        }
+        // The records of services that this node owns are shared with its shard, which counts them.
+        let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;
+        let registrations = &self.registrations;
+        let (watched, viewed) = self.interests.totals();
+        let claim_bytes = registrations.count() * memory::SESSION_ENTRY_BYTES;
+        stats.publishers = registrations.count() as u64;
+        stats.publishers_in_grace = registrations.in_grace() as u64;
+        stats.services_degraded = self.degraded.served_count(&self.interests) as u64;
+        stats.published_bytes += registrations.bytes() as u64;
+        stats.bodies_bytes = (self.interests.cached_bytes() + self.centers.cached_bytes()) as u64;
+        stats.memory_publishers =
+            claim_bytes as u64 + unshared(registrations.bytes() - claim_bytes);
+        stats.memory_services += (watched * memory::WATCHED_BYTES) as u64;
+        stats.memory_lists =
+            stats.bodies_bytes + viewed.list_entry_bytes() as u64 + unshared(viewed.record_bytes());
+    }
+}
