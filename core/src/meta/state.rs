@@ -2,6 +2,7 @@
 //! sessions.
 
 mod admission;
+mod groups;
 mod import;
 
 use std::collections::BTreeMap;
@@ -18,13 +19,17 @@ use super::{
 use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
+use groups::GroupIndex;
 
 pub use admission::OversizedSetting;
+pub use groups::StorageFull;
 
 /// All admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaState {
     pub(super) provided: BTreeMap<DataInfoId, Provided>,
+    #[serde(skip)]
+    groups: GroupIndex,
     provided_bytes: usize,
     /// Cached beside the stored text, because it is read before every push.
     push_stopped: bool,
@@ -382,6 +387,8 @@ impl MetaState {
         let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
         // The total is read from files and snapshots, so it may disagree with the values.
         self.provided_bytes = self.provided_bytes.saturating_add(length(&value));
+        let before = self.provided.get(&id).and_then(|it| it.value.as_deref());
+        self.groups.on_stored(&id, before, value.as_deref());
         if let Some(before) = self
             .provided
             .insert(id.clone(), Provided { version, value })
