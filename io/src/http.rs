@@ -77,8 +77,20 @@ pub trait HttpService: 'static {
         request: HttpRequest,
     ) -> impl Future<Output = HttpResponse>;
 
+    /// Records a request or a connection that the server refused without asking this service.
+    fn on_refused(&self, _peer: SocketAddr, _refusal: &HttpRefusal) {}
+
     /// Takes over a connection that speaks HTTP/2. The default closes it.
     fn take_over(&self, _connection: Http2Connection) {}
+}
+
+/// Why the server refused a request or closed a connection.
+#[derive(Debug)]
+pub struct HttpRefusal {
+    /// The status of the response, if one can still be sent.
+    pub status: hyper::StatusCode,
+    /// The reason, for the client and the log.
+    pub message: String,
 }
 
 /// An HTTP/2 connection, with the bytes already read from it.

@@ -9,6 +9,7 @@
 
 pub(crate) mod api;
 pub(crate) mod auth;
+pub(crate) mod browser;
 pub(crate) mod console;
 mod endpoint;
 mod faults;

@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rollcall_core::limits;
+
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionLimits {
@@ -25,7 +27,7 @@ pub struct ConnectionLimits {
 pub struct Admission {
     limits: ConnectionLimits,
     connections: AtomicUsize,
-    /// Counts of the addresses and applications that have a limit. At most two entries per
+    /// Counts of the addresses and applications that have a limit. At most three entries per
     /// connection.
     counted: Mutex<HashMap<LimitKey, usize>>,
 }
@@ -37,6 +39,8 @@ pub enum LimitKey {
     Address(IpAddr),
     /// Those of an application.
     App(Box<str>),
+    /// The virtual connections of the connectionless clients at an address.
+    Connectionless(IpAddr),
 }
 
 impl fmt::Display for LimitKey {
@@ -44,6 +48,7 @@ impl fmt::Display for LimitKey {
         match self {
             Self::Address(address) => write!(f, "from {address}"),
             Self::App(app) => write!(f, "of application {app}"),
+            Self::Connectionless(address) => write!(f, "of HTTP clients from {address}"),
         }
     }
 }
@@ -103,7 +108,18 @@ impl Admission {
 
     /// Counts a connection toward an application's limit, or refuses it.
     pub fn acquire_for_app(self: &Arc<Self>, app: &str) -> Result<AppPermit, AdmissionError> {
-        let key = LimitKey::App(app.into());
+        self.acquire(LimitKey::App(app.into()))
+    }
+
+    /// Counts a connectionless client toward the fixed limit of its address, or refuses it.
+    pub fn acquire_connectionless(
+        self: &Arc<Self>,
+        address: IpAddr,
+    ) -> Result<AppPermit, AdmissionError> {
+        self.acquire(LimitKey::Connectionless(address))
+    }
+
+    fn acquire(self: &Arc<Self>, key: LimitKey) -> Result<AppPermit, AdmissionError> {
         self.count(&key)?;
         let admission = Arc::clone(self);
         Ok(AppPermit { admission, key })
@@ -152,12 +168,14 @@ impl Admission {
             }
             LimitKey::App(app) if app.is_empty() => 0,
             LimitKey::App(app) => own(app).unwrap_or(*per_app),
+            LimitKey::Connectionless(_) => limits::NACOS_CONNECTIONLESS_PER_ADDRESS_MAX,
         };
         (limit > 0).then_some(limit)
     }
 }
 
-/// Counts one connection toward an application's limit until dropped.
+/// Counts one connection toward the limit of an application, or of an address's connectionless
+/// clients, until dropped.
 #[derive(Debug)]
 pub struct AppPermit {
     admission: Arc<Admission>,

@@ -1,41 +1,63 @@
 //! Parses request parameters from a query string or a form, and the ids and addresses in them.
 
 use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 
 use hyper::HeaderMap;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_core::protocol::http::{ParameterError, Parameters, parameters};
 use serde_json::Value;
 
 use super::reply::{ApiError, check_type};
 
 /// Decoded parameter names and values.
 #[derive(Debug, Default)]
-pub(crate) struct Params(Vec<(String, String)>);
+pub(crate) struct Params(Parameters);
+
+impl From<ParameterError> for ApiError {
+    fn from(error: ParameterError) -> Self {
+        Self::Invalid { why: error.into() }
+    }
+}
 
 impl Params {
-    /// Parses a query string. Never fails, because Java clients do not encode their values.
+    /// Parses a query string for a log. Never fails.
     pub(crate) fn from_query(query: Option<&str>) -> Self {
-        let pairs = query
-            .unwrap_or_default()
-            .split('&')
-            .filter(|pair| !pair.is_empty());
-        Self(pairs.map(decode_pair).collect())
+        Self(Parameters::parse_lossy(
+            query.unwrap_or_default().as_bytes(),
+        ))
     }
 
-    /// Parses a form in the request body.
+    /// Parses the query string of a request. Server discovery `is_lenient` about escapes, because
+    /// Java clients do not encode their values.
+    pub(crate) fn for_request(query: Option<&str>, is_lenient: bool) -> Result<Self, ApiError> {
+        if is_lenient {
+            return Ok(Self::from_query(query));
+        }
+        let query = query.unwrap_or_default();
+        Ok(Self(Parameters::parse(query.as_bytes())?))
+    }
+
+    /// Parses a request body that must be a form.
     pub(crate) fn from_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
-        check_type(headers, "application/x-www-form-urlencoded")?;
-        let body = std::str::from_utf8(body).map_err(|_| ApiError::Body {
-            why: "is not valid UTF-8".into(),
-        })?;
-        Ok(Self::from_query(Some(body)))
+        check_type(headers, parameters::FORM_TYPE)?;
+        Ok(Self(Parameters::parse(body)?))
+    }
+
+    /// Parses a request body unless it is declared as something other than a form.
+    pub(crate) fn from_optional_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
+        if parameters::is_form_type(headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes)) {
+            Ok(Self(Parameters::parse(body)?))
+        } else {
+            Ok(Self::default())
+        }
     }
 
     /// All parameters in request order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        let pairs = self.0.iter();
-        pairs.map(|(name, value)| (name.as_str(), value.as_str()))
+        self.0.pairs()
     }
 
     /// The first value of a parameter, trimmed. An empty value counts as absent, and so does
@@ -47,48 +69,36 @@ impl Params {
 
     /// The first value of a parameter, unmodified.
     pub(super) fn raw(&self, name: &str) -> Option<&str> {
-        let mut pairs = self.pairs();
-        pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+        self.0.first(name)
     }
 
     pub(crate) fn required(&self, name: &'static str) -> Result<&str, ApiError> {
         self.value(name).ok_or(ApiError::missing(name))
     }
-}
 
-fn decode_pair(pair: &str) -> (String, String) {
-    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-    (decode(name), decode(value))
-}
-
-/// Percent-decodes `text`, leaving invalid escapes unchanged.
-fn decode(text: &str) -> String {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&first, after)) = rest.split_first() {
-        let escaped = match (first, after) {
-            (b'%', [high, low, ..]) => hex(*high).zip(hex(*low)),
-            _ => None,
-        };
-        let byte = match (escaped, first) {
-            (Some((high, low)), _) => high << 4 | low,
-            (None, b'+') => b' ',
-            (None, other) => other,
-        };
-        decoded.push(byte);
-        rest = if escaped.is_some() {
-            &after[2..]
-        } else {
-            after
-        };
+    /// The value of an integer parameter, if there is one.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
+        self.typed(name, parameters::number)
     }
-    String::from_utf8_lossy(&decoded).into_owned()
-}
 
-fn hex(digit: u8) -> Option<u8> {
-    char::from(digit)
-        .to_digit(16)
-        .and_then(|digit| u8::try_from(digit).ok())
+    /// The value of a parameter that is a finite number, if there is one.
+    pub(crate) fn decimal(&self, name: &str) -> Result<Option<f64>, ApiError> {
+        self.typed(name, parameters::decimal)
+    }
+
+    /// The value of a boolean parameter, if there is one.
+    pub(crate) fn boolean(&self, name: &str) -> Result<Option<bool>, ApiError> {
+        self.typed(name, parameters::boolean)
+    }
+
+    fn typed<T>(
+        &self,
+        name: &str,
+        parse: fn(&str, &str) -> Result<T, ParameterError>,
+    ) -> Result<Option<T>, ApiError> {
+        self.0.single(name)?;
+        Ok(self.value(name).map(|it| parse(name, it)).transpose()?)
+    }
 }
 
 /// Parses `dataId#@#instanceId#@#group`. A data id may contain the separator, so only the last two
@@ -192,6 +202,23 @@ mod tests {
         assert_eq!(params.value("a"), Some("x#@#y"));
         assert_eq!(params.value("b"), Some("100%"));
         assert_eq!(params.value("c"), Some("%zz 你"));
+    }
+
+    #[test]
+    fn only_a_lenient_request_may_have_invalid_escapes() {
+        assert!(Params::for_request(Some("appName=100%"), true).is_ok());
+        for query in ["node=100%", "node=%ff"] {
+            assert!(Params::for_request(Some(query), false).is_err(), "{query}");
+        }
+    }
+
+    #[test]
+    fn a_typed_parameter_is_missing_valid_or_refused() {
+        let params = Params::from_query(Some("a=null&b=7&c=maybe&d=1&d=0"));
+
+        assert_eq!(params.number::<u8>("a"), Ok(None));
+        assert_eq!(params.decimal("b"), Ok(Some(7.0)));
+        assert!(params.boolean("c").is_err() && params.boolean("d").is_err());
     }
 
     #[test]

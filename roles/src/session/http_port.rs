@@ -11,13 +11,14 @@ use hyper::header::{CONNECTION, HOST, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use rollcall_core::limits;
+use rollcall_core::protocol::http::ParameterError;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::{
     self, Admitted, HandoffChannel, Http2Connection, HttpLimits, HttpListener, HttpRequest,
     HttpResponse, HttpServer, RequestHead, Urgency,
 };
 
-use crate::admin::auth::access::is_from_browser;
+use crate::admin::browser::is_from_browser;
 use crate::admin::is_nacos_admin_path;
 use crate::admin::params::Params;
 use crate::admin::reply;
@@ -28,6 +29,12 @@ use super::nacos::{self, Nacos};
 
 /// Paths that redirect a browser to the console.
 const CONSOLE_PATHS: [&str; 3] = ["/", "/nacos", "/nacos/"];
+
+impl From<ParameterError> for HttpError {
+    fn from(error: ParameterError) -> Self {
+        Self(StatusCode::BAD_REQUEST, error.into())
+    }
+}
 
 /// The request router of the port.
 #[derive(Clone)]

@@ -1,6 +1,8 @@
 //! The entry points shared by the fuzz targets and the mutation tests. No input may cause a panic,
 //! and anything that decodes must survive a round trip.
 
+mod form;
+
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -22,15 +24,16 @@ use rollcall_core::protocol::dns::names::service_name;
 use rollcall_core::protocol::dns::question::InvalidQuestion;
 use rollcall_core::protocol::dns::{DnsAnswer, DnsAuthority, DnsQuestion, DnsTarget, Name};
 use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcEvent};
-use rollcall_core::protocol::nacos::form::NacosHeartbeat;
-use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage, ServicePage};
-use rollcall_core::protocol::nacos::{Form, Instance, NacosService, datagram, request};
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage};
+use rollcall_core::protocol::nacos::{Instance, datagram, request};
 use rollcall_core::protocol::sofa::{
     PublisherRegister, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse, Request,
     SyncConfigResponse, acknowledgement, cancel_address_request, configurator_register,
     publisher_register, subscriber_register, sync_config_request,
 };
 use rollcall_core::support::tables::Seed;
+
+pub use form::nacos_form;
 
 /// Decodes a stream of Bolt frames.
 pub fn bolt_frame(bytes: &[u8]) {
@@ -188,24 +191,6 @@ pub fn grpc_frames(bytes: &[u8]) {
     assert!(partial.get() <= bytes.len(), "more is counted than came");
     drop(conversation);
     assert_eq!(partial.get(), 0, "what is over counts no more");
-}
-
-/// Parses the bytes as Nacos request parameters and as a string published by another client.
-pub fn nacos_form(bytes: &[u8]) {
-    let text = String::from_utf8_lossy(bytes);
-    let pairs = text.split('&');
-    let form = Form::new(pairs.filter_map(|pair| pair.split_once('=')));
-    let _service = NacosService::from_form(&form);
-    let page = ServicePage::from_form(&form);
-    assert!(
-        page.slice(&[0; 100]).len() <= page.size,
-        "a page has its size"
-    );
-    let beat = NacosHeartbeat::from_form(&form).map(|beat| beat.instance);
-    let described = Instance::from_form(&form).ok();
-    let published = Instance::parse(&text);
-    let instances = beat.ok().into_iter().chain(described).chain(published);
-    instances.for_each(|instance| publish_instance(&instance));
 }
 
 /// Asserts that the published form of an instance parses back to the same instance.

@@ -1,14 +1,16 @@
 //! The parameters of Nacos HTTP requests. They carry the fields that gRPC clients send as JSON.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use super::request::{NacosRequestError, RequestFields, ServicePage};
 use super::{Instance, NacosService};
+use crate::protocol::http::{ParameterError, Parameters, parameters};
 
 /// The decoded parameters of a request.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Form(BTreeMap<String, String>);
 
 impl Form {
@@ -20,6 +22,21 @@ impl Form {
                 .or_insert_with(|| value.to_owned());
         }
         Self(form)
+    }
+
+    /// Parses the query and then the body, because clients use both with any method. A body that is
+    /// declared as something other than a form has no parameters.
+    pub fn of_request(
+        query: Option<&str>,
+        content_type: Option<&[u8]>,
+        body: &[u8],
+    ) -> Result<Self, ParameterError> {
+        let query = Parameters::parse(query.unwrap_or_default().as_bytes())?;
+        if !parameters::is_form_type(content_type) {
+            return Ok(Self::new(query.pairs()));
+        }
+        let body = Parameters::parse(body)?;
+        Ok(Self::new(query.pairs().chain(body.pairs())))
     }
 
     /// Sets a parameter, replacing any previous value.
@@ -34,6 +51,24 @@ impl Form {
     pub fn value(&self, name: &str) -> Option<&str> {
         let value = self.0.get(name)?.as_str();
         (!value.is_empty() && value != "None").then_some(value)
+    }
+
+    /// The value of an integer parameter, if there is one.
+    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ParameterError> {
+        let value = self.value(name);
+        value.map(|it| parameters::number(name, it)).transpose()
+    }
+
+    /// The value of a parameter that is a finite number, if there is one.
+    pub fn decimal(&self, name: &str) -> Result<Option<f64>, ParameterError> {
+        let value = self.value(name);
+        value.map(|it| parameters::decimal(name, it)).transpose()
+    }
+
+    /// The value of a boolean parameter, if there is one.
+    pub fn boolean(&self, name: &str) -> Result<Option<bool>, ParameterError> {
+        let value = self.value(name);
+        value.map(|it| parameters::boolean(name, it)).transpose()
     }
 }
 
@@ -52,19 +87,26 @@ impl NacosService {
 impl ServicePage {
     /// The page that a form requests.
     pub fn from_form(form: &Form) -> Self {
-        fields(form).page()
+        Self::requested_by(form).unwrap_or_else(|_| RequestFields::default().page())
+    }
+
+    /// The page that a form requests.
+    pub fn requested_by(form: &Form) -> Result<Self, ParameterError> {
+        let fields = RequestFields {
+            page_no: form.number("pageNo")?,
+            page_size: form.number("pageSize")?,
+            ..RequestFields::default()
+        };
+        Ok(fields.page())
     }
 }
 
 fn fields(form: &Form) -> RequestFields {
     let text = |name| form.value(name).map(str::to_owned);
-    let number = |name| form.value(name).and_then(|it| it.parse().ok());
     RequestFields {
         namespace: text("namespaceId"),
         group_name: text("groupName"),
         service_name: text("serviceName"),
-        page_no: number("pageNo"),
-        page_size: number("pageSize"),
         ..RequestFields::default()
     }
 }
@@ -103,6 +145,24 @@ mod tests {
 
     fn form(pairs: &[(&str, &str)]) -> Form {
         Form::new(pairs.iter().copied())
+    }
+
+    #[test]
+    fn the_query_takes_precedence_and_only_a_form_body_is_parsed() {
+        let parse = |content_type| Form::of_request(Some("a=1"), content_type, b"a=2&b=3");
+
+        assert_eq!(parse(None), Ok(form(&[("a", "1"), ("b", "3")])));
+        assert_eq!(parse(Some(b"text/plain")), Ok(form(&[("a", "1")])));
+    }
+
+    #[test]
+    fn a_typed_parameter_is_missing_valid_or_refused() {
+        let given = form(&[("a", "None"), ("b", "True"), ("pageNo", "first")]);
+
+        assert_eq!(given.number::<u16>("a"), Ok(None));
+        assert_eq!(given.boolean("b"), Ok(Some(true)));
+        assert!(given.decimal("b").is_err());
+        assert!(ServicePage::requested_by(&given).is_err());
     }
 
     #[test]

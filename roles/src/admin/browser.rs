@@ -1,0 +1,77 @@
+//! Recognizes requests from browsers, which a web page can trigger on behalf of its visitor.
+
+use hyper::HeaderMap;
+use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
+
+/// Whether a browser sent the request.
+///
+/// A page's request has `Origin` unless it is a GET or HEAD. Those may have no sign other than the
+/// user agent, because a page can suppress `Referer`, and fetch metadata goes only to HTTPS and
+/// loopback addresses.
+pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
+    let mut agents = headers.get_all(USER_AGENT).iter();
+    headers.contains_key(ORIGIN)
+        || headers.contains_key(REFERER)
+        || headers.iter().any(is_fetch_metadata_of_browser)
+        || agents.any(is_browser_agent)
+}
+
+/// Node's `fetch` sends `Sec-Fetch-Mode` alone. A browser sends `Sec-Fetch-Site` with it.
+fn is_fetch_metadata_of_browser((name, value): (&HeaderName, &HeaderValue)) -> bool {
+    match name.as_str().strip_prefix("sec-fetch-") {
+        Some("mode") => value == "navigate",
+        other => other.is_some(),
+    }
+}
+
+/// PowerShell's agent also starts with `Mozilla/`, and ends with its own product.
+fn is_browser_agent(agent: &HeaderValue) -> bool {
+    let agent = agent.as_bytes();
+    let product = agent.rsplit(|&byte| byte == b' ').next().unwrap_or(agent);
+    let is_powershell =
+        product.starts_with(b"PowerShell/") || product.starts_with(b"WindowsPowerShell/");
+    agent.starts_with(b"Mozilla/") && !is_powershell
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIREFOX: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
+    const POWERSHELL: &str = "Mozilla/5.0 (Linux; Ubuntu 22.04.3 LTS; en-US) PowerShell/7.4.0";
+    const WINDOWS_POWERSHELL: &str =
+        "Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1.19041.4648";
+
+    fn is_browser(headers: &[(&'static str, &'static str)]) -> bool {
+        let mut map = HeaderMap::new();
+        for &(name, value) in headers {
+            map.append(name, HeaderValue::from_static(value));
+        }
+        is_from_browser(&map)
+    }
+
+    #[test]
+    fn programs_that_resemble_browsers_are_not_browsers() {
+        assert!(!is_browser(&[]));
+        assert!(!is_browser(&[("user-agent", POWERSHELL)]));
+        assert!(!is_browser(&[("user-agent", WINDOWS_POWERSHELL)]));
+        assert!(!is_browser(&[
+            ("user-agent", "node"),
+            ("sec-fetch-mode", "cors")
+        ]));
+    }
+
+    #[test]
+    fn one_sign_of_a_page_is_enough_whatever_the_agent_claims() {
+        for sign in [
+            ("origin", "null"),
+            ("referer", "http://page.example/"),
+            ("sec-fetch-site", "cross-site"),
+            ("sec-fetch-dest", "image"),
+            ("sec-fetch-mode", "navigate"),
+            ("user-agent", FIREFOX),
+        ] {
+            assert!(is_browser(&[("user-agent", POWERSHELL), sign]), "{sign:?}");
+        }
+    }
+}
