@@ -9,6 +9,7 @@
 )]
 
 mod allocation;
+mod form;
 mod formats;
 mod frames;
 mod golden;

@@ -134,6 +134,8 @@ pub const HTTP_BODY_BYTES_MAX: usize = 1 << 20;
 pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of headers in an HTTP request.
 pub const HTTP_HEADERS_MAX: usize = 100;
+/// Maximum number of parameters in a query, and again in a form.
+pub const HTTP_PARAMETERS_MAX: usize = 1_000;
 /// Maximum number of HTTP connections per port. A further connection evicts the one that has waited
 /// longest.
 pub const HTTP_CONNECTIONS_MAX: usize = 256;
