@@ -21,17 +21,17 @@ use super::Form;
 /// The cluster of an instance that names none.
 pub const DEFAULT_CLUSTER: &str = "DEFAULT";
 
-const WEIGHT: &str = "weight";
-const CLUSTER: &str = "nacos.cluster";
-const HEALTHY: &str = "nacos.healthy";
-const ENABLED: &str = "nacos.enabled";
-const EPHEMERAL: &str = "nacos.ephemeral";
-const WEIGHT_MAX: f64 = 10_000.0;
+pub(crate) const WEIGHT: &str = "weight";
+pub(crate) const CLUSTER: &str = "nacos.cluster";
+pub(crate) const HEALTHY: &str = "nacos.healthy";
+pub(crate) const ENABLED: &str = "nacos.enabled";
+pub(crate) const EPHEMERAL: &str = "nacos.ephemeral";
+pub(crate) const WEIGHT_MAX: f64 = 10_000.0;
 /// The prefix of keys that are reserved for fields.
 const RESERVED_PREFIX: &str = "nacos.";
 
 /// The characters that would end a key or a value.
-const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'=').add(b'#');
+pub(crate) const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'=').add(b'#');
 
 /// One address at which a service is available.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -54,6 +54,52 @@ pub struct Instance {
     pub cluster: String,
     /// Application-defined keys and values.
     pub metadata: BTreeMap<String, String>,
+}
+
+/// A published value that has a host and a port, split without copying.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InstanceText<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+    query: &'a str,
+}
+
+impl<'a> InstanceText<'a> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
+        let (address, query) = text.split_once('?').unwrap_or((text, ""));
+        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let address = address.split('/').next()?;
+        let (host, port) = address.rsplit_once(':')?;
+        let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        let host = bare.unwrap_or(host);
+        let port = port.parse().ok()?;
+        is_host(host).then_some(Self { host, port, query })
+    }
+
+    /// The keys and values of the query, still percent-encoded.
+    pub(crate) fn parameters(self) -> impl DoubleEndedIterator<Item = (&'a str, &'a str)> {
+        let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
+        pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+    }
+
+    pub(crate) fn is_enabled(self) -> bool {
+        self.field(ENABLED).is_none_or(|value| value != "false")
+    }
+
+    pub(crate) fn is_healthy(self) -> bool {
+        self.field(HEALTHY).is_none_or(|value| value != "false")
+    }
+
+    pub(crate) fn cluster(self) -> String {
+        self.field(CLUSTER)
+            .unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
+    }
+
+    /// The last value of a field, which is the one that counts.
+    fn field(self, name: &str) -> Option<String> {
+        let (_, value) = self.parameters().rfind(|&(key, _)| key == name)?;
+        Some(decoded(value))
+    }
 }
 
 /// An instance as clients send it. Every field may be missing or null.
@@ -102,7 +148,7 @@ impl TryFrom<RawInstance> for Instance {
 }
 
 /// Whether `text` can be parsed back as the host of a published value.
-fn is_host(text: &str) -> bool {
+pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || "/?#@[],;\"".contains(c))
 }
 
@@ -162,18 +208,10 @@ impl Instance {
 
     /// Parses a published value. Returns `None` if it has no host and port.
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, query) = text.split_once('?').unwrap_or((text, ""));
-        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let address = address.split('/').next()?;
-        let (host, port) = address.rsplit_once(':')?;
-        let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-        let host = bare.unwrap_or(host);
-        if !is_host(host) {
-            return None;
-        }
+        let text = InstanceText::parse(text)?;
         let mut instance = Self {
-            ip: host.to_owned(),
-            port: port.parse().ok()?,
+            ip: text.host.to_owned(),
+            port: text.port,
             weight: 1.0,
             healthy: true,
             enabled: true,
@@ -181,8 +219,7 @@ impl Instance {
             cluster: DEFAULT_CLUSTER.to_owned(),
             metadata: BTreeMap::new(),
         };
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        for (key, value) in text.parameters() {
             instance.set_field(key, decoded(value));
         }
         Some(instance)
@@ -229,7 +266,7 @@ fn weight_of(key: &str, value: &str) -> Option<f64> {
     (0.0..=WEIGHT_MAX).contains(&weight).then_some(weight)
 }
 
-fn decoded(text: &str) -> String {
+pub(crate) fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
@@ -269,7 +306,8 @@ impl fmt::Display for Instance {
     }
 }
 
-struct MetadataKey<'a>(&'a str);
+/// Writes a metadata key so that it cannot be taken for a field.
+pub(crate) struct MetadataKey<'a>(pub(crate) &'a str);
 
 impl fmt::Display for MetadataKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
