@@ -26,7 +26,7 @@ use sha2::Sha256;
 use crate::cluster::link::Secret;
 use crate::limits;
 use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, Owner};
+use crate::model::names::{DataInfoId, Owner, OwnerTag};
 use crate::protocol::sofa::Credentials;
 
 pub use admin_role::AdminRole;
@@ -40,12 +40,10 @@ const STORE_GROUP: &str = "ACCESS_KEY";
 /// The derivation label for key secrets. It separates them from other values derived from the root
 /// secret.
 const SECRET_LABEL: &str = "rollcall access key";
-/// The derivation label for registration owners.
-const OWNER_LABEL: &str = "rollcall owner of registrations";
 const TOKEN: &str = "token";
 
 /// An action on a service that needs permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// Register as a publisher.
     Publish,
@@ -152,29 +150,6 @@ impl AccessKey {
         };
         patterns.iter().any(|pattern| pattern.covers(service))
     }
-
-    /// Returns whether this key certainly allows everything that `other` allows.
-    fn allows_all_of(&self, other: &Self) -> bool {
-        let all = Pattern::from("*");
-        let both = [
-            (&self.publish, &other.publish),
-            (&self.subscribe, &other.subscribe),
-        ];
-        both.iter().all(|(now, before)| {
-            now.contains(&all) || before.iter().all(|pattern| now.contains(pattern))
-        })
-    }
-}
-
-/// The permissions that a client lost when the keys changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PermissionLoss {
-    /// The client has the same permissions, or more.
-    Nothing,
-    /// The client lost some permissions.
-    Partial,
-    /// The client lost some permissions, and may not publish at all.
-    Publishing,
 }
 
 /// All access keys, prepared for authentication and authorization.
@@ -184,6 +159,8 @@ pub struct AccessKeys {
     /// Whether a key is required even while none exists.
     is_required: bool,
     by_name: BTreeMap<Box<str>, LoadedKey>,
+    /// The owner of each key's registrations, and the key's name.
+    by_tag: BTreeMap<OwnerTag, (Owner, Box<str>)>,
 }
 
 struct LoadedKey {
@@ -197,8 +174,7 @@ impl AccessKeys {
     pub fn new(root: Option<Secret>) -> Self {
         Self {
             root,
-            is_required: false,
-            by_name: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -210,62 +186,52 @@ impl AccessKeys {
         }
     }
 
-    /// Replaces the keys with those in the admin settings, and returns the previous keys.
-    pub fn reload(&mut self, settings: &MetaState) -> Self {
-        let keys = AccessKey::all(settings).into_iter();
-        let root = self.root.as_ref();
-        let loaded = keys.map(|(name, key)| {
-            let secret = root.map(|root| key.secret(root, &name));
+    /// Replaces the keys with those in the admin settings.
+    pub fn reload(&mut self, settings: &MetaState) {
+        if let Some(reloaded) = self.reloaded(settings) {
+            *self = reloaded;
+        }
+    }
+
+    /// Returns the keys in the admin settings, or `None` if they are the same as these.
+    pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
+        let keys = AccessKey::all(settings);
+        let known = self.by_name.iter().map(|(name, it)| (name, &it.key));
+        if known.eq(&keys) {
+            return None;
+        }
+        let owners = keys.iter().map(|(name, key)| {
+            let owner = Owner::new(name, Some(key.born_ms));
+            (owner.tag(), (owner, name.clone()))
+        });
+        let by_tag = owners.collect();
+        let loaded = keys.into_iter().map(|(name, key)| {
+            let secret = self.root.as_ref().map(|root| key.secret(root, &name));
             let mac = secret.map(|secret| keyed_mac(&secret));
             (name, LoadedKey { key, mac })
         });
-        let former = std::mem::replace(&mut self.by_name, loaded.collect());
-        Self {
-            root: None,
+        Some(Self {
+            root: self.root.clone(),
             is_required: self.is_required,
-            by_name: former,
-        }
-    }
-
-    /// Returns the registration owner for the key or certificate with this name, or `None` if the
-    /// nodes share no secret.
-    pub fn owner(&self, name: &str) -> Option<Owner> {
-        let derived = self.root.as_ref()?.derive(OWNER_LABEL, &[name.into()]);
-        let (first, _) = derived.split_first_chunk()?;
-        Some(Owner(u128::from_le_bytes(*first)))
-    }
-
-    /// Returns the permissions of a key, combined with the anonymous permissions.
-    fn permissions_of(&self, key_name: Option<&str>) -> AccessKey {
-        if self.is_disabled() {
-            return AccessKey {
-                publish: vec![Pattern::from("*")],
-                subscribe: vec![Pattern::from("*")],
-                ..AccessKey::default()
-            };
-        }
-        let loaded = key_name.into_iter().chain([ANONYMOUS]);
-        let loaded = loaded.filter_map(|name| self.by_name.get(name));
-        loaded.fold(AccessKey::default(), |mut all, loaded| {
-            all.publish.extend_from_slice(&loaded.key.publish);
-            all.subscribe.extend_from_slice(&loaded.key.subscribe);
-            all
+            by_name: loaded.collect(),
+            by_tag,
         })
     }
 
-    /// Returns what a key has lost compared with the `former` keys.
-    pub fn loss(&self, former: &Self, key_name: Option<&str>) -> PermissionLoss {
-        let (now, before) = (
-            self.permissions_of(key_name),
-            former.permissions_of(key_name),
-        );
-        if now.allows_all_of(&before) {
-            PermissionLoss::Nothing
-        } else if now.publish.is_empty() {
-            PermissionLoss::Publishing
-        } else {
-            PermissionLoss::Partial
-        }
+    /// Returns the key with this name.
+    pub fn find(&self, name: &str) -> Option<&AccessKey> {
+        self.by_name.get(name).map(|loaded| &loaded.key)
+    }
+
+    /// Returns the name of the key whose permissions this owner has.
+    pub fn name_of(&self, owner: Owner) -> Option<&str> {
+        let (current, name) = self.by_tag.get(&owner.tag())?;
+        (owner.is_certificate() || owner == *current).then_some(&**name)
+    }
+
+    /// To be replaced by the scope of a grant.
+    pub fn owner(&self, name: &str) -> Option<Owner> {
+        Some(Owner::new(name, self.find(name).map(|key| key.born_ms)))
     }
 
     /// Returns whether access control is off.
@@ -287,12 +253,17 @@ impl AccessKeys {
         self.is_disabled() || key_name.is_some_and(has) || has(ANONYMOUS)
     }
 
+    /// Returns whether a signature's timestamp is close enough to the current time.
+    pub fn is_timely(credentials: &Credentials<'_>, now_ms: u64) -> bool {
+        credentials.timestamp.parse().is_ok_and(|signed_ms: u64| {
+            now_ms.saturating_add(limits::SIGNATURE_SKEW_MS) >= signed_ms
+                && now_ms < signed_ms.saturating_add(limits::SIGNATURE_TTL_MS)
+        })
+    }
+
     /// Verifies a registration's credentials, and returns the name of the key that signed them.
     pub fn authenticate(&self, credentials: &Credentials<'_>, now_ms: u64) -> Option<&str> {
-        let signed_ms: u64 = credentials.timestamp.parse().ok()?;
-        let is_near = now_ms.saturating_add(limits::SIGNATURE_SKEW_MS) >= signed_ms
-            && now_ms < signed_ms.saturating_add(limits::SIGNATURE_TTL_MS);
-        if !is_near {
+        if !Self::is_timely(credentials, now_ms) {
             return None;
         }
         let text = [
@@ -303,17 +274,29 @@ impl AccessKeys {
         self.verify_signature(&credentials.access_key, &text, &signature)
     }
 
-    /// Issues a temporary bearer token if `password` is the secret of the named key.
-    pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
-        let (name, loaded) = self.by_name.get_key_value(name)?;
+    /// Returns whether `password` is the secret of the named key.
+    pub fn has_secret(&self, name: &str, password: &str) -> bool {
         // Compare MACs keyed with each secret, so that the comparison takes constant time.
         let proof = keyed_mac(password).chain_update(name.as_bytes()).finalize();
-        self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes())?;
+        let verified = self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes());
+        verified.is_some()
+    }
+
+    /// Issues a temporary bearer token if `password` is the secret of the named key.
+    pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
+        let loaded = self.by_name.get(name);
+        let loaded = loaded.filter(|_| self.has_secret(name, password))?;
         let ends_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS).to_string();
         let mac = loaded.mac.clone()?;
         let mac = mac.chain_update(TOKEN).chain_update(&ends_ms);
         let proof = URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes());
         Some(format!("{name}:{ends_ms}:{proof}"))
+    }
+
+    /// Returns whether a bearer token states an expiry that has passed.
+    pub fn has_expired(token: &str, now_ms: u64) -> bool {
+        let ends_ms = token.rsplit(':').nth(1).and_then(|it| it.parse().ok());
+        ends_ms.is_some_and(|ends_ms: u64| ends_ms <= now_ms)
     }
 
     /// Verifies a bearer token, and returns the name of its key.
@@ -438,39 +421,6 @@ mod tests {
         for power in AdminRole::ALL {
             let key = AccessKey::new(Vec::new(), Vec::new(), power, 1);
             assert_eq!(read(&key.value()).power(), power);
-        }
-    }
-
-    #[test]
-    fn only_lost_permissions_are_reported() {
-        let (all, none) = (key(&["*"], &["*"], 1), AccessKeys::new(None));
-        let (sees, orders) = (key(&[], &["*"], 1), key(&["orders"], &["*"], 1));
-        let open = keys(&[(ANONYMOUS, &all)]);
-        let closed = keys(&[(ANONYMOUS, &sees), ("orders", &orders)]);
-        let without = keys(&[(ANONYMOUS, &sees)]);
-
-        for (from, to, key_name, loss) in [
-            // Adding a first key that allows everything loses nothing, and neither does removing
-            // the last key.
-            (&none, &open, None, PermissionLoss::Nothing),
-            (&open, &none, Some("orders"), PermissionLoss::Nothing),
-            (&open, &closed, None, PermissionLoss::Publishing),
-            (&open, &closed, Some("orders"), PermissionLoss::Partial),
-            (&closed, &closed, Some("orders"), PermissionLoss::Nothing),
-            (
-                &closed,
-                &without,
-                Some("orders"),
-                PermissionLoss::Publishing,
-            ),
-            (&closed, &without, None, PermissionLoss::Nothing),
-            (&without, &closed, Some("orders"), PermissionLoss::Nothing),
-        ] {
-            assert_eq!(
-                to.loss(from, key_name),
-                loss,
-                "{from:?} to {to:?}: {key_name:?}"
-            );
         }
     }
 

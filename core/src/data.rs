@@ -306,6 +306,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 self.release_written(out);
             }
             Event::Expel(clients) => self.restart().expel(now, &clients),
+            Event::Revoke(change) => retention::revocation::revoke(self, now, &change),
             Event::PauseGraces(is_paused) => self.state.retention.set_paused(is_paused),
             Event::Renew(data_info_id) => {
                 // An incomplete owner renews every list when it completes.

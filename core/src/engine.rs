@@ -346,6 +346,7 @@ fn route_session_effect(
             });
         }
         Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
+        Effect::Revoke(change) => return Some(data::Event::Revoke(change)),
         Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
         Effect::Response {
             connect_id,

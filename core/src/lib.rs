@@ -28,6 +28,9 @@ pub mod data;
 pub mod query;
 pub mod stats;
 
+// Identity, permissions and limits, for all client protocols.
+pub mod gateway;
+
 // Replicated state, and the protocol between nodes.
 pub mod auth;
 

@@ -260,7 +260,7 @@ impl Session {
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };
             }
-            ClientRequest::Withdraw(info) => {
+            ClientRequest::Withdraw(info) | ClientRequest::Deregister(info) => {
                 let message = side.on_withdraw(context, origin, info);
                 return self.forward(now, message, out);
             }
@@ -511,6 +511,7 @@ impl Machine for Session {
             Event::Congested { core, is_full } => self.service_side.on_congestion(core, is_full),
             Event::Meta(command) => self.on_meta_command(now, command, out),
             Event::MetaState(state) => self.on_meta_state(now, *state, out),
+            Event::KeysChanged(revocation) => self.on_keys_changed(now, revocation, out),
             Event::AdminCommand(command) => self.on_admin_command(now, command, out),
             Event::Draining => {
                 side.drain();

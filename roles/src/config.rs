@@ -273,6 +273,11 @@ impl Config {
             || self.tls.requires_client_certificate(self.tls.http)
     }
 
+    /// Whether the admin ports require TLS and the Bolt port does not.
+    pub(crate) fn is_bolt_weaker_than_admin(&self) -> bool {
+        self.tls.http == TlsMode::Require && self.tls.bolt != TlsMode::Require
+    }
+
     /// Describes who may connect to each port, as TOML comments.
     fn access_summary(&self) -> String {
         let TlsConfig {

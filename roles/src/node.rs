@@ -150,7 +150,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         store,
         admin_state,
         tls: ports.tls,
-        root: plan.nacos.root,
+        access: plan.nacos.access,
     };
     let served = executor::run_control(&control, |wakeup| {
         drop(runtime);
@@ -341,8 +341,7 @@ impl CorePlan {
                 visibility,
                 traced_clients: config.nacos.traced.0.clone().into(),
                 admin_port: ports.admin_port(),
-                root: persisted.root,
-                requires_keys: config.access.requires_keys(),
+                access: AccessPolicy::from_config(config).with_root(persisted.root),
             },
             setup: EngineSetup {
                 session_options: SessionOptions {
@@ -361,7 +360,7 @@ impl CorePlan {
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
                 cancel_policy: CancelPolicy {
-                    loopback: config.admin.trust_loopback,
+                    loopback: config.admin.trust_loopback && !config.is_bolt_weaker_than_admin(),
                     others: config.admin.cancel_address_from.clone().into(),
                 },
                 listeners: Arc::new(|_| vec![Box::new(ConnectionLog)]),
@@ -397,7 +396,7 @@ struct ControlInputs {
     /// The content of the settings file.
     admin_state: Arc<MetaState>,
     tls: NodeTls,
-    root: Option<Secret>,
+    access: AccessPolicy,
 }
 
 /// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
@@ -416,7 +415,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         store,
         admin_state,
         tls,
-        root,
+        access,
     } = served;
     for address in bolt {
         tracing::info!(target: "rollcall::node", role = "session", protocol = "bolt", %address, cores = facts.cores, "listening");
@@ -439,7 +438,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         control.set_member(Rc::clone(member));
     }
     // The admin API is available before clients are served.
-    let servers = serve_http(&config, root, &control, http, client_handoff)?;
+    let servers = serve_http(&config, access, &control, http, client_handoff)?;
     let can_serve = match &member {
         Some(member) => member.wait_in_sync(&mut signals).await,
         None => true,
@@ -466,16 +465,12 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
 
 fn serve_http(
     config: &Config,
-    root_secret: Option<Secret>,
+    access: AccessPolicy,
     control: &Rc<Control>,
     http: Vec<(Role, Vec<HttpListener>)>,
     mut client_handoff: Option<HandoffChannel>,
 ) -> Result<Vec<HttpServer>, StartError> {
     let node: Rc<dyn crate::admin::AdminNode> = Rc::clone(control) as _;
-    let access = AccessPolicy {
-        root_secret,
-        ..AccessPolicy::from_config(config)
-    };
     let admin = AdminServer::new(node, access);
     rt::spawn(admin.record_history());
     let mut servers = Vec::with_capacity(http.len());

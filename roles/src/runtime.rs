@@ -8,5 +8,6 @@ pub(crate) mod keys;
 pub mod log;
 pub(crate) mod memory_shares;
 pub(crate) mod messages;
+pub(crate) mod node_guard;
 pub mod systemd;
 pub(crate) mod tls;

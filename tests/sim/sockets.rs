@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use rollcall_core::machine::Instant;
+use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::bolt::{self, Decoded, Protocol};
 use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::request::ClientRequest;
@@ -13,7 +14,7 @@ use rollcall_core::session::{self, ClosedBy, RefusalReason};
 
 use crate::client::TextsByZone;
 use crate::invariants;
-use crate::thieves::is_of_thief;
+use crate::thieves::{client_register_id, is_of_thief};
 use crate::world::{ConnectionKey, SimWorld};
 
 /// Both ends of a client connection.
@@ -108,9 +109,7 @@ impl SimWorld {
                     continue;
                 };
                 connection.requested.push(register_id(&request));
-                if let Some(owner) = owner {
-                    request.scope_id(owner);
-                }
+                request.scope_id(owner);
                 let reply_to = ReplyTo {
                     protocol: Protocol::V1,
                     codec: 1,
@@ -203,8 +202,8 @@ impl SimWorld {
     }
 
     pub(crate) fn answer(&mut self, key: ConnectionKey, mut answer: ClientResponse) {
-        if let Some(owner) = self.owner_of_clients() {
-            answer.unscope_id(owner);
+        if let Some(id) = answer.publisher_id_mut() {
+            *id = RegisterId::new(&client_register_id(id));
         }
         if let ClientResponse::Refused(refused) = &answer
             && matches!(refused.refusal, RefusalReason::Superseded { .. })

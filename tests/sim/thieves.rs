@@ -1,5 +1,5 @@
 //! Clients that know the registration ids of others and try to unregister them. They use another
-//! access key, so the attempts must have no effect.
+//! access key, a removed one of the same name, or none, so the attempts must have no effect.
 
 use std::time::Duration;
 
@@ -14,11 +14,10 @@ use crate::world::SimWorld;
 
 /// A version that no client reaches on its own.
 const STOLEN: i64 = 1_000_000;
-/// The key of all regular requests. Attempts on the registrations of others use `THIEVES`.
-const HONEST: Owner = Owner(1);
-const THIEVES: Owner = Owner(2);
+/// The key of all regular requests.
+const HONEST: &str = "honest";
 /// The length of the owner prefix that nodes put before a client's registration id.
-const OWNER_DIGITS: usize = 32;
+const OWNER_PREFIX_BYTES: usize = 16;
 
 /// Whether a response with this version is for a thief. Such responses are ignored.
 pub(crate) fn is_of_thief(version: i64) -> bool {
@@ -27,18 +26,14 @@ pub(crate) fn is_of_thief(version: i64) -> bool {
 
 /// The registration id as the client knows it, without the owner prefix.
 pub(crate) fn client_register_id(register_id: &RegisterId) -> String {
-    let text = register_id.to_string();
-    let is_owned = |digits: &str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    match text.split_at_checked(OWNER_DIGITS) {
-        Some((digits, id)) if is_owned(digits) => id.to_owned(),
-        _ => text,
-    }
+    let prefix = register_id.owner().map_or(0, |_| OWNER_PREFIX_BYTES);
+    register_id.to_string().split_off(prefix)
 }
 
 impl SimWorld {
     /// The owner of regular registrations. `None` if the planted bug disables ownership.
     pub(crate) fn owner_of_clients(&self) -> Option<Owner> {
-        (!self.is_planted(PlantedBug::AnybodyUnregisters)).then_some(HONEST)
+        (!self.is_planted(PlantedBug::AnybodyUnregisters)).then(|| Owner::new(HONEST, Some(1)))
     }
 
     /// Now and then makes one client unregister the publisher of another, with a version above all
@@ -56,12 +51,30 @@ impl SimWorld {
             return;
         };
         let id = &self.services[one.service];
+        let owner = self.owner_of_clients();
+        // A thief without a key names the stored id. The others name the client's own.
+        let (key_of_thief, named) = match thief % 3 {
+            0 => (
+                None,
+                RegisterId::new(&one.register_id)
+                    .scoped_to(owner)
+                    .to_string(),
+            ),
+            1 => (
+                Some(Owner::new(HONEST, Some(0))),
+                one.register_id.to_string(),
+            ),
+            _ => (
+                Some(Owner::new("thief", Some(1))),
+                one.register_id.to_string(),
+            ),
+        };
         let mut request = ClientRequest::Publisher {
-            info: declared(id, &one.register_id, STOLEN, one.timestamp, one.zone),
+            info: declared(id, &named, STOLEN, one.timestamp, one.zone),
             boxes: None,
         };
-        if self.owner_of_clients().is_some() {
-            request.scope_id(THIEVES);
+        if owner.is_some() {
+            request.scope_id(key_of_thief);
         }
         let event = Event::Request {
             connect_id: key.connect_id,

@@ -9,8 +9,8 @@ const ORDER: [(&str, &[&str]); 3] = [
     (
         "core/src",
         &[
-            "engine", "client", "session", "data", "query", "stats", "auth", "meta", "cluster",
-            "protocol", "model", "encoding", "support", "machine", "limits",
+            "engine", "client", "session", "data", "query", "stats", "gateway", "auth", "meta",
+            "cluster", "protocol", "model", "encoding", "support", "machine", "limits",
         ],
     ),
     (

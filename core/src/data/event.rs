@@ -6,6 +6,7 @@ use crate::cluster::exchange::ToData;
 use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
+use crate::gateway::KeyChange;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, NodeCore, NodeId};
 
@@ -52,6 +53,8 @@ pub enum Event {
     },
     /// Stop waiting for these clients, and remove their publishers from before the restart.
     Expel(ClientSelector),
+    /// Remove the publishers that have no session and that this change no longer allows.
+    Revoke(KeyChange),
     /// An operator pauses or resumes grace periods. While they are paused, publishers stay listed
     /// even if their session is down or their client has not come back.
     PauseGraces(bool),

@@ -1,16 +1,18 @@
 //! An index of awaited publishers by content and origin. A restarted client process registers the
 //! same strings under a new id, and the index finds the entry that it replaces.
+//!
+//! It replaces only an entry of the same owner, or one whose id reveals none.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::model::names::{Name, RegisterId};
+use crate::model::names::{Name, OwnerTag, RegisterId};
 use crate::model::publisher::Publisher;
 
-/// The client's address and zone, and a fingerprint of the strings. If all match, the strings are
-/// compared.
-type PredecessorKey = (IpAddr, Name, u32);
+/// The owner, the client's address and zone, and a fingerprint of the strings. If all match, the
+/// strings are compared.
+type PredecessorKey = (Option<OwnerTag>, IpAddr, Name, u32);
 
 /// The awaited publishers of one datum.
 #[derive(Debug)]
@@ -20,7 +22,9 @@ impl PredecessorIndex {
     pub(super) fn new<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
         let mut index = BTreeMap::<_, Vec<_>>::new();
         for publisher in awaited {
-            let ids = index.entry(key(publisher)).or_default();
+            let ids = index
+                .entry(key(publisher.register_id.owner_tag(), publisher))
+                .or_default();
             ids.push(publisher.register_id.clone());
         }
         Self(index)
@@ -32,7 +36,18 @@ impl PredecessorIndex {
         publisher: &Publisher,
         find: impl Fn(&RegisterId) -> Option<&'a Arc<Publisher>>,
     ) -> Option<RegisterId> {
-        let ids = self.0.get_mut(&key(publisher))?;
+        let owners = publisher.register_id.owner_tag().map(Some).into_iter();
+        let mut owners = owners.chain([None]);
+        owners.find_map(|owner| self.find_of(owner, publisher, &find))
+    }
+
+    fn find_of<'a>(
+        &mut self,
+        owner: Option<OwnerTag>,
+        publisher: &Publisher,
+        find: impl Fn(&RegisterId) -> Option<&'a Arc<Publisher>>,
+    ) -> Option<RegisterId> {
+        let ids = self.0.get_mut(&key(owner, publisher))?;
         while let Some(id) = ids.last() {
             let matches = |listed: &Arc<Publisher>| {
                 listed.awaits_client() && listed.looks_the_same_as(publisher)
@@ -46,9 +61,10 @@ impl PredecessorIndex {
     }
 }
 
-fn key(publisher: &Publisher) -> PredecessorKey {
+fn key(owner: Option<OwnerTag>, publisher: &Publisher) -> PredecessorKey {
     let ip = publisher.address.ip().to_canonical();
     (
+        owner,
         ip,
         Name::clone(&publisher.zone),
         publisher.boxes.fingerprint(),

@@ -6,6 +6,7 @@ pub(super) mod graces;
 pub(super) mod protection;
 pub(super) mod restart;
 mod restart_grace;
+pub(super) mod revocation;
 
 use std::time::Duration;
 

@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 mod address;
 pub(crate) mod brief;
 mod interner;
+mod owner;
 mod uuid;
 
 pub use address::CompactAddress;
 pub use interner::Interner;
+pub use owner::{Owner, OwnerTag};
 pub use uuid::Uuid;
 
 /// The instance id of a client that does not set one.
@@ -247,11 +249,6 @@ pub(crate) fn unmix(mixed: u64) -> u64 {
     value ^ (value >> 30) ^ (value >> 60)
 }
 
-/// A secret value that ties registration ids to an access key or a certificate. Only the nodes know
-/// it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Owner(pub u128);
-
 /// The id that a client gives one registration for the lifetime of its process.
 ///
 /// All known clients send a canonical UUID, which is stored in 16 bytes without allocation.
@@ -272,23 +269,10 @@ impl RegisterId {
         }
     }
 
-    /// Returns the internal id of this owner's registration. It differs from every other owner's
-    /// ids, whatever ids clients choose, so no other client can remove or replace the registration.
+    /// To be replaced by [`Self::scoped_to`].
     #[must_use]
     pub fn owned_by(&self, owner: Owner) -> Self {
-        match self {
-            Self::Uuid(uuid) => Self::Uuid(uuid.xor(owner.0)),
-            Self::Text(text) => Self::Text(format!("{:032x}{text}", owner.0).into()),
-        }
-    }
-
-    /// Returns the id as the owner's client chose it; the inverse of [`Self::owned_by`].
-    #[must_use]
-    pub fn as_called_by(&self, owner: Owner) -> Self {
-        match self {
-            Self::Uuid(uuid) => Self::Uuid(uuid.xor(owner.0)),
-            Self::Text(text) => Self::Text(text.get(32..).unwrap_or_default().into()),
-        }
+        self.scoped_to(Some(owner))
     }
 
     /// Returns a pseudonym for clients that must not learn the id. It cannot be used to remove the
@@ -475,19 +459,6 @@ mod tests {
         let text = "6ED653D2-E57C-4947-A14D-F8D1319BF4D4";
 
         assert_eq!(RegisterId::new(text).to_string(), text);
-    }
-
-    #[test]
-    fn the_same_id_differs_between_owners() {
-        for id in ["6ed653d2-e57c-4947-a14d-f8d1319bf4d4", "any-other", "ü"] {
-            let id = RegisterId::new(id);
-            let [one, other] = [Owner(7 << 100), Owner(8)].map(|owner| id.owned_by(owner));
-
-            assert_eq!(one.as_called_by(Owner(7 << 100)), id);
-            assert_eq!(other.as_called_by(Owner(8)), id);
-            assert!(one != id && other != id && one != other);
-            assert_eq!(one.is_uuid(), id.is_uuid());
-        }
     }
 
     #[test]

@@ -11,11 +11,13 @@ mod intrusive_list;
 mod paged_slab;
 pub mod pushes;
 pub mod queries;
+mod revoked;
 mod subscriptions;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::gateway::Revocation;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::RegistrationSide;
@@ -23,7 +25,7 @@ use crate::meta::centers::Center;
 use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::memory;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
@@ -43,6 +45,7 @@ use credits::Credits;
 use index::ConnectionIndex;
 use pushes::{PushAction, PushContent, PushScheduler, PushSuffix};
 use queries::ConnectionQueries;
+use revoked::{LostRegistration, RevokedRegistrations};
 use subscriptions::SubscriptionHandler;
 pub(super) use subscriptions::SubscriptionRequest;
 
@@ -62,6 +65,7 @@ pub(super) struct ConnectionSide {
     centers: Vec<Name>,
     /// Clients that were blocked and may subscribe again. They may still hold an empty list.
     unblocked: ClientSelector,
+    revoked: RevokedRegistrations,
     is_draining: bool,
     /// Queued by `pushes`, and drained by the router before the event ends.
     pub(super) actions: Vec<PushAction>,
@@ -79,6 +83,7 @@ impl ConnectionSide {
             credits: Credits::new(cores),
             centers: Vec::new(),
             unblocked: ClientSelector::default(),
+            revoked: RevokedRegistrations::default(),
             is_draining: false,
             actions: Vec::new(),
         }
@@ -131,6 +136,7 @@ impl ConnectionSide {
     ) -> Option<ClientConnection> {
         let index = self.connections.find(connect_id)?;
         let connection = self.connections.close(connect_id)?;
+        self.revoked.on_closed(connect_id);
         self.pushes.remove_connection(
             index,
             &connection.groups,
@@ -401,13 +407,42 @@ impl ConnectionSide {
             ToSocket::PublishersDropped {
                 connect_id,
                 publishers,
-            } => {
-                if let Some(index) = self.connections.find(connect_id) {
-                    let count = &mut self.connections.get_mut(index).publishers;
-                    *count = count.saturating_sub(publishers);
-                }
-            }
+            } => self.on_publishers_dropped(connect_id, publishers),
+            ToSocket::PublishersRevoked {
+                connect_id,
+                publishers,
+            } => self.on_publishers_revoked(connect_id, publishers, out),
             ToSocket::Credit(credit) => self.credits.refund(home, credit),
+        }
+    }
+
+    fn on_publishers_dropped(&mut self, connect_id: ConnectId, publishers: usize) {
+        if let Some(index) = self.connections.find(connect_id) {
+            let count = &mut self.connections.get_mut(index).publishers;
+            *count = count.saturating_sub(publishers);
+        }
+    }
+
+    fn on_publishers_revoked(
+        &mut self,
+        connect_id: ConnectId,
+        publishers: Vec<(RegisterId, DataInfoId)>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.on_publishers_dropped(connect_id, publishers.len());
+        if let Some(index) = self.connections.find(connect_id) {
+            let lost = publishers.into_iter();
+            let lost = lost.map(|(id, service)| LostRegistration::Publisher(id, service));
+            let connection = self.connections.get(index);
+            self.revoked.record(connection, lost.collect(), out);
+        }
+    }
+
+    /// Ends the subscriptions of Bolt connections that the keys no longer allow.
+    pub(super) fn on_keys_changed(&mut self, revocation: &Arc<Revocation>, out: &mut Vec<Effect>) {
+        self.revoked.on_keys_changed(revocation, out);
+        for (index, lost) in self.subscriptions().revoke(revocation) {
+            self.revoked.record(self.connections.get(index), lost, out);
         }
     }
 

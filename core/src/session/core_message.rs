@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::gateway::Revocation;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
@@ -132,6 +133,9 @@ pub enum ToHome {
         /// The affected clients.
         clients: Arc<ClientSelector>,
     },
+    /// The access keys have changed for the sender's connections. This follows all requests that
+    /// the previous keys allowed.
+    Revoke(Arc<Revocation>),
     /// A connection was closed. This follows all of its requests.
     Closed {
         /// The connection.
@@ -206,6 +210,13 @@ pub enum ToSocket {
         connect_id: ConnectId,
         /// The number of dropped publishers.
         publishers: usize,
+    },
+    /// Publishers of a connection were dropped because they lost their permission.
+    PublishersRevoked {
+        /// The connection.
+        connect_id: ConnectId,
+        /// The id and the service of each.
+        publishers: Vec<(RegisterId, DataInfoId)>,
     },
     /// Returns the credit of watch requests, and of requests whose response is delayed.
     Credit(u32),

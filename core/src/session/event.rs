@@ -7,6 +7,7 @@ use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
+use crate::gateway::{KeyChange, Revocation};
 use crate::meta::{MetaCommand, MetaState};
 use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
@@ -99,6 +100,8 @@ pub enum Event {
     Meta(MetaCommand),
     /// A replacement for all operator settings.
     MetaState(Box<MetaState>),
+    /// The access keys have changed.
+    KeysChanged(Arc<Revocation>),
     /// A one-time operator command.
     AdminCommand(AdminCommand),
     /// The node is shutting down. Connections that close afterwards keep their publishers.
@@ -163,6 +166,9 @@ pub enum Effect {
     /// Make this core's shard drop the publishers of these clients that it recovered after a
     /// restart.
     Expel(ClientSelector),
+    /// Make this core's shard drop the publishers that have no session and have lost their
+    /// permission.
+    Revoke(KeyChange),
     /// Notify this core's shard whether operators want missing publishers to stay listed.
     HoldGraces(bool),
     /// Send a message to this core's shard, which owns the service.

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::gateway::Revocation;
 use crate::machine::Now;
 use crate::meta::centers::Center;
 use crate::meta::{self, Blacklist, MetaCommand, MetaState};
@@ -108,6 +109,22 @@ impl Session {
             AdminCommand::DropRegistrations(clients) => self.drop_clients(now, &clients, out),
             AdminCommand::Reconnect(clients) => self.close_clients(&clients, out),
         }
+    }
+
+    /// Ends the registrations of this core's connections that the keys no longer allow, and the
+    /// publishers in its shard that have no session.
+    pub(super) fn on_keys_changed(
+        &mut self,
+        now: Now,
+        revocation: Arc<Revocation>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.connection_side.on_keys_changed(&revocation, out);
+        self.perform_push_actions(now, out);
+        for home in (0..self.context.identity.cores).map(CoreId) {
+            self.send_to_home(now, home, ToHome::Revoke(Arc::clone(&revocation)), out);
+        }
+        out.push(Effect::Revoke(revocation.change.clone()));
     }
 
     /// Handles Bolt's `CancelAddressRequest`: every core drops the registrations of these clients.

@@ -1,6 +1,7 @@
 //! Refused registrations: the reason, whether a retry can succeed, and the details for the log.
 
 use crate::cluster::exchange::OwnerLimit;
+use crate::gateway::{Refusal, RefusalKind};
 use crate::limits;
 use crate::model::publisher::Precedence;
 use crate::protocol::sofa::glance::excerpt;
@@ -25,7 +26,7 @@ pub struct RefusedRegistration {
 
 impl RefusedRegistration {
     /// Truncates the names for the log.
-    pub(super) fn new(
+    pub fn new(
         kind: RegistrationKind,
         version: i64,
         refusal: RefusalReason,
@@ -98,6 +99,9 @@ pub enum RefusalReason {
     /// The access key with this name lacks the permission.
     #[error("permission denied for {0}; grant access with `rollcall access add-key`")]
     PermissionDenied(Box<str>),
+    /// The guard refused the request before it reached the session.
+    #[error("{0}")]
+    Guarded(Box<Refusal>),
     /// A removal has a higher precedence than this registration.
     #[error("this registration was unregistered at version {}: register it again, or use a higher version", by.version)]
     Superseded {
@@ -126,8 +130,31 @@ impl RefusalReason {
             | Self::TooManyClaims
             | Self::ListTooLong { .. }
             | Self::PermissionDenied(_)
+            | Self::Guarded(_)
             | Self::Superseded { .. }
             | Self::Unconfirmed => false,
+        }
+    }
+
+    /// Whether the session stores the registration in spite of the refusal.
+    pub fn is_stored(&self) -> bool {
+        matches!(self, Self::Superseded { .. } | Self::Unconfirmed)
+    }
+
+    /// The class of the refusal.
+    pub fn kind(&self) -> RefusalKind {
+        match self {
+            Self::Missing(_) | Self::UnknownEventType(_) => RefusalKind::Malformed,
+            Self::PublisherTooLarge { .. } => RefusalKind::TooLarge,
+            Self::TooManyRegistrations
+            | Self::TooManyServices
+            | Self::TooManyBytes { .. }
+            | Self::TooManyZones
+            | Self::TooManyClaims
+            | Self::ListTooLong { .. } => RefusalKind::Busy,
+            Self::PermissionDenied(_) => RefusalKind::Denied,
+            Self::Guarded(refusal) => refusal.kind,
+            Self::Superseded { .. } | Self::Unconfirmed => RefusalKind::Unavailable,
         }
     }
 
@@ -144,6 +171,7 @@ impl RefusalReason {
             Self::ListTooLong { .. } => "list_bytes",
             Self::PublisherTooLarge { .. } => "publisher_bytes",
             Self::PermissionDenied(_) => "denied",
+            Self::Guarded(refusal) => refusal.kind.as_str(),
             Self::Superseded { .. } => "superseded",
             Self::Unconfirmed => "unconfirmed",
         }
@@ -161,10 +189,16 @@ impl RefusalReason {
             Self::ListTooLong { .. } | Self::PublisherTooLarge { .. } => {
                 stats.refused_list_bytes += 1;
             }
-            Self::PermissionDenied(_) => stats.refused_denied += 1,
+            Self::PermissionDenied(_) | Self::Guarded(_) => stats.refused_denied += 1,
             Self::Superseded { .. } => stats.refused_superseded += 1,
             Self::Unconfirmed => stats.refused_unconfirmed += 1,
         }
+    }
+}
+
+impl From<RefusalReason> for Refusal {
+    fn from(reason: RefusalReason) -> Self {
+        Self::new(reason.kind(), reason.to_string())
     }
 }
 

@@ -28,6 +28,8 @@ pub enum ClientRequest {
     },
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
     Withdraw(RegistrationInfo),
+    /// Like [`Self::Withdraw`], at the provider's own request.
+    Deregister(RegistrationInfo),
     /// Subscribes or unsubscribes.
     Subscriber {
         /// The common registration fields.
@@ -190,16 +192,21 @@ impl ClientRequest {
         }
     }
 
-    /// Scopes the id of a publisher to the authenticated client, so that no other client can
-    /// address it.
-    pub fn scope_id(&mut self, owner: Owner) {
-        if let Self::Publisher { info, .. } = self {
-            info.register_id = info.register_id.owned_by(owner);
+    /// Scopes the id of a publisher to its owner, so that no other client can name it. Returns the
+    /// client's id if that differs.
+    #[inline]
+    pub fn scope_id(&mut self, owner: Option<Owner>) -> Option<RegisterId> {
+        match self {
+            Self::Publisher { info, .. } if owner.is_some() || info.register_id.looks_scoped() => {
+                let scoped = info.register_id.scoped_to(owner);
+                Some(std::mem::replace(&mut info.register_id, scoped))
+            }
+            _ => None,
         }
     }
 
-    /// Turns the request into a refusal, because the key named `key_name` lacks the permission.
-    pub fn deny(&mut self, key_name: &str) {
+    /// Turns a registration into a refusal.
+    pub fn deny(&mut self, refusal: RefusalReason) {
         let (kind, info) = match self {
             Self::Publisher { info, .. } => (RegistrationKind::Publisher, info),
             Self::Subscriber { info, .. }
@@ -208,7 +215,6 @@ impl ClientRequest {
             Self::Configurator { info, .. } => (RegistrationKind::Configurator, info),
             _ => return,
         };
-        let refusal = RefusalReason::PermissionDenied(key_name.into());
         let service = info.data_info_id.data_id();
         let refused = RefusedRegistration::new(kind, info.version, refusal, service, &info.app);
         *self = Self::Refused(refused);
@@ -219,6 +225,7 @@ impl ClientRequest {
         match self {
             Self::Publisher { info, .. }
             | Self::Withdraw(info)
+            | Self::Deregister(info)
             | Self::Subscriber { info, .. }
             | Self::Instances { info, .. }
             | Self::Json { info, .. } => Some(&info.data_info_id),

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::model::names::{Name, Owner, RegisterId};
+use crate::model::names::{Name, RegisterId};
 use crate::protocol::bolt::{self, Head, Protocol, Status};
 use crate::protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
@@ -112,16 +112,16 @@ impl ClientResponse {
         Self::Refused(refused)
     }
 
-    /// Restores the registration id that the authenticated client sent, by removing its owner
-    /// scope.
-    pub fn unscope_id(&mut self, owner: Owner) {
-        if let Self::Registered {
-            kind: RegistrationKind::Publisher,
-            register_id,
-            ..
-        } = self
-        {
-            *register_id = register_id.as_called_by(owner);
+    /// The id that an accepted publisher's response echoes. It is scoped to the owner, and the front
+    /// end must put the client's own id in its place.
+    pub fn publisher_id_mut(&mut self) -> Option<&mut RegisterId> {
+        match self {
+            Self::Registered {
+                kind: RegistrationKind::Publisher,
+                register_id,
+                ..
+            } => Some(register_id),
+            _ => None,
         }
     }
 

@@ -22,6 +22,7 @@ use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::data::Data;
+use crate::gateway::Revocation;
 use crate::machine::Now;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId, RegisterId};
@@ -32,7 +33,7 @@ use crate::support::tables::Seed;
 
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
-use super::core_message::{CoreMessage, RequestOrigin, ToHome, ToSocket};
+use super::core_message::{ClosedBy, CoreMessage, RequestOrigin, ToHome, ToSocket};
 use super::event::{CenterList, Effect};
 use cluster::{SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
@@ -84,15 +85,11 @@ impl ServiceHandler<'_> {
                 connect_id,
                 clients,
             } => self.on_drop_publishers(connect_id, &clients),
+            ToHome::Revoke(revocation) => self.on_revoke(core, &revocation),
             ToHome::Closed {
                 connect_id,
                 closed_by,
-            } => {
-                let degraded = &mut self.side.degraded;
-                degraded.on_closed(connect_id, closed_by, registrations);
-                registrations.on_closed(now, connect_id, closed_by, actions);
-                self.perform_registration_actions();
-            }
+            } => self.on_closed(connect_id, closed_by),
             ToHome::Watch {
                 data_info_id,
                 projection,
@@ -368,6 +365,25 @@ impl ServiceHandler<'_> {
             actions,
         );
         self.perform_registration_actions();
+    }
+
+    #[inline]
+    fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
+        let side = &mut *self.side;
+        let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
+        side.degraded
+            .on_closed(connect_id, closed_by, registrations);
+        registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
+        self.perform_registration_actions();
+    }
+
+    fn on_revoke(&mut self, core: CoreId, revocation: &Revocation) {
+        let actions = &mut self.side.registration_actions;
+        let messages = self.side.registrations.revoke(core, revocation, actions);
+        self.perform_registration_actions();
+        for message in messages {
+            self.send_to_socket(core, message);
+        }
     }
 
     fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {

@@ -2,5 +2,4 @@
 
 pub(crate) mod access;
 pub(super) mod audit;
-pub(super) mod throttle;
 pub(super) mod tickets;

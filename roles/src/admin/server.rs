@@ -5,19 +5,18 @@ mod sign_in;
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Instant;
 use std::{fmt, io};
 
 use hyper::Method;
+use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_io::http::{
     Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRequest, HttpResponse, HttpServer,
-    HttpService, RequestHead, Urgency,
+    HttpService, RequestHead,
 };
 
 use super::api::{self, ApiCall};
 use super::auth::access::{AccessPolicy, AdminGrant};
 use super::auth::audit::AuditLog;
-use super::auth::throttle::AuthThrottle;
 use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::endpoint::{
@@ -34,7 +33,6 @@ use super::{Role, auth, gather};
 pub struct AdminServer {
     node: Rc<dyn AdminNode>,
     pub(super) access: AccessPolicy,
-    throttle: RefCell<AuthThrottle>,
     audit: AuditLog,
     tickets: Tickets,
     history: Rc<RefCell<RecentHistory>>,
@@ -49,7 +47,6 @@ impl AdminServer {
             node,
             tickets: Tickets::new(&access),
             access,
-            throttle: RefCell::default(),
             audit: AuditLog::default(),
             history: Rc::default(),
             warnings: Rc::default(),
@@ -96,22 +93,11 @@ impl AdminServer {
         let found = routes::find(role, &head.method, head.uri.path())?;
         let route = found.route;
         let urgency = route.urgency;
-        let token = auth::access::bearer(&head.headers).filter(|_| urgency != Urgency::Vital);
-        let now = Instant::now();
-        if let Some(wait) = token.and_then(|_| self.throttle.borrow().wait(peer.ip(), now)) {
-            return Err(ApiError::TooManyAttempts { wait });
-        }
         let signed_in = self.signed_in(head);
         let with_secret = signed_in.as_ref().unwrap_or(head);
-        let checked = self
+        let grant = self
             .access
-            .check(route, with_secret, peer, &self.node.meta());
-        if let (Some(token), Err(ApiError::Unauthorized { .. })) = (token, &checked) {
-            self.throttle
-                .borrow_mut()
-                .record_failure(peer.ip(), token, now);
-        }
-        let grant = checked?;
+            .check(route, with_secret, peer, &self.node.meta())?;
         reply::check_accept(&head.headers, route.produces)?;
         let admitted_route = AdmittedRoute { found, grant };
         Ok(Admitted::Here {
@@ -172,6 +158,27 @@ impl AdminServer {
             (true, true) => console::result_page(outcome),
             (true, false) => outcome.unwrap_or_else(|error| console::error_page(&error)),
             (false, _) => outcome.unwrap_or_else(ApiError::into_response),
+        }
+    }
+
+    /// Counts and logs a request that was not admitted.
+    fn on_rejected(&self, role: Role, head: &RequestHead, peer: SocketAddr, error: &ApiError) {
+        let is_for_clients = head.uri.path().starts_with("/v1/");
+        let protocol = if is_for_clients {
+            Protocol::V1
+        } else {
+            Protocol::Admin
+        };
+        self.audit.log_rejection(role, head, peer, error);
+        self.refuse(protocol, peer, error);
+    }
+
+    fn refuse(&self, protocol: Protocol, peer: SocketAddr, error: &ApiError) {
+        let node_guard = &self.access.node_guard;
+        match RefusalKind::from_http_status(error.status().as_u16()) {
+            // The audit log has these.
+            RefusalKind::Denied => node_guard.count(protocol, RefusalKind::Denied),
+            kind => node_guard.refuse(protocol, peer, &Refusal::new(kind, error.to_string())),
         }
     }
 
@@ -401,7 +408,7 @@ impl HttpService for AdminPort {
             admin.admit(*role, head, peer)
         };
         admitted.map_err(|error| {
-            admin.audit.log_rejection(*role, head, peer, &error);
+            admin.on_rejected(*role, head, peer, &error);
             let response = if head.method == Method::OPTIONS {
                 error.into_options()
             } else if console::is_console_path(head.uri.path()) {

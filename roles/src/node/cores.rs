@@ -216,7 +216,10 @@ async fn prepare_core(
     let mut handler = plan
         .recover_core(assignment)
         .map_err(StartError::unavailable)?;
-    handler.permissions = BoltPermissions::new(Rc::clone(apis.gateway.keys()));
+    handler.permissions = BoltPermissions::new(
+        Rc::clone(apis.gateway.guard()),
+        Arc::clone(apis.gateway.node_guard()),
+    );
     let path = journals.path_of(assignment.core);
     let files = match journals.durability() {
         Durability::Off => None,

@@ -156,7 +156,7 @@ impl Worker {
     pub(crate) async fn run(mut self, mut wakeup: Wakeup) {
         self.handler.engine.data_mut().serve(Clock::monotonic());
         self.reload_centers();
-        self.reload_keys(None);
+        self.load_keys();
         if self.transport.links.is_none() {
             self.reload_nacos_values(None);
         }

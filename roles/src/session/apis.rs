@@ -8,8 +8,6 @@ use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::auth::AccessKeys;
-use rollcall_core::cluster::link::Secret;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
@@ -20,6 +18,8 @@ use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
 use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
+
+use crate::admin::AccessPolicy;
 
 use super::gateway::{Gateway, GatewayOptions};
 use super::http::HttpApi;
@@ -37,10 +37,8 @@ pub(crate) struct ApiOptions {
     pub(crate) traced_clients: Arc<[IpAddr]>,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
     pub(crate) admin_port: u16,
-    /// The root secret from which the secrets of access keys are derived.
-    pub(crate) root: Option<Secret>,
-    /// Whether every request needs an access key.
-    pub(crate) requires_keys: bool,
+    /// The access policy, shared with the admin ports.
+    pub(crate) access: AccessPolicy,
 }
 
 /// The listeners of one core for Nacos and `/v1` clients.
@@ -75,15 +73,10 @@ impl ClientApis {
         options: ApiOptions,
         admission: Arc<Admission>,
     ) -> Rc<Self> {
-        let keys = if options.requires_keys {
-            AccessKeys::required(options.root)
-        } else {
-            AccessKeys::new(options.root)
-        };
         let gateway_options = GatewayOptions {
             zone: options.zone,
             visibility: options.visibility,
-            keys,
+            access: options.access,
             admission,
         };
         let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));

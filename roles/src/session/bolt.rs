@@ -2,11 +2,11 @@
 //! into bytes (`perform`).
 
 pub(crate) mod cancel;
-pub(crate) mod refusal_log;
 
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::engine::{ClientEffect, Engine};
+use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::model::names::{ConnectId, Interner, Name};
 use rollcall_core::protocol::bolt::{
     self, Consequence, Decoded, Frame, FrameError, Kind, Measured, Status,
@@ -30,7 +30,6 @@ use crate::session::connections::ConnectionListener;
 use crate::session::permissions::BoltPermissions;
 
 use cancel::CancelPolicy;
-use refusal_log::RefusalLog;
 
 /// The framing of Bolt connections.
 #[derive(Debug)]
@@ -55,7 +54,6 @@ pub(crate) struct ClientHandler {
     /// The zone of registrations that name none.
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
-    refusal_log: RefusalLog,
     cancel_policy: CancelPolicy,
     refused_cancels: LogLimiter,
     pub(crate) permissions: BoltPermissions,
@@ -106,6 +104,10 @@ impl FrameService<Bolt> for ClientHandler {
             | FrameError::TooLarge { .. } => &mut self.stats.frames_bad_length,
             FrameError::WrongCrc { .. } => &mut self.stats.frames_bad_crc,
         } += 1;
+        self.count_refusal(match error {
+            FrameError::TooLarge { .. } => RefusalKind::TooLarge,
+            _ => RefusalKind::Malformed,
+        });
         let Some(peer) = self.engine.session().peer(connect_id) else {
             return;
         };
@@ -166,7 +168,6 @@ impl ClientHandler {
             names,
             zone,
             listeners,
-            refusal_log: RefusalLog::default(),
             cancel_policy,
             refused_cancels: CancelPolicy::refusal_limiter(),
             permissions: BoltPermissions::default(),
@@ -205,11 +206,12 @@ impl ClientHandler {
                 return Flow::Continue;
             }
         };
-        let now_ms = self.engine.now().wall_ms;
-        let engine = &mut self.engine;
-        let publishes = || engine.session().has_publishers(connect_id);
-        let permissions = &mut self.permissions;
-        permissions.authorize(connect_id, frame, &mut request, now_ms, publishes);
+        if !self.permissions.is_open() {
+            let engine = &mut self.engine;
+            let session = move || &*{ engine }.session();
+            self.permissions
+                .authorize(connect_id, frame, &mut request, session);
+        }
         if let ClientRequest::CancelAddresses(connections) = &request {
             let peer = self.peer_ip(connect_id);
             let is_allowed = peer.is_some_and(|peer| self.cancel_policy.allows(peer));
@@ -217,6 +219,7 @@ impl ClientHandler {
             if !is_allowed {
                 let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
                 self.stats.responses_refused += 1;
+                self.count_refusal(RefusalKind::Denied);
                 sofa::result::write_refusal(out.bytes(), frame, why);
                 return Flow::Continue;
             }
@@ -232,12 +235,40 @@ impl ClientHandler {
             request_id: frame.request_id,
             one_way: matches!(frame.kind, Kind::OneWay { .. }),
         };
+        if matches!(&request, ClientRequest::Publisher { info, .. } if self.permissions.may_scope(info))
+        {
+            self.enqueue_scoped(connect_id, reply_to, request);
+            return Flow::Continue;
+        }
         self.engine.enqueue(Event::Request {
             connect_id,
             reply_to,
             request,
         });
         Flow::Continue
+    }
+
+    /// Passes a publisher to the session under the id that its owner gives it.
+    #[inline(never)]
+    fn enqueue_scoped(
+        &mut self,
+        connect_id: ConnectId,
+        reply_to: ReplyTo,
+        mut request: ClientRequest,
+    ) {
+        let withdrawals = self.permissions.scope(connect_id, reply_to, &mut request);
+        let one_way = ReplyTo {
+            one_way: true,
+            ..reply_to
+        };
+        let withdrawals = withdrawals.into_iter().map(|it| (one_way, it));
+        for (reply_to, request) in std::iter::once((reply_to, request)).chain(withdrawals) {
+            self.engine.enqueue(Event::Request {
+                connect_id,
+                reply_to,
+                request,
+            });
+        }
     }
 
     fn peer_ip(&mut self, connect_id: ConnectId) -> Option<IpAddr> {
@@ -269,6 +300,7 @@ impl ClientHandler {
             MessageError::OverLimit { .. } => &mut self.stats.refused_name_length,
             _ => &mut self.stats.frames_bad_body,
         } += 1;
+        self.count_refusal(RefusalKind::Malformed);
         let status = match error.consequence() {
             Consequence::Refuse => {
                 self.stats.responses_refused += 1;
@@ -281,7 +313,7 @@ impl ClientHandler {
         server_exception::write_response(out.bytes(), frame, status, error);
     }
 
-    /// Logs a refused registration, with a rate limit.
+    /// Logs a refused registration, with a rate limit. Other front ends count their own refusals.
     pub(crate) fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
         let RefusedRegistration {
             refusal,
@@ -289,6 +321,9 @@ impl ClientHandler {
             app,
             ..
         } = refused;
+        if !connect_id.is_gateway() {
+            self.count_refusal(refusal.kind());
+        }
         if let Some(peer) = self.engine.session().peer(connect_id)
             && let Some(suppressed) = self.should_log(peer.ip(), app, refusal.label())
         {
@@ -297,9 +332,13 @@ impl ClientHandler {
     }
 
     /// Returns the number of suppressed similar lines if this one may be logged.
-    fn should_log(&mut self, address: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
-        let now = self.engine.now().monotonic;
-        self.refusal_log.allow(now, address, app, kind)
+    fn should_log(&self, address: IpAddr, app: &str, reason: &'static str) -> Option<u64> {
+        let node_guard = &self.permissions.node_guard;
+        node_guard.should_log(Protocol::Bolt, address, app, reason)
+    }
+
+    fn count_refusal(&self, kind: RefusalKind) {
+        self.permissions.node_guard.count(Protocol::Bolt, kind);
     }
 
     fn count_closed(&mut self, ended_by: SocketEndedBy) {
@@ -332,7 +371,7 @@ impl ClientHandler {
             } => {
                 if let Some(out) = net.out(connect_id) {
                     self.permissions
-                        .restore_client_ids(connect_id, &mut response);
+                        .restore_client_id(connect_id, reply_to, &mut response);
                     response.encode(reply_to, out.bytes());
                 }
             }

@@ -3,8 +3,8 @@
 //! The session knows only connections, requests and pushes. The gateway gives each Nacos, HTTP or
 //! DNS client a virtual connection, and queues that connection's events for the worker. The events
 //! of one client are handled in order, and a request without credit waits for it, as on a Bolt
-//! connection. The gateway also holds the core's access keys and its channel to the control
-//! executor.
+//! connection. A front end reaches the session only with a grant from the core's guard. The gateway
+//! also holds the channel to the control executor.
 
 pub(crate) mod access;
 mod connection;
@@ -15,15 +15,17 @@ mod list;
 mod moving;
 mod permit;
 pub(crate) mod requests;
+mod revocation;
+mod transitional;
 mod watcher;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use rollcall_core::auth::AccessKeys;
+use rollcall_core::gateway::Guard;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
@@ -40,7 +42,8 @@ use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{Admission, CloseReason, SocketEndedBy};
 use slab::Slab;
 
-use crate::session::permissions::SharedKeys;
+use crate::admin::AccessPolicy;
+use crate::session::permissions::SharedGuard;
 use control::ControlClient;
 
 pub(crate) use connection::{Endpoints, GatewayConnection, GatewayEvent};
@@ -58,7 +61,8 @@ pub(crate) struct GatewayOptions {
     pub(crate) zone: Name,
     /// Which publishers are visible across protocols.
     pub(crate) visibility: Visibility,
-    pub(crate) keys: AccessKeys,
+    /// The policy of the admin ports, which also decides who is an operator here.
+    pub(crate) access: AccessPolicy,
     /// The connection limits, shared with the Bolt listeners.
     pub(crate) admission: Arc<Admission>,
 }
@@ -73,14 +77,15 @@ pub(crate) struct Gateway {
     pub(crate) control: ControlClient,
     zone: Name,
     visibility: Visibility,
-    keys: SharedKeys,
+    access: AccessPolicy,
+    guard: SharedGuard,
+    /// Counts the changes of the access keys.
+    keys_version: Cell<u64>,
     connections: RefCell<Slab<Rc<GatewayConnection>>>,
     /// The generation of the next connection id.
     next_generation: Cell<u32>,
     /// Connections with queued events, each at most once.
     ready: RefCell<VecDeque<Rc<GatewayConnection>>>,
-    /// The number of connectionless clients of each address.
-    connectionless_counts: RefCell<BTreeMap<IpAddr, usize>>,
     /// The number of service list requests in progress.
     service_list_requests: Cell<usize>,
     /// The number of malformed or refused requests.
@@ -107,11 +112,12 @@ impl Gateway {
             names: RefCell::new(Interner::new(seed)),
             zone: options.zone,
             visibility: options.visibility,
-            keys: Rc::new(RefCell::new(options.keys)),
+            guard: Rc::new(RefCell::new(Guard::new(options.access.empty_keys()))),
+            access: options.access,
+            keys_version: Cell::default(),
             connections: RefCell::default(),
             next_generation: Cell::default(),
             ready: RefCell::default(),
-            connectionless_counts: RefCell::default(),
             service_list_requests: Cell::default(),
             refused_count: Cell::default(),
             stalled_at: Cell::default(),
@@ -207,10 +213,6 @@ impl Gateway {
     /// The number of malformed or refused requests.
     pub(crate) fn refused(&self) -> u64 {
         self.refused_count.get()
-    }
-
-    pub(crate) fn count_refused(&self) {
-        self.refused_count.set(self.refused_count.get() + 1);
     }
 
     /// Queues an event of a connection and wakes the worker.

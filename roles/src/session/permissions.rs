@@ -1,197 +1,284 @@
-//! Authentication and authorization of the Bolt clients of one core.
+//! Maps the requests of one core's Bolt clients onto the guard: their credentials, their permissions
+//! and the scope of their registration ids.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
+use std::sync::Arc;
 
-use rollcall_core::auth::{ANONYMOUS, AccessKeys};
-use rollcall_core::model::names::{ConnectId, Owner};
+use rollcall_core::auth::ANONYMOUS;
+use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
+use rollcall_core::limits;
+use rollcall_core::model::names::{ConnectId, Owner, RegisterId, Uuid};
 use rollcall_core::protocol::bolt::Frame;
 use rollcall_core::protocol::sofa::Credentials;
-use rollcall_core::session::request::ClientRequest;
-use rollcall_core::session::response::ClientResponse;
+use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
+use rollcall_core::session::response::{ClientResponse, ReplyTo};
+use rollcall_core::session::{RefusalReason, Session};
 
-/// The access keys, shared by all front ends of one core.
-pub(crate) type SharedKeys = Rc<RefCell<AccessKeys>>;
+use crate::runtime::node_guard::NodeGuard;
 
-/// The identities of a core's Bolt connections, and the keys that authorize their requests.
+/// The guard that all front ends of one core share.
+pub(crate) type SharedGuard = Rc<RefCell<Guard>>;
+
+/// The identities of a core's Bolt connections.
 #[derive(Debug, Default)]
 pub(crate) struct BoltPermissions {
-    keys: SharedKeys,
-    /// The connections that authenticated with a certificate or a key. Bounded by the connections.
-    identities: HashMap<ConnectId, BoltIdentity>,
+    guard: SharedGuard,
+    pub(super) node_guard: Arc<NodeGuard>,
+    /// The connections that presented a credential or have scoped ids. Bounded by the connections.
+    clients: HashMap<ConnectId, BoltClient>,
 }
 
-#[derive(Debug)]
-struct BoltIdentity {
-    /// The name of the certificate or key.
-    name: Box<str>,
-    /// The owner of all the connection's registrations, so that no other client can remove them.
-    /// `None` if it had published before it authenticated.
-    owner: Option<Owner>,
+#[derive(Debug, Default)]
+struct BoltClient {
+    identity: ConnectionIdentity,
+    /// The owners under which the connection published before it authenticated as another.
+    former_owners: Vec<Option<Owner>>,
+    /// The client's own id and the number of unanswered requests, by request id and scoped id.
+    /// Bounded by the requests that the session has yet to answer.
+    client_ids: BTreeMap<(u32, RegisterId), (RegisterId, usize)>,
 }
 
 impl BoltPermissions {
-    /// Creates a table that checks requests against `keys`.
-    pub(crate) fn new(keys: SharedKeys) -> Self {
+    /// Creates a table that checks requests with these guards.
+    pub(crate) fn new(guard: SharedGuard, node_guard: Arc<NodeGuard>) -> Self {
         Self {
-            keys,
-            identities: HashMap::new(),
+            guard,
+            node_guard,
+            clients: HashMap::new(),
         }
     }
 
     /// Records that a client presented the certificate `name`.
     pub(crate) fn on_certificate(&mut self, id: ConnectId, name: &str) {
-        let identity = BoltIdentity {
-            name: name.into(),
-            owner: self.keys.borrow().owner(name),
-        };
-        self.identities.insert(id, identity);
+        let client = self.clients.entry(id).or_default();
+        client.identity.switch_to(Principal::certificate(name));
     }
 
     /// Removes a closed connection.
     pub(crate) fn on_closed(&mut self, id: ConnectId) {
-        if !self.identities.is_empty() {
-            self.identities.remove(&id);
+        if !self.clients.is_empty() {
+            self.clients.remove(&id);
         }
     }
 
-    /// The name that a connection authenticated with.
-    pub(crate) fn principal(&self, id: ConnectId) -> Option<&str> {
-        self.identities.get(&id).map(|identity| &*identity.name)
+    /// The principals of each connection.
+    pub(crate) fn principals(&self) -> BTreeMap<ConnectId, Vec<Principal>> {
+        let all = |client: &BoltClient| client.identity.principals().cloned().collect();
+        self.clients.iter().map(|(&id, it)| (id, all(it))).collect()
     }
 
-    fn owner(&self, id: ConnectId) -> Option<Owner> {
-        self.identities.get(&id)?.owner
+    /// Whether every request is allowed.
+    #[inline]
+    pub(crate) fn is_open(&self) -> bool {
+        self.guard.borrow().is_open()
     }
 
-    /// Marks a request as denied if its client lacks the permission, and scopes its ids to the
-    /// client's owner. `publishes` returns whether the connection already has publishers.
-    pub(crate) fn authorize(
+    /// Turns a request into a refusal if its client lacks the permission.
+    pub(crate) fn authorize<'a>(
         &mut self,
         id: ConnectId,
         frame: &Frame<'_>,
         request: &mut ClientRequest,
-        now_ms: u64,
-        publishes: impl FnOnce() -> bool,
-    ) {
-        let has_no_keys = self.keys.borrow().is_disabled();
-        if !has_no_keys {
-            self.check(id, frame, request, now_ms, publishes);
-        }
-        if let Some(owner) = self.owner(id) {
-            request.scope_id(owner);
-        }
-    }
-
-    fn check(
-        &mut self,
-        id: ConnectId,
-        frame: &Frame<'_>,
-        request: &mut ClientRequest,
-        now_ms: u64,
-        publishes: impl FnOnce() -> bool,
+        session: impl FnOnce() -> &'a Session,
     ) {
         let Some((permission, service)) = request.required_permission() else {
             return;
         };
-        let keys = self.keys.borrow();
-        let credentials = Credentials::of(frame);
-        if let Some(name) = credentials
-            .as_ref()
-            .and_then(|credentials| keys.authenticate(credentials, now_ms))
-            && self.principal(id) != Some(name)
-        {
-            let owner = match self.identities.get(&id) {
-                Some(before) => before.owner,
-                None if publishes() => None,
-                None => keys.owner(name),
-            };
-            let name = name.into();
-            self.identities.insert(id, BoltIdentity { name, owner });
-        }
-        let principal = self.principal(id);
-        if !keys.allows(principal, permission, service) {
-            request.deny(principal.unwrap_or(ANONYMOUS));
+        let throttled = Credentials::of(frame).and_then(|it| {
+            self.authenticate(id, Credential::Signature(&it), session)
+                .err()
+        });
+        let (guard, principal) = (self.guard.borrow(), self.principal(id));
+        let is_allowed = match &*request {
+            ClientRequest::Configurator { .. } => guard.allows_value(principal, service),
+            _ => guard.allows(principal, permission, service),
+        };
+        if !is_allowed {
+            let name = principal.map_or(ANONYMOUS, |it| &it.name);
+            request.deny(match throttled {
+                Some(refusal) => RefusalReason::Guarded(Box::new(refusal)),
+                None => RefusalReason::PermissionDenied(name.into()),
+            });
         }
     }
 
-    /// Translates the registration ids in a response back to those that the client chose.
-    pub(crate) fn restore_client_ids(&self, id: ConnectId, answer: &mut ClientResponse) {
-        if let Some(owner) = self.owner(id) {
-            answer.unscope_id(owner);
+    fn principal(&self, id: ConnectId) -> Option<&Principal> {
+        self.clients.get(&id)?.identity.principal()
+    }
+
+    fn authenticate<'a>(
+        &mut self,
+        id: ConnectId,
+        credential: Credential<'_>,
+        session: impl FnOnce() -> &'a Session,
+    ) -> Result<(), Refusal> {
+        let guard = self.guard.borrow();
+        if guard.is_authenticated_as(self.principal(id), credential) {
+            return Ok(());
         }
+        let session = session();
+        let Some(peer) = session.peer(id) else {
+            return Ok(());
+        };
+        let client = self.clients.entry(id).or_default();
+        let (identity, node_guard) = (&mut client.identity, &self.node_guard);
+        let former = identity.owner();
+        node_guard.authenticate_connection(&guard, identity, peer.ip(), credential)?;
+        let owners = &mut client.former_owners;
+        if identity.owner() != former
+            && (session.has_publishers(id) || !client.client_ids.is_empty())
+            && !owners.contains(&former)
+            && owners.len() < limits::PRINCIPALS_PER_CONNECTION_MAX
+        {
+            owners.push(former);
+        }
+        Ok(())
+    }
+
+    /// Whether [`Self::scope`] may have anything to do.
+    #[inline]
+    pub(crate) fn may_scope(&self, info: &RegistrationInfo) -> bool {
+        !self.clients.is_empty() || info.register_id.looks_scoped()
+    }
+
+    /// Scopes the id of a publisher to the connection's owner. Returns the requests that withdraw
+    /// what the connection published under the same id before its owner changed.
+    pub(crate) fn scope(
+        &mut self,
+        id: ConnectId,
+        reply_to: ReplyTo,
+        request: &mut ClientRequest,
+    ) -> Vec<ClientRequest> {
+        let owner = self.clients.get(&id).and_then(|it| it.identity.owner());
+        let client_id = request.scope_id(owner);
+        let (Some(client_id), ClientRequest::Publisher { info, .. }) = (client_id, &*request)
+        else {
+            return Vec::new();
+        };
+        let client = self.clients.entry(id).or_default();
+        let former_owners = client.former_owners.iter().filter(|&&it| it != owner);
+        let withdrawals = former_owners.map(|&former| {
+            ClientRequest::Withdraw(RegistrationInfo {
+                register_id: client_id.scoped_to(former),
+                ..info.clone()
+            })
+        });
+        let withdrawals = withdrawals.collect();
+        if !reply_to.one_way {
+            let key = (reply_to.request_id, info.register_id.clone());
+            client.client_ids.entry(key).or_insert((client_id, 0)).1 += 1;
+        }
+        withdrawals
+    }
+
+    /// Translates the registration id in a response back to the one that the client chose.
+    #[inline]
+    pub(crate) fn restore_client_id(
+        &mut self,
+        id: ConnectId,
+        reply_to: ReplyTo,
+        response: &mut ClientResponse,
+    ) {
+        if !self.clients.is_empty()
+            && !reply_to.one_way
+            && let Some(client) = self.clients.get_mut(&id)
+        {
+            client.restore_id(reply_to.request_id, response);
+        }
+    }
+}
+
+impl BoltClient {
+    fn restore_id(&mut self, request_id: u32, response: &mut ClientResponse) {
+        if let Some(id) = response.publisher_id_mut() {
+            if let Some(client_id) = self.take_client_id(&(request_id, id.clone())) {
+                *id = client_id;
+            }
+        } else if matches!(response, ClientResponse::Refused(_)) {
+            // A refusal names no id.
+            let lowest = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
+            let next = self.client_ids.range((request_id, lowest)..).next();
+            if let Some((key, _)) = next.filter(|(key, _)| key.0 == request_id) {
+                self.take_client_id(&key.clone());
+            }
+        }
+    }
+
+    fn take_client_id(&mut self, key: &(u32, RegisterId)) -> Option<RegisterId> {
+        let (client_id, count) = self.client_ids.get_mut(key)?;
+        *count -= 1;
+        if *count > 0 {
+            return Some(client_id.clone());
+        }
+        let (client_id, _) = self.client_ids.remove(key)?;
+        if self.client_ids.is_empty() {
+            // An emptied map keeps a node, and most connections are idle.
+            self.client_ids = BTreeMap::new();
+        }
+        Some(client_id)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rollcall_core::cluster::link::Secret;
-    use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
-    use rollcall_core::protocol::bolt::{self, Decoded};
-    use rollcall_core::session::request::RegistrationInfo;
+    use rollcall_core::model::names::{CoreId, DataInfoId};
     use rollcall_core::session::response::RegistrationKind;
 
     use super::*;
 
     const ID: &str = "6ed653d2-e57c-4947-a14d-f8d1319bf4d4";
 
-    /// Registers `ID` on a connection. Returns the id that nodes use, and the id in the response.
-    fn registered(permissions: &mut BoltPermissions, id: ConnectId) -> (RegisterId, RegisterId) {
+    fn connection(slot: u32) -> ConnectId {
+        ConnectId {
+            core: CoreId(0),
+            slot,
+            generation: 0,
+        }
+    }
+
+    /// Publishes an id on a connection, checks the id in the response, and returns the stored one.
+    fn stored_id(permissions: &mut BoltPermissions, slot: u32, id: &RegisterId) -> RegisterId {
         let info = RegistrationInfo {
             data_info_id: DataInfoId::new("orders", "", ""),
-            register_id: RegisterId::new(ID),
+            register_id: id.clone(),
             version: 1,
             timestamp: 1,
             zone: "".into(),
             app: "".into(),
         };
-        let boxes = None;
-        let heartbeat = [
-            1, 1, 0, 0, 1, 0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
-        ];
-        let Ok(Decoded::Frame { frame, .. }) = bolt::decode(&heartbeat) else {
-            unreachable!("a frame");
-        };
-        let mut request = ClientRequest::Publisher { info, boxes };
-        permissions.authorize(id, &frame, &mut request, 1, || false);
+        let reply_to = ReplyTo::from_id(7);
+        let mut request = ClientRequest::Publisher { info, boxes: None };
+        permissions.scope(connection(slot), reply_to, &mut request);
         let ClientRequest::Publisher { info, .. } = request else {
-            unreachable!("nobody needs a key");
+            unreachable!("the same request");
         };
-        let mut answer = ClientResponse::Registered {
+        let mut response = ClientResponse::Registered {
             kind: RegistrationKind::Publisher,
             register_id: info.register_id.clone(),
             version: 1,
         };
-        permissions.restore_client_ids(id, &mut answer);
-        let ClientResponse::Registered { register_id, .. } = answer else {
-            unreachable!("the same answer");
-        };
-        (info.register_id, register_id)
+        permissions.restore_client_id(connection(slot), reply_to, &mut response);
+        assert_eq!(response.publisher_id_mut().as_deref(), Some(id));
+        info.register_id
     }
 
     #[test]
     fn registration_ids_are_scoped_to_their_owner() {
-        let root = Secret::new(b"what only the nodes know").expect("long enough");
-        let keys = Rc::new(RefCell::new(AccessKeys::new(Some(root))));
-        let mut permissions = BoltPermissions::new(keys);
-        let connection = |slot| ConnectId {
-            core: CoreId(0),
-            slot,
-            generation: 0,
-        };
+        let mut permissions = BoltPermissions::default();
         for (slot, name) in [(1, "orders"), (2, "orders"), (3, "shop")] {
             permissions.on_certificate(connection(slot), name);
         }
+        let id = RegisterId::new(ID);
 
-        let ids = [1, 2, 3, 4].map(|slot| registered(&mut permissions, connection(slot)));
+        let ids = [1, 2, 3, 4].map(|slot| stored_id(&mut permissions, slot, &id));
 
-        assert!(
-            ids.iter()
-                .all(|(_, returned)| *returned == RegisterId::new(ID))
-        );
-        let [one, same, other, anonymous] = ids.map(|(identity, _)| identity);
-        assert_eq!(one, same, "a client that connects anew is the same");
+        let [one, same, other, anonymous] = ids;
+        assert_eq!(one, same, "a client that reconnects has the same id");
         assert!(one != other && one != anonymous && other != anonymous);
+        assert_ne!(stored_id(&mut permissions, 4, &one), one);
+        let mut clients = permissions.clients.values();
+        assert!(clients.all(|it| it.client_ids.is_empty()));
     }
 }

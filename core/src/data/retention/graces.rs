@@ -90,6 +90,11 @@ impl GracePeriods {
             .retain(|&(node, incarnation), _| table.session(node) != Some(incarnation));
     }
 
+    /// Whether the session of `holder` is in its grace period.
+    pub(super) fn contains(&self, holder: Holder) -> bool {
+        self.deadlines.contains_key(&session_of(holder))
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.deadlines.values().copied().min()
     }

@@ -5,12 +5,14 @@ use ahash::RandomState;
 use hashbrown::HashTable;
 
 use super::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Name, or_default};
+use crate::limits;
 use crate::support::tables::{Seed, SeededMap};
 
 /// The number of names at which unused names are first swept.
 const FIRST_SWEEP: usize = 1024;
 
-/// The interned names and service ids of one core.
+/// The interned names and service ids of one core. A name that is too long to be accepted is not
+/// retained.
 #[derive(Debug)]
 pub struct Interner {
     names: SeededMap<Name, ()>,
@@ -39,6 +41,9 @@ impl Interner {
     pub fn intern(&mut self, text: &str) -> Name {
         if let Some((name, ())) = self.names.get_key_value(text) {
             return Name::clone(name);
+        }
+        if text.len() > limits::NAME_BYTES_MAX {
+            return Name::from(text);
         }
         if self.names.len() >= self.sweep_names_at {
             self.names
@@ -71,6 +76,9 @@ impl Interner {
         }
         let [data_id, instance_id, group] = parts;
         let id = DataInfoId::new(data_id, instance_id, group);
+        if parts.iter().any(|part| part.len() > limits::NAME_BYTES_MAX) {
+            return id;
+        }
         let hash_of = |id: &DataInfoId| self.hasher.hash_one(id.parts());
         self.services.insert_unique(hash, id.clone(), hash_of);
         id
@@ -108,6 +116,18 @@ mod tests {
 
         assert_eq!(split, DataInfoId::new("a", "bc", "d"));
         assert_ne!(joined, split);
+    }
+
+    #[test]
+    fn a_name_over_the_limit_is_not_retained() {
+        let (mut names, long) = (
+            Interner::new(Seed(1)),
+            "n".repeat(limits::NAME_BYTES_MAX + 1),
+        );
+
+        assert_eq!(names.data_info_id("a", "", &long).group(), long);
+        assert_eq!(names.intern(&long), long);
+        assert!(names.services.is_empty() && names.names.is_empty());
     }
 
     #[test]

@@ -55,10 +55,13 @@ impl Uuid {
         (u128::from(self.high) << 64 | u128::from(self.low)).to_be_bytes()
     }
 
-    /// XORs the UUID with a number. Applying the same number again restores it.
-    pub(super) fn xor(self, number: u128) -> Self {
-        let mixed = u128::from_be_bytes(self.to_bytes()) ^ number;
-        Self::from_bytes(mixed.to_be_bytes())
+    pub(super) fn from_halves(high: u64, low: u64) -> Self {
+        Self { high, low }
+    }
+
+    /// Returns the high and the low 64 bits.
+    pub(super) fn halves(self) -> (u64, u64) {
+        (self.high, self.low)
     }
 
     /// Parses the lowercase hyphenated form. Returns `None` for any other text.

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use crate::gateway::Revocation;
 use crate::limits;
 use crate::machine::Now;
 use crate::meta::MetaState;
@@ -20,6 +21,7 @@ use crate::session::request::RegistrationInfo;
 use super::connections::{ClientConnection, ConnectionTable};
 use super::index::ConnectionIndex;
 use super::pushes::{GroupKey, JoinOutcome, PushAction, PushScheduler, SubscriberState};
+use super::revoked::LostRegistration;
 
 /// A request to start or end a subscription, in any protocol.
 pub(in crate::session) struct SubscriptionRequest {
@@ -172,6 +174,39 @@ impl SubscriptionHandler<'_> {
                 }
             }
         }
+    }
+
+    /// Removes the Bolt subscribers and configurators that the keys no longer allow, and returns
+    /// them by connection.
+    pub(super) fn revoke(
+        &mut self,
+        revocation: &Revocation,
+    ) -> Vec<(ConnectionIndex, Vec<LostRegistration>)> {
+        let bolt = self
+            .connections
+            .iter()
+            .filter(|it| !it.connect_id.is_gateway());
+        let mut revoked = Vec::new();
+        for index in self.indexes(bolt) {
+            let (connect_id, mut lost) = (self.connections.get(index).connect_id, Vec::new());
+            for (group, subscribers) in self.groups_of(index) {
+                let id = group.topic.data_info_id.clone();
+                let registration = match group.topic.projection {
+                    // Unsubscribing from the local center also leaves the others.
+                    Projection::Center(_) => continue,
+                    Projection::Config => LostRegistration::Configurator(id),
+                    _ => LostRegistration::Subscriber(id),
+                };
+                if !registration.is_allowed(connect_id, revocation) {
+                    for subscriber in subscribers {
+                        self.unsubscribe(group.clone(), &subscriber.register_id);
+                    }
+                    lost.push(registration);
+                }
+            }
+            revoked.push((index, lost));
+        }
+        revoked
     }
 
     /// Sets the list that blocked subscribers receive. Other subscribers are not affected: the real

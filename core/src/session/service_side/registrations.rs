@@ -10,6 +10,7 @@
 mod ledger;
 mod pending;
 mod resends;
+mod revocation;
 mod service;
 mod unconfirmed;
 

@@ -10,22 +10,25 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::HeaderMap;
-use hyper::header::{
-    AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
-};
-use rollcall_core::auth::{AccessKey, AdminRole};
+use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
+use rollcall_core::auth::{AccessKey, AccessKeys, AdminRole};
 use rollcall_core::cluster::link::Secret;
+use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_core::meta::MetaState;
+use rollcall_core::model::names::Owner;
 use rollcall_io::http::{RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
+use crate::admin::browser::is_from_browser;
 use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
-use crate::config::{Config, MaskedString};
+use crate::config::{Config, MaskedString, TlsMode};
+use crate::runtime::node_guard::NodeGuard;
 
-/// The access policy of the admin server.
+/// The access policy of the admin server. The client ports apply parts of it.
 #[derive(Clone)]
 pub struct AccessPolicy {
     /// The admin bearer token.
@@ -49,6 +52,12 @@ pub struct AccessPolicy {
     pub requires_keys: bool,
     /// Whether unauthenticated remote clients may use the client API on the session port.
     pub allows_remote_clients: bool,
+    /// Whether the Nacos ports or the admin ports require TLS.
+    pub requires_tls_for_http: bool,
+    /// Whether the Bolt port requires TLS.
+    pub requires_tls_for_bolt: bool,
+    /// The throttle and the refusal counters, shared by all copies of this policy.
+    pub(crate) node_guard: Arc<NodeGuard>,
 }
 
 impl Default for AccessPolicy {
@@ -63,6 +72,9 @@ impl Default for AccessPolicy {
             root_secret: None,
             requires_keys: false,
             allows_remote_clients: true,
+            requires_tls_for_http: false,
+            requires_tls_for_bolt: false,
+            node_guard: Arc::default(),
         }
     }
 }
@@ -117,7 +129,13 @@ enum CredentialCheck {
     Valid(AdminGrant),
     Invalid,
     Missing,
+    /// The address sent too many wrong secrets, and must wait this long.
+    Throttled(Duration),
 }
+
+/// Marks a request whose bearer token the node itself has added, after it verified the secret.
+#[derive(Clone, Copy)]
+pub(super) struct VerifiedSecret;
 
 /// The certificate role that grants full admin access.
 const OPERATOR: &str = "operator";
@@ -125,7 +143,7 @@ const OPERATOR: &str = "operator";
 impl AccessPolicy {
     /// The policy that `config` describes.
     pub fn from_config(config: &Config) -> Self {
-        let admin = &config.admin;
+        let (admin, tls) = (&config.admin, &config.tls);
         let listened = [config.session.http, config.meta.http, config.data.http];
         let advertised = config.node.advertise.iter();
         let advertised = advertised.map(|advertise| advertise.host().to_ascii_lowercase());
@@ -139,6 +157,24 @@ impl AccessPolicy {
             root_secret: None,
             requires_keys: config.access.requires_keys(),
             allows_remote_clients: config.allows_remote_http_clients(),
+            requires_tls_for_http: [tls.nacos, tls.http].contains(&TlsMode::Require),
+            requires_tls_for_bolt: tls.bolt == TlsMode::Require,
+            node_guard: Arc::default(),
+        }
+    }
+
+    /// Sets the secret from which the secrets of access keys are derived.
+    pub(crate) fn with_root(mut self, root_secret: Option<Secret>) -> Self {
+        self.root_secret = root_secret;
+        self
+    }
+
+    /// The access keys of a node that has loaded none.
+    pub(crate) fn empty_keys(&self) -> AccessKeys {
+        if self.requires_keys {
+            AccessKeys::required(self.root_secret.clone())
+        } else {
+            AccessKeys::new(self.root_secret.clone())
         }
     }
 
@@ -162,6 +198,12 @@ impl AccessPolicy {
         }
     }
 
+    /// Whether a request to the `/v1` API needs TLS. That API has no setting of its own, and offers
+    /// what the other ports offer. If only Bolt requires TLS, programs on this host are exempt.
+    pub(crate) fn requires_tls_for_v1(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        self.requires_tls_for_http || self.requires_tls_for_bolt && !self.is_local(headers, peer)
+    }
+
     /// Authorizes a request for `route`.
     pub(in crate::admin) fn check(
         &self,
@@ -170,15 +212,19 @@ impl AccessPolicy {
         peer: SocketAddr,
         meta_state: &MetaState,
     ) -> Result<AdminGrant, ApiError> {
-        let credentials = self.authenticate(head, meta_state);
+        let credentials = self.authenticate(head, peer, meta_state);
+        if let CredentialCheck::Throttled(wait) = credentials
+            && route.urgency != Urgency::Vital
+        {
+            return Err(ApiError::TooManyAttempts { wait });
+        }
         // Vital routes accept any host name: clients, probes and scrapers use arbitrary names, and
         // the responses are not secret.
         if !matches!(credentials, CredentialCheck::Valid(_)) && route.urgency != Urgency::Vital {
             self.check_host(head)?;
         }
         // If clients need a key to read a list, reading it here needs credentials too.
-        let needs_key = self.requires_keys || AccessKey::any_exists(meta_state);
-        let free = if needs_key {
+        let free = if self.needs_key(meta_state) {
             AdminRole::Nothing
         } else {
             AdminRole::Read
@@ -192,15 +238,25 @@ impl AccessPolicy {
         }
     }
 
-    fn authenticate(&self, head: &RequestHead, meta_state: &MetaState) -> CredentialCheck {
+    fn needs_key(&self, meta_state: &MetaState) -> bool {
+        self.requires_keys || AccessKey::any_exists(meta_state)
+    }
+
+    fn authenticate(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        meta_state: &MetaState,
+    ) -> CredentialCheck {
         let by_certificate = || {
             // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
             // request.
             let certificate = head.extensions.get::<Arc<PeerCertificate>>();
             let certificate = certificate.filter(|_| !is_from_browser(&head.headers))?;
-            let admin_role = match &*certificate.role {
-                OPERATOR => AdminRole::Administer,
-                _ => AccessKey::find(meta_state, &certificate.name)?.power(),
+            let admin_role = if is_operator_certificate(certificate) {
+                AdminRole::Administer
+            } else {
+                AccessKey::find(meta_state, &certificate.name)?.power()
             };
             let by = AuthMethod::Certificate(certificate.name.clone());
             (admin_role > AdminRole::Nothing).then(|| CredentialCheck::Valid(by.with(admin_role)))
@@ -208,21 +264,82 @@ impl AccessPolicy {
         let Some(given) = bearer(&head.headers) else {
             return by_certificate().unwrap_or(CredentialCheck::Missing);
         };
-        let is_token = |token: &MaskedString| token.matches(given);
-        if self.token.as_ref().is_some_and(is_token) {
-            return CredentialCheck::Valid(AuthMethod::Token.with(AdminRole::Administer));
+        let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
+            Ok(self.identify(given, meta_state).1)
+        } else {
+            self.check_secret(given, peer, meta_state)
+        };
+        match checked {
+            Ok(Some(grant)) => CredentialCheck::Valid(grant),
+            Ok(None) => CredentialCheck::Invalid,
+            Err(wait) => CredentialCheck::Throttled(wait),
         }
-        self.key(given, meta_state)
-            .map_or(CredentialCheck::Invalid, CredentialCheck::Valid)
     }
 
-    /// Checks an access key given as `name:secret`.
-    fn key(&self, given: &str, meta_state: &MetaState) -> Option<AdminGrant> {
-        let (name, secret) = given.split_once(':')?;
-        let key = AccessKey::find(meta_state, name)?;
-        let expected = MaskedString::new(key.secret(self.root_secret.as_ref()?, name));
-        let grant = || AuthMethod::Key(name.into()).with(key.power());
-        expected.matches(secret).then(grant)
+    /// Checks the admin token, or an access key given as `name:secret`. The error is how long the
+    /// address must wait because of earlier wrong secrets.
+    pub(in crate::admin) fn check_secret(
+        &self,
+        given: &str,
+        peer: SocketAddr,
+        meta_state: &MetaState,
+    ) -> Result<Option<AdminGrant>, Duration> {
+        let (target, grant) = self.identify(given, meta_state);
+        match target {
+            GuessTarget::AdminToken => self.check_token(given, peer, self.needs_key(meta_state)),
+            target => self.judge(target, given, peer, grant.is_some()),
+        }?;
+        Ok(grant)
+    }
+
+    /// Checks a bearer token that names no key, like [`Self::check_secret`]. It is not a guess if
+    /// the node has no secret at all.
+    pub(crate) fn check_token(
+        &self,
+        given: &str,
+        peer: SocketAddr,
+        needs_key: bool,
+    ) -> Result<bool, Duration> {
+        if self.token.is_none() && !needs_key {
+            return Ok(false);
+        }
+        self.judge(GuessTarget::AdminToken, given, peer, self.is_token(given))
+    }
+
+    /// Whether this is the admin token. The caller must not reveal the result without
+    /// [`Self::check_token`].
+    pub(crate) fn is_token(&self, given: &str) -> bool {
+        self.token.as_ref().is_some_and(|it| it.matches(given))
+    }
+
+    fn judge(
+        &self,
+        target: GuessTarget,
+        given: &str,
+        peer: SocketAddr,
+        is_right: bool,
+    ) -> Result<bool, Duration> {
+        let (name, secret) = given.split_once(':').unwrap_or((given, ""));
+        let attempt = Attempt::new(target, &[name, secret], is_right);
+        match self.node_guard.judge(peer.ip(), &attempt) {
+            Verdict::Wait(wait) => Err(wait),
+            Verdict::Right | Verdict::Wrong(_) => Ok(is_right),
+        }
+    }
+
+    /// Returns the secret that a bearer token claims to be, and its grant if it is right.
+    fn identify(&self, given: &str, meta_state: &MetaState) -> (GuessTarget, Option<AdminGrant>) {
+        if self.is_token(given) {
+            let grant = AuthMethod::Token.with(AdminRole::Administer);
+            return (GuessTarget::AdminToken, Some(grant));
+        }
+        let (name, secret) = given.split_once(':').unwrap_or_default();
+        let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &self.root_secret) else {
+            return (GuessTarget::AdminToken, None);
+        };
+        let is_right = MaskedString::new(key.secret(root, name)).matches(secret);
+        let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
+        (GuessTarget::Key(Owner::new(name, Some(key.born_ms))), grant)
     }
 
     fn grant(
@@ -238,6 +355,7 @@ impl AccessPolicy {
                     why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
                 });
             }
+            CredentialCheck::Throttled(wait) => return Err(ApiError::TooManyAttempts { wait }),
             CredentialCheck::Missing => (),
         }
         if is_from_browser(headers) {
@@ -245,14 +363,20 @@ impl AccessPolicy {
                 why: "browser requests need a bearer token for this operation",
             });
         }
-        if self.is_open {
-            return Ok(AuthMethod::Open.with(AdminRole::Administer));
+        if !self.is_trusted(headers, peer) {
+            return Err(self.missing_credentials(self.is_local(headers, peer)));
         }
-        let is_local = self.is_local(headers, peer);
-        if self.trust_loopback && is_local {
-            return Ok(AuthMethod::Loopback.with(AdminRole::Administer));
-        }
-        Err(self.missing_credentials(is_local))
+        let method = if self.is_open {
+            AuthMethod::Open
+        } else {
+            AuthMethod::Loopback
+        };
+        Ok(method.with(AdminRole::Administer))
+    }
+
+    /// Whether a program may make changes without credentials.
+    pub(crate) fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        self.is_open || self.trust_loopback && self.is_local(headers, peer)
     }
 
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
@@ -283,7 +407,7 @@ impl AccessPolicy {
 
     /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
     /// passes, because browsers always send one.
-    fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
+    pub(crate) fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
         if self.accepts_any_host_name && !is_from_browser(&head.headers) {
             return Ok(());
         }
@@ -351,15 +475,9 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-/// Whether a browser sent the request. Every browser sets at least one of these headers.
-pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
-    let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
-    headers.contains_key(ORIGIN)
-        || headers.contains_key(REFERER)
-        || headers
-            .keys()
-            .any(|name| name.as_str().starts_with("sec-fetch-"))
-        || headers.get_all(USER_AGENT).iter().any(is_mozilla)
+/// Whether a certificate grants full admin access.
+pub(crate) fn is_operator_certificate(certificate: &PeerCertificate) -> bool {
+    &*certificate.role == OPERATOR
 }
 
 #[cfg(test)]

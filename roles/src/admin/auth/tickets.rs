@@ -20,7 +20,7 @@ use rollcall_core::meta::MetaState;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 
-use super::access::{AccessPolicy, bearer};
+use super::access::{AccessPolicy, VerifiedSecret, bearer};
 use crate::config::MaskedString;
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
@@ -142,11 +142,12 @@ fn key_credential(
     Some(MaskedString::new(format!("{name}:{secret}")))
 }
 
-/// A copy of the request with the given bearer token.
+/// A copy of the request with a secret that was already verified as its bearer token.
 pub(in crate::admin) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
     let mut head = head.clone();
     let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
     head.headers.insert(AUTHORIZATION, credential);
+    head.extensions.insert(VerifiedSecret);
     Some(head)
 }
 

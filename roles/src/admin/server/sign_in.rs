@@ -1,7 +1,5 @@
 //! The handlers for signing in to the console and signing out.
 
-use std::time::Instant;
-
 use hyper::Method;
 use hyper::header::SET_COOKIE;
 use rollcall_core::auth::{AccessKey, AdminRole};
@@ -48,26 +46,23 @@ impl AdminServer {
         check_origin(head)?;
         let form = Params::from_form(&head.headers, &call.request.body)?;
         let retry = |error| {
-            self.audit.log_rejection(role, head, peer, &error);
+            self.on_rejected(role, head, peer, &error);
             let context = PageContext {
                 params: &form,
                 ..self.page_context(call)
             };
             Ok(console::sign_in_again(&context, &error))
         };
-        let now = Instant::now();
-        if let Some(wait) = self.throttle.borrow().wait(peer.ip(), now) {
+        let secret = form.value("secret").unwrap_or_default();
+        let checked = self.access.check_secret(secret, peer, &self.node.meta());
+        if let Err(wait) = checked {
             return retry(ApiError::TooManyAttempts { wait });
         }
-        let secret = form.value("secret").unwrap_or_default();
         let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
         let cookie = self
             .tickets
             .issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
         let Some(cookie) = cookie else {
-            self.throttle
-                .borrow_mut()
-                .record_failure(peer.ip(), secret, now);
             return retry(ApiError::Unauthorized {
                 why: INVALID_SECRET,
             });

@@ -1,17 +1,18 @@
 //! The worker's side of everything but Bolt: gateway connections, DNS and remote data centers. It
 //! also applies the stored values that configure them.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use rollcall_core::auth::{AccessKey, PermissionLoss};
+use rollcall_core::auth::AccessKey;
 use rollcall_core::data;
+use rollcall_core::gateway::Revocation;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::session::Event;
 use rollcall_core::session::response::ReplyTo;
-use rollcall_io::net::{CloseReason, FrameService, SocketEndedBy};
+use rollcall_io::net::{FrameService, SocketEndedBy};
 
 use crate::session::bolt::{Bolt, ClientHandler};
 use crate::session::gateway::GatewayEvent;
@@ -71,7 +72,7 @@ impl Worker {
             self.reload_centers();
         }
         if stored.is_none_or(AccessKey::is_key_id) {
-            self.reload_keys(stored);
+            self.reload_keys();
         }
         if let Some(service) = stored.and_then(ServiceSettings::service) {
             self.frontends.apis.nacos.schedule_refresh(service);
@@ -79,36 +80,25 @@ impl Worker {
         self.reload_nacos_values(stored);
     }
 
-    /// Reloads the access keys, and disconnects the clients that lost a permission, so that they
-    /// are authorized again when they reconnect. Their publishers get a grace period, unless the
-    /// client may not publish at all.
-    pub(super) fn reload_keys(&mut self, stored: Option<&DataInfoId>) {
-        let keys = Rc::clone(self.frontends.apis.gateway.keys());
-        let operators = self.handler.engine.session().settings();
-        let previous = keys.borrow_mut().reload(operators);
-        if stored.is_none() {
+    /// Loads the access keys at startup, when nothing is registered under earlier ones.
+    pub(super) fn load_keys(&mut self) {
+        let settings = self.handler.engine.session().settings();
+        self.frontends.apis.gateway.reload_keys(settings);
+    }
+
+    /// Reloads the access keys, and ends what they no longer allow.
+    fn reload_keys(&mut self) {
+        let gateway = &self.frontends.apis.gateway;
+        let Some(change) = gateway.reload_keys(self.handler.engine.session().settings()) else {
             return;
-        }
-        // Many connections share few keys.
-        let mut losses = BTreeMap::new();
-        for id in self.open_connections() {
-            let principal = if id.is_gateway() {
-                self.frontends.apis.gateway.principal(id)
-            } else {
-                self.handler.permissions.principal(id).map(Box::from)
-            };
-            let loss = losses.entry(principal).or_insert_with_key(|principal| {
-                let keys = keys.borrow();
-                keys.loss(&previous, principal.as_deref())
-            });
-            match loss {
-                PermissionLoss::Nothing => {}
-                PermissionLoss::Partial => self.close(id, SocketEndedBy::Operator),
-                PermissionLoss::Publishing => {
-                    self.close(id, SocketEndedBy::Us(CloseReason::NoRight))
-                }
-            }
-        }
+        };
+        let revocation = Arc::new(Revocation {
+            change,
+            principals: self.handler.permissions.principals(),
+            spared: gateway.live_connections(),
+        });
+        self.handler.engine.enqueue(Event::KeysChanged(revocation));
+        self.handler.engine.handle_queued();
     }
 
     /// Reloads the remote data centers.

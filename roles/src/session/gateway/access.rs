@@ -1,89 +1,238 @@
-//! Authentication and authorization of gateway clients by access key or client certificate.
+//! Maps the credentials and requests of gateway clients onto the guard.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use hyper::StatusCode;
-use rollcall_core::auth::{ANONYMOUS, Permission};
-use rollcall_core::model::names::{ConnectId, DataInfoId};
+use hyper::{Method, StatusCode};
+use rollcall_core::auth::{AdminRole, Permission};
+use rollcall_core::gateway::{
+    Caller, Credential, Grant, Guard, Principal, Protocol, Refusal, RefusalKind,
+};
+use rollcall_core::model::names::{DataInfoId, OwnerTag};
 use rollcall_core::protocol::nacos::Form;
-use rollcall_core::session::RefusalReason;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 
-use crate::admin::auth::access::bearer;
-use crate::session::permissions::SharedKeys;
+use crate::admin::auth::access::{bearer, is_operator_certificate};
+use crate::admin::browser::is_from_browser;
+use crate::runtime::node_guard::NodeGuard;
+use crate::session::permissions::SharedGuard;
 
 use super::Gateway;
+use super::connection::GatewayConnection;
 use super::http_error::HttpError;
+pub(crate) use super::transitional::{PRINCIPAL_PARAMETER, principal_of};
 
-/// The form parameter that holds the authenticated client's name. The server always overwrites it,
-/// so a client cannot forge it.
-pub(crate) const PRINCIPAL_PARAMETER: &str = "rollcall.who";
-
-/// The name under which a request was authenticated, or an empty string if it is anonymous.
-pub(crate) fn principal_of(form: &Form) -> &str {
-    form.value(PRINCIPAL_PARAMETER).unwrap_or_default()
-}
+/// The token that a login returns while access control is off.
+const OPEN_TOKEN: &str = "no-rights-are-checked";
 
 impl Gateway {
-    /// The access keys for all clients of this core, including Bolt and DNS clients.
-    pub(crate) fn keys(&self) -> &SharedKeys {
-        &self.keys
+    /// The guard of this core, which its Bolt front end shares.
+    pub(crate) fn guard(&self) -> &SharedGuard {
+        &self.guard
     }
 
-    /// The name of the key or certificate that a connection authenticated with.
-    pub(crate) fn principal(&self, id: ConnectId) -> Option<Box<str>> {
-        self.find(id)?.principal.borrow().clone()
+    /// The throttle and the refusal counters of the node.
+    pub(crate) fn node_guard(&self) -> &Arc<NodeGuard> {
+        &self.access.node_guard
     }
 
-    pub(crate) fn check_permission(
+    /// Checks the head of a request to a client API, on whichever port it arrived.
+    pub(crate) fn admit_http(
         &self,
-        principal: Option<&str>,
-        permission: Permission,
-        id: &DataInfoId,
-    ) -> Result<(), String> {
-        if self.keys.borrow().allows(principal, permission, id) {
-            Ok(())
-        } else {
-            Err(RefusalReason::PermissionDenied(principal.unwrap_or(ANONYMOUS).into()).to_string())
+        protocol: Protocol,
+        head: &RequestHead,
+        peer: SocketAddr,
+        is_tls: bool,
+    ) -> Result<(), HttpError> {
+        let forbidden = |reason: &str| Err(HttpError(StatusCode::FORBIDDEN, reason.to_owned()));
+        if protocol == Protocol::V1
+            && !is_tls
+            && self.access.requires_tls_for_v1(&head.headers, peer)
+        {
+            return forbidden(
+                "TLS is required: the /v1 API needs it while [tls] bolt, nacos or http is \"require\"",
+            );
         }
+        if !is_from_browser(&head.headers) {
+            return Ok(());
+        }
+        // A web page must not publish on behalf of its visitor, or read through its own host name.
+        if ![Method::GET, Method::HEAD].contains(&head.method) {
+            return forbidden("write requests from browsers are not allowed on this API");
+        }
+        let checked = self.access.check_host(head);
+        checked.map_err(|error| HttpError(error.status(), error.to_string()))
     }
 
-    /// Authenticates an HTTP request and records the client's name in its form. The first valid
-    /// credential counts: access token, user name and password, bearer secret, client certificate.
-    pub(crate) fn authenticate(&self, form: Form, head: &RequestHead) -> Form {
-        let keys = self.keys.borrow();
-        if keys.is_disabled() {
-            return form.with(PRINCIPAL_PARAMETER, "");
-        }
+    /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
+    /// password, bearer secret, client certificate. A request with none is anonymous.
+    pub(crate) fn authenticate_http(
+        &self,
+        protocol: Protocol,
+        head: &RequestHead,
+        peer: SocketAddr,
+        form: &Form,
+    ) -> Result<Caller, Refusal> {
+        let guard = self.guard.borrow();
+        let caller = |principal: Option<Principal>, is_operator: bool| Caller {
+            is_operator: is_operator || guard.admin_role(principal.as_ref()) >= AdminRole::Operate,
+            ..Caller::new(principal, peer, protocol)
+        };
         let header = |name| head.headers.get(name)?.to_str().ok();
         let token = form.value("accessToken").or_else(|| header("accessToken"));
-        let now_ms = Clock::now().wall_ms;
-        let by_token = token.and_then(|token| keys.verify_token(token, now_ms));
-        let (name, password) = (form.value("username"), form.value("password"));
-        let by_password = name.filter(|name| {
-            let token = password.and_then(|password| keys.log_in(name, password, now_ms));
-            token.is_some()
-        });
-        let bearer = bearer(&head.headers).and_then(|presented| presented.split_once(':'));
-        let by_secret = bearer.filter(|(name, secret)| keys.log_in(name, secret, now_ms).is_some());
-        let by_secret = by_secret.map(|(name, _)| name);
-        let presented = head.extensions.get::<Arc<PeerCertificate>>();
-        let by_certificate = presented.map(|presented| &*presented.name);
-        let principal = by_token.or(by_password).or(by_secret).or(by_certificate);
-        let principal = principal.unwrap_or_default().to_owned();
-        form.with(PRINCIPAL_PARAMETER, &principal)
+        let password = form.value("username").zip(form.value("password"));
+        let given = bearer(&head.headers);
+        let key = given.filter(|it| !self.access.is_token(it));
+        let key = key.and_then(|it| it.split_once(':'));
+        let key = key.filter(|(name, _)| guard.keys().find(name).is_some());
+        let passwords = password.into_iter().chain(key);
+        let passwords = passwords.map(|(name, secret)| Credential::Password(name, secret));
+        let credentials = token.map(Credential::Token).into_iter().chain(passwords);
+        for credential in credentials.filter(|_| !guard.is_open()) {
+            let principal = self
+                .node_guard()
+                .authenticate(&guard, peer.ip(), credential)?;
+            if principal.is_some() {
+                return Ok(caller(principal, false));
+            }
+        }
+        let has_token = match given.filter(|_| key.is_none()) {
+            Some(given) => self.access.check_token(given, peer, !guard.is_open()),
+            None => Ok(false),
+        };
+        let certificate = head.extensions.get::<Arc<PeerCertificate>>();
+        let is_trusted = given.is_none()
+            && !is_from_browser(&head.headers)
+            && (certificate.is_some_and(|it| is_operator_certificate(it))
+                || guard.is_open() && self.access.is_trusted(&head.headers, peer));
+        let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
+        let principal = certificate.map(|it| Principal::certificate(&it.name));
+        Ok(caller(principal, is_operator))
     }
 
-    /// Checks that the client of an authenticated form has a permission on a service.
-    pub(crate) fn authorize(
+    /// Exchanges the name and the secret of a key for a token that expires.
+    pub(crate) fn log_in(
         &self,
-        form: &Form,
+        peer: SocketAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<String, Refusal> {
+        let guard = self.guard.borrow();
+        if guard.is_open() {
+            return Ok(OPEN_TOKEN.to_owned());
+        }
+        let credential = Credential::Password(name, password);
+        let principal = self
+            .node_guard()
+            .authenticate(&guard, peer.ip(), credential)?;
+        let token =
+            principal.and_then(|_| guard.keys().log_in(name, password, Clock::now().wall_ms));
+        let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
+        token.ok_or_else(|| Refusal::new(RefusalKind::Denied, wrong))
+    }
+
+    /// Records the certificate of a gRPC connection.
+    pub(crate) fn on_certificate(
+        &self,
+        connection: &GatewayConnection,
+        certificate: &PeerCertificate,
+    ) {
+        let principal = Principal::certificate(&certificate.name);
+        connection.identity.borrow_mut().switch_to(principal);
+        let is_operator = is_operator_certificate(certificate);
+        connection.has_operator_certificate.set(is_operator);
+    }
+
+    /// Authenticates a gRPC call. A connection keeps its principal until it presents the valid token
+    /// of another key.
+    pub(crate) fn authenticate_call(
+        &self,
+        connection: &GatewayConnection,
+        token: Option<&str>,
+    ) -> Caller {
+        let (guard, peer) = (self.guard.borrow(), connection.peer);
+        let mut identity = connection.identity.borrow_mut();
+        if let Some(token) = token.map(Credential::Token)
+            && !guard.is_open()
+            && !guard.is_authenticated_as(identity.principal(), token)
+        {
+            let node_guard = self.node_guard();
+            let checked =
+                node_guard.authenticate_connection(&guard, &mut identity, peer.ip(), token);
+            // The call may still be allowed without the token.
+            if let Err(throttled) = checked {
+                node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
+            }
+        }
+        let principal = identity.principal();
+        let is_operator = connection.has_operator_certificate.get()
+            || guard.admin_role(principal) >= AdminRole::Operate
+            || guard.is_open() && self.access.is_trusted(&hyper::HeaderMap::new(), peer);
+        Caller {
+            is_operator,
+            ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)
+        }
+    }
+
+    /// Checks the names of a service, and the caller's permission on it.
+    pub(crate) fn authorize<A: super::transitional::Authorized>(
+        &self,
+        caller: &A,
         permission: Permission,
-        id: &DataInfoId,
-    ) -> Result<(), HttpError> {
-        let checked = self.check_permission(form.value(PRINCIPAL_PARAMETER), permission, id);
-        checked.map_err(|message| HttpError(StatusCode::FORBIDDEN, message))
+        service: &DataInfoId,
+    ) -> A::Outcome {
+        caller.authorize(&self.guard.borrow(), permission, service)
+    }
+
+    /// Checks that a caller may ask for something that names no service.
+    pub(crate) fn authorize_listing(&self, caller: &Caller) -> Result<(), Refusal> {
+        self.guard.borrow().authorize_listing(caller)
+    }
+
+    /// Whether a listing shows the caller the service `name` in the namespace and group of `group`.
+    pub(crate) fn is_visible(&self, caller: &Caller, group: &DataInfoId, name: &str) -> bool {
+        let guard = self.guard.borrow();
+        let service = || DataInfoId::new(name, group.instance_id(), group.group());
+        guard.is_open() || guard.is_visible(caller, &service())
+    }
+
+    /// Whether a grant is still valid.
+    pub(crate) fn still_allows(&self, grant: &Grant) -> bool {
+        self.guard.borrow().still_allows(grant)
+    }
+
+    /// Allows the node to publish a stored instance whose key was never recorded.
+    pub(crate) fn grant_unowned(&self, service: &DataInfoId) -> Grant {
+        let node = Caller::anonymous(([0, 0, 0, 0], 0).into(), Protocol::NacosHttp);
+        Guard::grant_unowned(&node, service)
+    }
+
+    /// The tag of the registrations that a caller may replace or remove as their owner. The holder
+    /// of a removed key has none.
+    pub(crate) fn owner_tag(&self, caller: &Caller) -> Option<OwnerTag> {
+        let principal = caller.principal.as_ref()?;
+        let has_key = self.guard.borrow().key_name(Some(principal)).is_some();
+        (has_key || principal.generation.is_none()).then(|| principal.owner_tag())
+    }
+
+    /// A number that changes whenever the access keys do.
+    pub(crate) fn keys_version(&self) -> u64 {
+        self.keys_version.get()
+    }
+
+    /// Counts a refused request and logs it, with a rate limit.
+    pub(crate) fn refuse(&self, protocol: Protocol, peer: SocketAddr, refusal: &Refusal) {
+        if protocol != Protocol::Dns {
+            self.refused_count.update(|count| count + 1);
+        }
+        self.node_guard().refuse(protocol, peer, refusal);
+    }
+
+    /// Like [`Self::refuse`], for an HTTP error.
+    pub(crate) fn refuse_http(&self, protocol: Protocol, peer: SocketAddr, error: &HttpError) {
+        let kind = RefusalKind::from_http_status(error.0.as_u16());
+        self.refuse(protocol, peer, &Refusal::new(kind, &*error.1));
     }
 }

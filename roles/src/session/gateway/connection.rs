@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
+use rollcall_core::gateway::{ConnectionIdentity, GrantTable};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId, Name, RegisterId};
 use rollcall_core::query::ClientInfo;
@@ -71,6 +72,11 @@ pub(crate) struct GatewayConnection {
     pub(crate) app: RefCell<Name>,
     /// The name of the key or certificate that the client authenticated with.
     pub(crate) principal: RefCell<Option<Box<str>>>,
+    /// The keys and the certificate that a gRPC client has authenticated with.
+    pub(super) identity: RefCell<ConnectionIdentity>,
+    pub(super) has_operator_certificate: Cell<bool>,
+    /// Its publishers and subscriptions, with their grants.
+    pub(super) grants: RefCell<GrantTable>,
     /// The client version and labels that the client announced.
     pub(crate) client_info: RefCell<ClientInfo>,
     /// Counts this connection against the limit of its application.
@@ -121,6 +127,9 @@ impl GatewayConnection {
             name: format!("{}_{}_{}", now.wall_ms, peer.ip(), peer.port()),
             app: RefCell::new(Name::from("")),
             principal: RefCell::default(),
+            identity: RefCell::default(),
+            has_operator_certificate: Cell::default(),
+            grants: RefCell::default(),
             client_info: RefCell::default(),
             app_permit: RefCell::default(),
             redirect_deadline: Cell::default(),
@@ -157,6 +166,7 @@ impl GatewayConnection {
         self.is_closed.set(true);
         self.pending_responses.take();
         self.pending_lists.take();
+        self.grants.take();
         if let Some(sink) = &*self.list_sink.borrow() {
             sink.on_closed();
         }
@@ -208,6 +218,8 @@ impl GatewayConnection {
     }
 
     pub(crate) fn on_response(&self, number: u32, answer: ClientResponse) {
+        let is_refused = matches!(&answer, ClientResponse::Refused(it) if !it.refusal.is_stored());
+        self.grants.borrow_mut().on_response(number, !is_refused);
         if let Some(waiting) = self.pending_responses.borrow_mut().remove(&number) {
             // The caller may have stopped waiting.
             let _ = waiting.send(answer);

@@ -4,13 +4,10 @@
 //! front end keeps it alive. They count against the node's connection limits, and against a limit
 //! per address.
 
-use std::collections::btree_map::Entry;
 use std::convert::Infallible;
 use std::future::pending;
-use std::net::IpAddr;
 use std::rc::Rc;
 
-use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use rollcall_io::net::{ConnectionPermit, SocketEndedBy};
 
@@ -42,17 +39,8 @@ impl Gateway {
         let Endpoints { peer, local } = endpoints;
         let permit =
             ConnectionPermit::acquire(&self.admission, peer.ip()).map_err(|it| it.to_string())?;
-        {
-            let mut counts = self.connectionless_counts.borrow_mut();
-            let of_address = counts.entry(peer.ip()).or_default();
-            if *of_address >= limits::NACOS_CONNECTIONLESS_PER_ADDRESS_MAX {
-                return Err(format!(
-                    "too many HTTP clients from {}: limit is {of_address}",
-                    peer.ip()
-                ));
-            }
-            *of_address += 1;
-        }
+        let of_address = self.admission.acquire_connectionless(peer.ip());
+        let of_address = of_address.map_err(|it| it.to_string())?;
         let connection = self.opened(peer, local, Rc::default());
         connection.notices_close.set(false);
         let (gateway, client) = (Rc::clone(self), Rc::clone(&connection));
@@ -60,19 +48,8 @@ impl Gateway {
             let ended_by = serve(&client).await;
             client.outbox.close(ended_by);
             gateway.on_closed(&client, ended_by);
-            gateway.release_address(peer.ip());
-            drop(permit);
+            drop((permit, of_address));
         });
         Ok(connection)
-    }
-
-    fn release_address(&self, address: IpAddr) {
-        let mut counts = self.connectionless_counts.borrow_mut();
-        if let Entry::Occupied(mut of_address) = counts.entry(address) {
-            *of_address.get_mut() -= 1;
-            if *of_address.get() == 0 {
-                of_address.remove();
-            }
-        }
     }
 }

@@ -4,13 +4,17 @@
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{
+    Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
+};
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
-use rollcall_core::session::RefusalReason;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
-use rollcall_core::session::response::ClientResponse;
+use rollcall_core::session::response::{ClientResponse, RegistrationKind};
+use rollcall_core::session::{RefusalReason, RefusedRegistration};
 use rollcall_io::clock::Clock;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse};
@@ -18,6 +22,10 @@ use crate::runtime::messages::{ControlRequest, ControlResponse};
 use super::Gateway;
 use super::connection::{GatewayConnection, GatewayEvent};
 use super::permit::RequestPermit;
+use super::transitional::ToGrant;
+
+/// Receives the session's response to a request.
+pub(crate) type PendingResponse = oneshot::Receiver<ClientResponse>;
 
 /// The reason why the session did not accept a request.
 #[derive(Debug, thiserror::Error)]
@@ -35,50 +43,156 @@ impl RegistrationError {
     }
 }
 
+impl From<RegistrationError> for Refusal {
+    fn from(error: RegistrationError) -> Self {
+        match error {
+            RegistrationError::Refused(reason) => reason.into(),
+            closed => Self::new(RefusalKind::Unavailable, closed.to_string()),
+        }
+    }
+}
+
 impl Gateway {
-    /// Publishes an instance on a connection.
+    /// Publishes an instance on a connection. The gateway scopes `id` to the grant's caller.
     pub(crate) fn publish(
         &self,
         connection: &Rc<GatewayConnection>,
-        service: &DataInfoId,
+        grant: &impl ToGrant,
         id: &RegisterId,
         text: &str,
-    ) -> oneshot::Receiver<ClientResponse> {
-        let request = ClientRequest::Publisher {
-            info: self.registration(connection, service, id.clone()),
+    ) -> PendingResponse {
+        let held = HeldRegistration::publisher(&grant.to_grant(self), id);
+        self.register(connection, id, held, |info| ClientRequest::Publisher {
+            info,
             boxes: Some([text].into_iter().collect()),
-        };
-        self.submit(connection, request)
-    }
-
-    /// Unpublishes an instance.
-    pub(crate) fn unpublish(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        service: &DataInfoId,
-        id: &RegisterId,
-    ) -> oneshot::Receiver<ClientResponse> {
-        let registration = self.registration(connection, service, id.clone());
-        self.submit(connection, ClientRequest::Withdraw(registration))
+        })
     }
 
     /// Awaits the response to a publish, and retries once if it was superseded.
     pub(crate) async fn confirm_publish(
         &self,
         connection: &Rc<GatewayConnection>,
-        service: &DataInfoId,
+        grant: &impl ToGrant,
         id: &RegisterId,
         text: &str,
-        response: oneshot::Receiver<ClientResponse>,
+        response: PendingResponse,
     ) -> Result<(), RegistrationError> {
         match accepted(response).await {
             // A removal stamped by a clock that runs ahead won. A new request is stamped later than
             // that removal.
             Err(RegistrationError::Refused(RefusalReason::Superseded { .. })) => {
-                accepted(self.publish(connection, service, id, text)).await
+                accepted(self.publish(connection, grant, id, text)).await
             }
             result => result,
         }
+    }
+
+    /// Removes an instance at its provider's request.
+    pub(crate) fn unpublish(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &impl ToGrant,
+        id: &RegisterId,
+    ) -> PendingResponse {
+        let held = connection
+            .grants
+            .borrow_mut()
+            .remove_publisher(&grant.to_grant(self), id);
+        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, true))
+    }
+
+    /// Removes an instance that timed out, moved to another node or was replaced.
+    pub(crate) fn expire(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        id: &RegisterId,
+    ) -> PendingResponse {
+        let held = connection.grants.borrow_mut().remove_publisher(grant, id);
+        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, false))
+    }
+
+    /// Removes the connection's instances of the grant's service, under whichever key it published
+    /// them, except those of this caller that `keep` selects.
+    pub(crate) fn unpublish_others(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        keep: impl Fn(&RegisterId) -> bool,
+    ) -> Vec<PendingResponse> {
+        let others = connection.grants.borrow_mut().remove_others(grant, keep);
+        let remove = |(held, has_moved): (_, bool)| self.withdraw(connection, held, !has_moved);
+        others.into_iter().map(remove).collect()
+    }
+
+    /// Subscribes a connection to the grant's service.
+    pub(crate) fn subscribe(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        id: &RegisterId,
+        format: ListFormat,
+    ) -> PendingResponse {
+        let held = HeldRegistration::subscription(grant, id, format.clone());
+        self.register(connection, id, held, |info| {
+            subscription(info, format, true)
+        })
+    }
+
+    /// Ends a subscription, if it exists.
+    pub(crate) fn unsubscribe(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> PendingResponse {
+        let held = connection
+            .grants
+            .borrow_mut()
+            .remove_subscription(service, id);
+        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, false))
+    }
+
+    /// Checks and records a registration, and queues its request.
+    fn register(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        id: &RegisterId,
+        held: HeldRegistration,
+        request: impl FnOnce(RegistrationInfo) -> ClientRequest,
+    ) -> PendingResponse {
+        let (permission, kind) = match held.format {
+            None => (Permission::Publish, RegistrationKind::Publisher),
+            Some(_) => (Permission::Subscribe, RegistrationKind::Subscriber),
+        };
+        let checked = self.guard.borrow().check(&held.grant, permission);
+        if let Err(refusal) = checked.and_then(|()| check_names(connection, id, &held)) {
+            let reason = RefusalReason::Guarded(Box::new(refusal));
+            let refused = RefusedRegistration::new(kind, 1, reason, "", "");
+            return answered(ClientResponse::Refused(refused));
+        }
+        let info = self.registration(connection, held.grant.service(), held.session_id.clone());
+        let number = connection.next_number();
+        let replaced = connection.grants.borrow_mut().insert(number, id, held);
+        let response = self.submit_as(connection, number, request(info));
+        drop(replaced.map(|held| self.withdraw(connection, held, false)));
+        response
+    }
+
+    /// Ends a registration that the connection's table no longer holds.
+    pub(super) fn withdraw(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        held: HeldRegistration,
+        is_asked_by_provider: bool,
+    ) -> PendingResponse {
+        let info = self.registration(connection, held.grant.service(), held.session_id);
+        let request = match held.format {
+            Some(format) => subscription(info, format, false),
+            None if is_asked_by_provider => ClientRequest::Deregister(info),
+            None => ClientRequest::Withdraw(info),
+        };
+        self.submit(connection, request)
     }
 
     /// The names of all services of a group that have instances, across the cluster.
@@ -131,13 +245,67 @@ impl Gateway {
         connection: &Rc<GatewayConnection>,
         request: ClientRequest,
     ) -> oneshot::Receiver<ClientResponse> {
-        let number = connection.next_number();
+        self.submit_as(connection, connection.next_number(), request)
+    }
+
+    fn submit_as(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        number: u32,
+        request: ClientRequest,
+    ) -> PendingResponse {
         let response = connection.await_response(number);
         self.queue_event(connection, GatewayEvent::Request { number, request });
         response
     }
 }
 
+/// Checks the lengths of the names in a registration, other than those of its service.
+fn check_names(
+    connection: &GatewayConnection,
+    id: &RegisterId,
+    held: &HeldRegistration,
+) -> Result<(), Refusal> {
+    check_name("application name", &connection.app.borrow())?;
+    match &held.format {
+        // The id of a Nacos instance is `host#port#cluster`.
+        None => id.with_text(|id| {
+            let mut parts = id.splitn(3, '#');
+            parts.try_for_each(|part| check_name("host, cluster or registration id", part))
+        }),
+        Some(ListFormat::Instances(filter)) => check_name("cluster list", &filter.clusters),
+        Some(ListFormat::Json) => Ok(()),
+    }
+}
+
+fn subscription(info: RegistrationInfo, format: ListFormat, registers: bool) -> ClientRequest {
+    match format {
+        ListFormat::Json => ClientRequest::Json { info, registers },
+        ListFormat::Instances(filter) => ClientRequest::Instances {
+            info,
+            filter,
+            registers,
+        },
+    }
+}
+
+/// The response to the removal of something that does not exist.
+fn done(id: &RegisterId) -> PendingResponse {
+    answered(ClientResponse::Registered {
+        kind: RegistrationKind::Publisher,
+        register_id: id.clone(),
+        version: 1,
+    })
+}
+
+fn answered(response: ClientResponse) -> PendingResponse {
+    let (sender, receiver) = oneshot::channel();
+    // The receiver is alive.
+    let _ = sender.send(response);
+    receiver
+}
+
+/// Awaits the session's response.
 pub(crate) async fn accepted(
     response: oneshot::Receiver<ClientResponse>,
 ) -> Result<(), RegistrationError> {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use rollcall_core::gateway::{Grant, ListFormat};
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::session::request::ClientRequest;
 use rollcall_io::net::SocketEndedBy;
@@ -30,6 +31,20 @@ impl ListWatcher {
             gateway: Rc::clone(gateway),
             connection,
         })
+    }
+
+    /// Subscribes to a service. If a change of the keys ends the grant, the whole watcher closes.
+    pub(crate) fn subscribe(&self, grant: &Grant, id: &RegisterId) {
+        // The response is not needed: callers have their own timeout for a list that never comes.
+        drop(
+            self.gateway
+                .subscribe(&self.connection, grant, id, ListFormat::Json),
+        );
+    }
+
+    /// Ends a subscription.
+    pub(crate) fn unsubscribe(&self, service: &DataInfoId, id: &RegisterId) {
+        drop(self.gateway.unsubscribe(&self.connection, service, id));
     }
 
     /// Subscribes to a service, or unsubscribes if `registers` is false.

@@ -155,6 +155,11 @@ impl ClaimLedger {
         claims.flat_map(ClaimSet::iter)
     }
 
+    /// The connections that hold claims, in no particular order.
+    pub(super) fn connections(&self) -> impl Iterator<Item = ConnectId> {
+        self.by_connection.keys().copied()
+    }
+
     /// The claims that a connection holds for these clients.
     pub(super) fn claims_for(
         &self,

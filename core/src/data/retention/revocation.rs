@@ -1,0 +1,44 @@
+//! Ends the grace period of publishers whose access key no longer allows them. They have no session
+//! that could remove them.
+
+use crate::cluster::exchange::Removal;
+use crate::gateway::KeyChange;
+use crate::machine::Now;
+
+use crate::data::ShardWriter;
+use crate::data::topology::Topology;
+
+/// Removes the claims that `change` ends and that were restored from a journal, or whose session is
+/// down.
+pub(in crate::data) fn revoke<T: Topology>(
+    writer: &mut ShardWriter<'_, T>,
+    now: Now,
+    change: &KeyChange,
+) {
+    let (graces, mut ended) = (&writer.state.retention.cluster_graces, Vec::new());
+    if writer.state.retention.awaited_count == 0 && graces.next_timeout().is_none() {
+        return;
+    }
+    for (service, datum) in writer.state.datums.iter() {
+        let claims = datum.claims().filter(|it| {
+            (it.awaits_client() || graces.contains(it.holder))
+                && writer.topology.may_remove(service)
+                && change.ends_publisher(&it.register_id, service)
+        });
+        ended.extend(claims.map(|claim| (service.clone(), claim.clone())));
+    }
+    for (service, claim) in ended {
+        let id = claim.register_id.clone();
+        if claim.awaits_client() {
+            writer.restart().remove_all(now, &service, vec![id]);
+        } else {
+            let removal = Removal {
+                holder: claim.holder,
+                precedence: claim.precedence,
+                may_return: false,
+                successor: None,
+            };
+            writer.remove(now, service, id, &removal);
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! The decisions that all client protocols share: who a caller is, what it may do, and how wrong
+//! secrets and refusals are limited.
+//!
+//! ```text
+//! credential ──► Guard::verify ──► Throttle::judge ──► Caller ──► Guard::authorize ──► Grant
+//! ```
+//!
+//! A [`Grant`] is needed to register or subscribe. A [`KeyChange`] ends the grants that it no longer
+//! allows.
+
+mod grants;
+mod guard;
+mod identity;
+mod refusal;
+mod refusal_limiter;
+mod revocation;
+mod throttle;
+
+pub use grants::{GrantTable, HeldRegistration, ListFormat};
+pub use guard::{Credential, Grant, Guard, Verification, check_name, check_service};
+pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
+pub use refusal::{Refusal, RefusalKind};
+pub use refusal_limiter::RefusalLimiter;
+pub use revocation::{KeyChange, Revocation};
+pub use throttle::{Attempt, GuessTarget, Throttle, Verdict};

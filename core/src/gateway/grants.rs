@@ -1,0 +1,271 @@
+//! The publishers and subscriptions of one gateway connection, each with the grant that allows it.
+//!
+//! The table holds only what the session holds or has yet to answer, so the session's limits bound
+//! it.
+
+use std::collections::BTreeMap;
+
+use crate::auth::Permission;
+use crate::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
+use crate::protocol::nacos::InstanceFilter;
+
+use super::guard::{Grant, Guard};
+
+/// The encoding in which a subscriber receives lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ListFormat {
+    /// The JSON list of the `/v1` API.
+    Json,
+    /// The instances that pass a filter, in the Nacos format.
+    Instances(InstanceFilter),
+}
+
+/// A publisher or a subscription.
+#[derive(Clone, Debug)]
+pub struct HeldRegistration {
+    /// The grant that allows it.
+    pub grant: Grant,
+    /// The id under which the session knows it.
+    pub session_id: RegisterId,
+    /// The format of a subscription, or `None` for a publisher.
+    pub format: Option<ListFormat>,
+}
+
+impl HeldRegistration {
+    /// The publisher that the grant's caller names `id`.
+    pub fn publisher(grant: &Grant, id: &RegisterId) -> Self {
+        Self {
+            grant: grant.clone(),
+            session_id: grant.scope(id),
+            format: None,
+        }
+    }
+
+    /// A subscription. Its id is private to the connection, so it needs no scope.
+    pub fn subscription(grant: &Grant, id: &RegisterId, format: ListFormat) -> Self {
+        Self {
+            grant: grant.clone(),
+            session_id: id.clone(),
+            format: Some(format),
+        }
+    }
+}
+
+/// The service, the kind of registration, the owner of a publisher, and the client's id.
+type GrantKey = (DataInfoId, Permission, Option<OwnerTag>, RegisterId);
+
+fn key_of(grant: &Grant, id: &RegisterId) -> GrantKey {
+    let permission = grant.permission();
+    let owner = grant
+        .owner_tag()
+        .filter(|_| permission == Permission::Publish);
+    (grant.service().clone(), permission, owner, id.clone())
+}
+
+#[derive(Debug)]
+struct GrantEntry {
+    held: HeldRegistration,
+    /// The number of the latest request for it.
+    number: u32,
+    /// The session has stored it.
+    is_stored: bool,
+}
+
+/// The registrations of one connection.
+#[derive(Debug, Default)]
+pub struct GrantTable {
+    entries: BTreeMap<GrantKey, GrantEntry>,
+    /// The unanswered requests, by number.
+    pending: BTreeMap<u32, GrantKey>,
+    /// The grants that a change of the keys has ended.
+    lost: BTreeMap<(DataInfoId, Permission), Grant>,
+}
+
+impl GrantTable {
+    /// Records request `number`, which registers `held` under the client's `id`. Returns the
+    /// registration that it replaces, if the session knows that as a different one.
+    pub fn insert(
+        &mut self,
+        number: u32,
+        id: &RegisterId,
+        held: HeldRegistration,
+    ) -> Option<HeldRegistration> {
+        let key = key_of(&held.grant, id);
+        self.lost.remove(&(key.0.clone(), key.1));
+        self.pending.insert(number, key.clone());
+        let previous = self.entries.remove(&key);
+        let is_same = |it: &GrantEntry| {
+            it.held.session_id == held.session_id && it.held.format == held.format
+        };
+        let is_stored = previous
+            .as_ref()
+            .is_some_and(|it| is_same(it) && it.is_stored);
+        let replaced = previous.filter(|it| !is_same(it));
+        let entry = GrantEntry {
+            held,
+            number,
+            is_stored,
+        };
+        self.entries.insert(key, entry);
+        replaced.map(|it| it.held)
+    }
+
+    /// Records the session's answer to request `number`. A registration that the session has never
+    /// stored is forgotten.
+    pub fn on_response(&mut self, number: u32, is_stored: bool) {
+        let Some(key) = self.pending.remove(&number) else {
+            return;
+        };
+        if self.pending.is_empty() {
+            // An emptied map keeps a node, and most connections make one request.
+            self.pending = BTreeMap::new();
+        }
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.is_stored |= is_stored;
+            if !entry.is_stored && entry.number == number {
+                self.entries.remove(&key);
+            }
+        }
+    }
+
+    /// Removes the publisher that the grant's caller names `id`.
+    pub fn remove_publisher(&mut self, grant: &Grant, id: &RegisterId) -> Option<HeldRegistration> {
+        let key = key_of(grant, id);
+        self.entries.remove(&key).map(|it| it.held)
+    }
+
+    /// Removes a subscription.
+    pub fn remove_subscription(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> Option<HeldRegistration> {
+        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        self.entries.remove(&key).map(|it| it.held)
+    }
+
+    /// Removes the publishers of the grant's service, except those of its owner that `keep` selects.
+    /// Returns each with whether `keep` selects its id, which means that it has changed its owner.
+    pub fn remove_others(
+        &mut self,
+        grant: &Grant,
+        keep: impl Fn(&RegisterId) -> bool,
+    ) -> Vec<(HeldRegistration, bool)> {
+        let (service, owner) = (grant.service(), grant.owner_tag());
+        let lowest_id = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
+        let first = (service.clone(), Permission::Publish, None, lowest_id);
+        let keys = self.entries.range(first..).map(|(key, _)| key);
+        let keys = keys.take_while(|key| key.0 == *service && key.1 == Permission::Publish);
+        let others = keys.filter(|key| key.2 != owner || !keep(&key.3));
+        let others: Vec<_> = others.cloned().collect();
+        let remove = |key: GrantKey| Some((self.entries.remove(&key)?.held, keep(&key.3)));
+        others.into_iter().filter_map(remove).collect()
+    }
+
+    /// Removes and returns the registrations that `guard` does not allow.
+    pub fn revoke(&mut self, guard: &Guard) -> Vec<HeldRegistration> {
+        let mut revoked = Vec::new();
+        self.entries.retain(|(service, permission, ..), entry| {
+            let is_allowed = guard.still_allows(&entry.held.grant);
+            if !is_allowed {
+                let grant = entry.held.grant.clone();
+                self.lost.insert((service.clone(), *permission), grant);
+                revoked.push(entry.held.clone());
+            }
+            is_allowed
+        });
+        revoked
+    }
+
+    /// Whether `guard` allows something again that was revoked.
+    pub fn has_regained(&self, guard: &Guard) -> bool {
+        self.lost.values().any(|grant| guard.still_allows(grant))
+    }
+
+    /// Whether the connection has no registration.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::guard::tests::{caller, guard, key, service};
+    use super::*;
+
+    fn grant(guard: &Guard, name: &str, service_name: &str) -> Grant {
+        let service = service(service_name);
+        let granted = guard.authorize(&caller(name, 1), Permission::Publish, &service);
+        granted.expect("the key may publish")
+    }
+
+    fn publish(table: &mut GrantTable, number: u32, grant: &Grant, id: &str) {
+        let id = RegisterId::new(id);
+        table.insert(number, &id, HeldRegistration::publisher(grant, &id));
+    }
+
+    #[test]
+    fn a_refused_registration_is_forgotten_and_a_refused_update_is_not() {
+        let grant = grant(&guard(&[("a", key(&["*"], &[], 1))]), "a", "shop");
+        let mut table = GrantTable::default();
+
+        publish(&mut table, 1, &grant, "p");
+        table.on_response(1, false);
+        assert!(table.is_empty() && table.pending.is_empty());
+
+        (2..5).for_each(|number| publish(&mut table, number, &grant, "p"));
+        for (number, is_stored) in [(2, false), (3, true), (4, false)] {
+            table.on_response(number, is_stored);
+            assert!(!table.is_empty());
+        }
+    }
+
+    #[test]
+    fn narrowing_a_key_revokes_only_what_it_lost_until_it_is_widened() {
+        let all = key(&["*"], &[], 1);
+        let wide = guard(&[("a", all.clone()), ("b", all.clone())]);
+        let narrow = guard(&[("a", key(&["pay"], &[], 1)), ("b", all)]);
+        let mut table = GrantTable::default();
+        for (number, name, service) in [(1, "a", "shop"), (2, "a", "pay"), (3, "b", "shop")] {
+            publish(&mut table, number, &grant(&wide, name, service), "p");
+        }
+
+        let revoked = table.revoke(&narrow);
+
+        let ids: Vec<_> = revoked.into_iter().map(|it| it.session_id).collect();
+        assert_eq!(
+            ids,
+            [grant(&wide, "a", "shop").scope(&RegisterId::new("p"))]
+        );
+        assert_eq!(table.entries.len(), 2);
+        assert!(!table.has_regained(&narrow) && table.has_regained(&wide));
+    }
+
+    #[test]
+    fn a_batch_replaces_the_publishers_of_its_service_under_any_key() {
+        let all = key(&["*"], &[], 1);
+        let guard = guard(&[("a", all.clone()), ("b", all)]);
+        let mut table = GrantTable::default();
+        let published = [
+            ("a", "shop", "kept"),
+            ("a", "pay", "other"),
+            ("b", "shop", "kept"),
+            ("b", "shop", "other"),
+        ];
+        for (number, (name, service, id)) in (1..).zip(published) {
+            publish(&mut table, number, &grant(&guard, name, service), id);
+        }
+
+        let is_kept = |id: &RegisterId| *id == RegisterId::new("kept");
+        let removed = table.remove_others(&grant(&guard, "b", "shop"), is_kept);
+
+        let describe = |(held, has_moved): &(HeldRegistration, bool)| {
+            (*has_moved, held.session_id.owner_tag())
+        };
+        let mut removed: Vec<_> = removed.iter().map(describe).collect();
+        removed.sort();
+        let tag = |name| Some(OwnerTag::of(name));
+        assert_eq!(removed, [(false, tag("b")), (true, tag("a"))]);
+        assert_eq!(table.entries.len(), 2);
+    }
+}

@@ -1,0 +1,306 @@
+//! Checks credentials against the access keys, and decides what a caller may do.
+
+use std::sync::Arc;
+
+use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Permission};
+use crate::limits;
+use crate::meta::MetaState;
+use crate::model::names::{DataInfoId, Owner, OwnerTag, RegisterId};
+use crate::protocol::sofa::Credentials;
+
+use super::identity::{Caller, Principal};
+use super::refusal::{Refusal, RefusalKind};
+use super::throttle::{Attempt, GuessTarget};
+
+/// The groups under which nodes store their own records among the configuration values.
+const INTERNAL_GROUPS: [&str; 7] = [
+    "ACCESS_KEY",
+    "CLUSTER_SETTING",
+    "DATA_CENTER",
+    "DRAINED_NODE",
+    "INSTANCE_OVERRIDE",
+    "NACOS_PERSISTENT",
+    "NACOS_SERVICE",
+];
+
+/// A client's proof that it holds an access key.
+#[derive(Clone, Copy)]
+pub enum Credential<'a> {
+    /// The key's name and secret.
+    Password(&'a str, &'a str),
+    /// A token from a Nacos login.
+    Token(&'a str),
+    /// The signature of a Bolt registration.
+    Signature(&'a Credentials<'a>),
+}
+
+impl<'a> Credential<'a> {
+    /// The name of the key that the credential claims.
+    pub fn key_name(self) -> &'a str {
+        match self {
+            Self::Password(name, _) => name,
+            Self::Token(token) => token.split_once(':').map_or("", |(name, _)| name),
+            Self::Signature(credentials) => &credentials.access_key,
+        }
+    }
+}
+
+/// The result of checking a credential. The throttle decides whether the caller may learn it.
+#[derive(Debug)]
+pub struct Verification {
+    /// The input of the throttle.
+    pub attempt: Attempt,
+    /// The key, if the credential is right.
+    pub principal: Option<Principal>,
+}
+
+/// Proof that a caller had a permission on a service. Only the guard makes one.
+#[derive(Clone, Debug)]
+pub struct Grant(Arc<GrantedRight>);
+
+#[derive(Debug)]
+struct GrantedRight {
+    caller: Caller,
+    owner: Option<Owner>,
+    permission: Permission,
+    service: DataInfoId,
+    /// No change of the keys ends it.
+    is_unconditional: bool,
+}
+
+impl Grant {
+    fn new(
+        caller: &Caller,
+        permission: Permission,
+        service: &DataInfoId,
+        is_unconditional: bool,
+    ) -> Self {
+        Self(Arc::new(GrantedRight {
+            caller: caller.clone(),
+            owner: caller.principal.as_ref().map(Principal::owner),
+            permission,
+            service: service.clone(),
+            is_unconditional,
+        }))
+    }
+
+    /// Who was authorized.
+    pub fn caller(&self) -> &Caller {
+        &self.0.caller
+    }
+
+    /// The service.
+    pub fn service(&self) -> &DataInfoId {
+        &self.0.service
+    }
+
+    /// The permission.
+    pub fn permission(&self) -> Permission {
+        self.0.permission
+    }
+
+    /// The tag of the caller's registrations, or `None` if it has no credentials.
+    pub fn owner_tag(&self) -> Option<OwnerTag> {
+        self.0.owner.map(Owner::tag)
+    }
+
+    /// The id under which nodes store the publisher that the caller names `id`.
+    pub fn scope(&self, id: &RegisterId) -> RegisterId {
+        id.scoped_to(self.0.owner)
+    }
+}
+
+/// The access keys at one point in time, and every decision that depends on them.
+#[derive(Clone, Debug, Default)]
+pub struct Guard {
+    keys: Arc<AccessKeys>,
+}
+
+impl Guard {
+    /// Creates a guard for these keys.
+    pub fn new(keys: AccessKeys) -> Self {
+        Self {
+            keys: Arc::new(keys),
+        }
+    }
+
+    /// Returns a guard for the keys in `settings`, or `None` if they are the same as this one's.
+    pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
+        self.keys.reloaded(settings).map(Self::new)
+    }
+
+    /// The access keys.
+    pub fn keys(&self) -> &AccessKeys {
+        &self.keys
+    }
+
+    /// Whether access control is off, so that everybody may publish and subscribe.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.keys.is_disabled()
+    }
+
+    /// Checks a credential. Returns `None` if it has expired: that is not a guess, because the
+    /// answer does not depend on the secret.
+    pub fn verify(&self, credential: Credential<'_>, now_ms: u64) -> Option<Verification> {
+        let (keys, name) = (&self.keys, credential.key_name());
+        let (is_right, parts) = match credential {
+            Credential::Token(token) if AccessKeys::has_expired(token, now_ms) => return None,
+            Credential::Signature(signed) if !AccessKeys::is_timely(signed, now_ms) => return None,
+            Credential::Password(_, secret) => (keys.has_secret(name, secret), [name, secret]),
+            Credential::Token(token) => {
+                (keys.verify_token(token, now_ms) == Some(name), [token, ""])
+            }
+            Credential::Signature(signed) => {
+                let is_right = keys.authenticate(signed, now_ms).is_some();
+                (is_right, [name, &*signed.signature])
+            }
+        };
+        let key = keys.find(name).map(|key| Principal {
+            name: name.into(),
+            generation: Some(key.born_ms),
+        });
+        let target = key.as_ref().map(|key| GuessTarget::Key(key.owner()));
+        Some(Verification {
+            attempt: Attempt::new(target.unwrap_or(GuessTarget::UnknownKey), &parts, is_right),
+            principal: key.filter(|_| is_right),
+        })
+    }
+
+    /// Whether `principal` is the existing key that a credential claims, so that checking the
+    /// credential could change nothing.
+    pub fn is_authenticated_as(
+        &self,
+        principal: Option<&Principal>,
+        credential: Credential<'_>,
+    ) -> bool {
+        let key = principal.filter(|it| it.generation.is_some());
+        self.key_name(key) == Some(credential.key_name())
+    }
+
+    /// The name of the principal's key, unless that key was removed or created again.
+    pub fn key_name<'a>(&self, principal: Option<&'a Principal>) -> Option<&'a str> {
+        let principal = principal?;
+        let key = self.keys.find(&principal.name)?;
+        let is_current = principal.generation.is_none_or(|it| it == key.born_ms);
+        is_current.then_some(&principal.name)
+    }
+
+    /// The admin role of the principal's key.
+    pub fn admin_role(&self, principal: Option<&Principal>) -> AdminRole {
+        let key = self.key_name(principal).and_then(|it| self.keys.find(it));
+        key.map_or(AdminRole::Nothing, |key| key.power())
+    }
+
+    /// Whether the principal's key, or the anonymous key, has a permission on a service.
+    pub fn allows(
+        &self,
+        principal: Option<&Principal>,
+        permission: Permission,
+        service: &DataInfoId,
+    ) -> bool {
+        let name = self.key_name(principal);
+        self.keys.allows(name, permission, service)
+    }
+
+    /// Whether the owner of a stored registration may publish a service.
+    pub fn allows_publisher(&self, id: &RegisterId, service: &DataInfoId) -> bool {
+        let name = id.owner().and_then(|owner| self.keys.name_of(owner));
+        self.keys.allows(name, Permission::Publish, service)
+    }
+
+    /// Whether a principal may subscribe to a configuration value. The nodes' own records need the
+    /// same role as on the admin ports.
+    pub fn allows_value(&self, principal: Option<&Principal>, id: &DataInfoId) -> bool {
+        let is_hidden = !self.is_open()
+            && INTERNAL_GROUPS.contains(&id.group())
+            && self.admin_role(principal) < AdminRole::Read;
+        !is_hidden && self.allows(principal, Permission::Subscribe, id)
+    }
+
+    /// Checks the names of a service, and the caller's permission on it.
+    pub fn authorize(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        service: &DataInfoId,
+    ) -> Result<Grant, Refusal> {
+        check_service(service)?;
+        if self.allows(caller.principal.as_ref(), permission, service) {
+            Ok(Grant::new(caller, permission, service, false))
+        } else {
+            Err(denied(caller))
+        }
+    }
+
+    /// Allows the node to publish a stored instance whose key was never recorded.
+    pub fn grant_unowned(caller: &Caller, service: &DataInfoId) -> Grant {
+        Grant::new(caller, Permission::Publish, service, true)
+    }
+
+    /// Whether a grant is still valid.
+    pub fn still_allows(&self, grant: &Grant) -> bool {
+        let principal = grant.caller().principal.as_ref();
+        grant.0.is_unconditional || self.allows(principal, grant.permission(), grant.service())
+    }
+
+    /// Checks that a grant is still valid, and is for this permission.
+    pub fn check(&self, grant: &Grant, permission: Permission) -> Result<(), Refusal> {
+        let is_valid = grant.permission() == permission && self.still_allows(grant);
+        is_valid.then_some(()).ok_or_else(|| denied(grant.caller()))
+    }
+
+    /// Checks that a caller may ask for something that names no service: it has a key, or clients
+    /// without one have some permission.
+    pub fn authorize_listing(&self, caller: &Caller) -> Result<(), Refusal> {
+        let has_key = self.key_name(caller.principal.as_ref()).is_some();
+        let anonymous = self.keys.find(ANONYMOUS);
+        let is_public = anonymous.is_some_and(|it| it.publish.len() + it.subscribe.len() > 0);
+        let is_allowed = self.is_open() || caller.is_operator || has_key || is_public;
+        is_allowed.then_some(()).ok_or_else(|| denied(caller))
+    }
+
+    /// Whether a listing shows this service to the caller.
+    pub fn is_visible(&self, caller: &Caller, service: &DataInfoId) -> bool {
+        let principal = caller.principal.as_ref();
+        caller.is_operator
+            || self.allows(principal, Permission::Subscribe, service)
+            || self.allows(principal, Permission::Publish, service)
+            || self.admin_role(principal) >= AdminRole::Read
+    }
+}
+
+impl std::ops::Deref for Guard {
+    type Target = AccessKeys;
+
+    fn deref(&self) -> &AccessKeys {
+        &self.keys
+    }
+}
+
+fn denied(caller: &Caller) -> Refusal {
+    let name = caller.principal.as_ref().map_or(ANONYMOUS, |it| &it.name);
+    let message =
+        format!("permission denied for {name}; grant access with `rollcall access add-key`");
+    Refusal::new(RefusalKind::Denied, message)
+}
+
+/// Checks the length of a name. `field` is what the error calls it.
+pub fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
+    let (bytes, limit) = (name.len(), limits::NAME_BYTES_MAX);
+    if bytes <= limit {
+        return Ok(());
+    }
+    let message = format!("{field} of {bytes} bytes: limit is {limit}");
+    Err(Refusal::new(RefusalKind::Malformed, message))
+}
+
+/// Checks the lengths of a service's name, namespace and group.
+pub fn check_service(service: &DataInfoId) -> Result<(), Refusal> {
+    check_name("service name", service.data_id())?;
+    check_name("namespace", service.instance_id())?;
+    check_name("group", service.group())
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,60 @@
+//! A change of the access keys, as the session and the data shard need it to end what it no longer
+//! allows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::auth::Permission;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+
+use super::guard::Guard;
+use super::identity::Principal;
+
+/// The keys before and after a change.
+#[derive(Clone, Debug)]
+pub struct KeyChange {
+    /// The previous keys.
+    pub before: Guard,
+    /// The current keys.
+    pub after: Guard,
+}
+
+impl KeyChange {
+    /// Whether the change ends a publisher.
+    ///
+    /// The ids that an older release stored reveal no owner. They count as keyless, but only a
+    /// change that takes the service from keyless clients ends them.
+    pub fn ends_publisher(&self, id: &RegisterId, service: &DataInfoId) -> bool {
+        !self.after.allows_publisher(id, service) && self.before.allows_publisher(id, service)
+    }
+}
+
+/// A change of the keys, with the identities of one core's connections.
+#[derive(Debug)]
+pub struct Revocation {
+    /// The change.
+    pub change: KeyChange,
+    /// The principals of the Bolt connections that have authenticated.
+    pub principals: BTreeMap<ConnectId, Vec<Principal>>,
+    /// The open gateway connections. The gateway holds their grants and ends them itself.
+    pub spared: BTreeSet<ConnectId>,
+}
+
+impl Revocation {
+    /// Whether a Bolt connection may subscribe to a service, or to a configuration value.
+    pub fn allows_subscriber(
+        &self,
+        connect_id: ConnectId,
+        id: &DataInfoId,
+        is_value: bool,
+    ) -> bool {
+        let guard = &self.change.after;
+        let principals = self.principals.get(&connect_id).into_iter().flatten();
+        principals.map(Some).chain([None]).any(|principal| {
+            if is_value {
+                guard.allows_value(principal, id)
+            } else {
+                guard.allows(principal, Permission::Subscribe, id)
+            }
+        })
+    }
+}

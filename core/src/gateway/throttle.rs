@@ -1,0 +1,256 @@
+//! Exponential backoff after wrong secrets, shared by all ports and cores of a node.
+//!
+//! Many clients can share an address, so three rules keep one of them from locking out the rest:
+//!
+//! - Each key has its own delay, and so has the admin token.
+//! - Repeating a wrong secret does not count as another guess.
+//! - A key that has authenticated from an address is not delayed there. Its secret has 256 bits.
+//!   The admin token is chosen by a person, so it has no such exemption.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use sha2::{Digest, Sha256};
+
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::Owner;
+
+/// The secret that a credential claims to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GuessTarget {
+    /// The admin token.
+    AdminToken,
+    /// The secret of an existing access key.
+    Key(Owner),
+    /// The secret of a key that does not exist.
+    UnknownKey,
+}
+
+/// A credential that was checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attempt {
+    target: GuessTarget,
+    /// A hash of the credential if it is wrong.
+    wrong: Option<[u8; 16]>,
+}
+
+impl Attempt {
+    /// Describes the check of a credential that consists of `parts`.
+    pub fn new(target: GuessTarget, parts: &[&str], is_right: bool) -> Self {
+        let wrong = (!is_right).then(|| {
+            let add = |hash: Sha256, part: &&str| hash.chain_update(part).chain_update([0xff]);
+            let digest = parts.iter().fold(Sha256::new(), add).finalize();
+            std::array::from_fn(|at| digest[at])
+        });
+        Self { target, wrong }
+    }
+}
+
+/// What a caller may learn about its credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It is right.
+    Right,
+    /// It is wrong, and the next one must wait this long.
+    Wrong(Duration),
+    /// It may be either, and counts as neither: the address must wait this long.
+    Wait(Duration),
+}
+
+type ThrottleKey = (IpAddr, GuessTarget);
+
+/// The failed attempts of each address, and the keys that have authenticated from it.
+#[derive(Debug, Default)]
+pub struct Throttle {
+    failures: BTreeMap<ThrottleKey, Failures>,
+    /// The recent successes, and those before them. The older set is dropped when the newer one is
+    /// full.
+    established: [BTreeSet<ThrottleKey>; 2],
+}
+
+#[derive(Debug, Default)]
+struct Failures {
+    /// The hashes of the latest wrong credentials.
+    hashes: Vec<[u8; 16]>,
+    count: u32,
+    last_at: Instant,
+}
+
+impl Failures {
+    /// One second after the first attempt over the limit, doubling with each further one.
+    fn delay(&self) -> Duration {
+        let excess = self.count.checked_sub(limits::AUTH_FREE_ATTEMPTS + 1);
+        let seconds = excess.map_or(0, |excess| 1 << excess.min(16));
+        Duration::from_secs(seconds).min(limits::AUTH_WAIT_MAX)
+    }
+
+    fn is_expired(&self, now: Instant) -> bool {
+        now.since(self.last_at) >= limits::AUTH_FAILURE_TTL
+    }
+}
+
+impl Throttle {
+    /// Records an attempt from `address`, and decides how to answer it.
+    pub fn judge(&mut self, now: Instant, address: IpAddr, attempt: &Attempt) -> Verdict {
+        let key = (address.to_canonical(), attempt.target);
+        let failures = self.failures.get(&key).filter(|it| !it.is_expired(now));
+        let wait = failures.map_or(Duration::ZERO, |it| (it.last_at + it.delay()).since(now));
+        let is_established = || self.established.iter().any(|it| it.contains(&key));
+        match attempt.wrong {
+            None if wait.is_zero() || is_established() => {
+                self.establish(key);
+                Verdict::Right
+            }
+            Some(hash) if failures.is_some_and(|it| it.hashes.contains(&hash)) => {
+                Verdict::Wrong(Duration::ZERO)
+            }
+            Some(hash) if wait.is_zero() => Verdict::Wrong(self.record_failure(now, key, hash)),
+            _ => Verdict::Wait(wait),
+        }
+    }
+
+    fn establish(&mut self, key: ThrottleKey) {
+        let [recent, older] = &mut self.established;
+        if matches!(key.1, GuessTarget::Key(_))
+            && recent.insert(key)
+            && recent.len() >= limits::AUTH_ESTABLISHED_MAX
+        {
+            *older = std::mem::take(recent);
+        }
+    }
+
+    /// Returns the delay before the next attempt.
+    fn record_failure(&mut self, now: Instant, key: ThrottleKey, hash: [u8; 16]) -> Duration {
+        let is_full = self.failures.len() >= limits::AUTH_FAILURE_ENTRIES_MAX;
+        if is_full && !self.failures.contains_key(&key) {
+            // A guesser cannot push out its own record with single guesses at other keys.
+            let rank = |it: &Failures| (!it.is_expired(now), it.count, it.last_at);
+            let least = self.failures.iter().min_by_key(|(_, it)| rank(it));
+            if let Some((&least, _)) = least {
+                self.failures.remove(&least);
+            }
+        }
+        let failures = self.failures.entry(key).or_default();
+        if failures.is_expired(now) {
+            *failures = Failures::default();
+        }
+        if failures.hashes.len() >= limits::AUTH_WRONG_SECRETS_MAX {
+            failures.hashes.remove(0);
+        }
+        failures.hashes.push(hash);
+        failures.count = failures.count.saturating_add(1);
+        failures.last_at = now;
+        failures.delay()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::GuessTarget::AdminToken;
+    use super::*;
+
+    const REMOTE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 9));
+    const NOW: Instant = Instant(1);
+
+    fn key(name: &str) -> GuessTarget {
+        GuessTarget::Key(Owner::new(name, Some(1)))
+    }
+
+    fn right(target: GuessTarget) -> Attempt {
+        Attempt::new(target, &[], true)
+    }
+
+    fn wrong(target: GuessTarget, guess: usize) -> Attempt {
+        Attempt::new(target, &[&guess.to_string()], false)
+    }
+
+    /// Guesses until the address must wait one second.
+    fn exhaust(throttle: &mut Throttle, target: GuessTarget) {
+        let verdicts = (0..7).map(|guess| throttle.judge(NOW, REMOTE, &wrong(target, guess)));
+        let verdicts: Vec<_> = verdicts.collect();
+        assert_eq!(verdicts[6], Verdict::Wait(Duration::from_secs(1)));
+    }
+
+    #[test]
+    fn wrong_secrets_delay_their_address_exponentially() {
+        let (mut throttle, mut now) = (Throttle::default(), NOW);
+        let mut waited = Vec::new();
+
+        for guess in 0..14 {
+            let verdict = throttle.judge(now, REMOTE, &wrong(AdminToken, guess));
+            let Verdict::Wrong(wait) = verdict else {
+                panic!("{verdict:?}");
+            };
+            waited.push(wait.as_secs());
+            now = now + wait;
+        }
+
+        assert_eq!(waited, [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60]);
+        let later = now + limits::AUTH_FAILURE_TTL;
+        let verdict = throttle.judge(later, REMOTE, &wrong(AdminToken, 99));
+        assert_eq!(verdict, Verdict::Wrong(Duration::ZERO));
+    }
+
+    #[test]
+    fn a_right_secret_waits_like_a_wrong_one_but_only_for_its_address_and_key() {
+        let mut throttle = Throttle::default();
+        exhaust(&mut throttle, key("orders"));
+        let mapped = Ipv4Addr::new(10, 0, 0, 9).to_ipv6_mapped().into();
+        let other = Ipv4Addr::new(10, 0, 0, 1).into();
+        let mut judge = |address, target| throttle.judge(NOW, address, &right(target));
+
+        assert!(matches!(judge(REMOTE, key("orders")), Verdict::Wait(_)));
+        assert!(matches!(judge(mapped, key("orders")), Verdict::Wait(_)));
+        assert_eq!(judge(other, key("orders")), Verdict::Right);
+        assert_eq!(judge(REMOTE, key("shop")), Verdict::Right);
+        assert_eq!(judge(REMOTE, AdminToken), Verdict::Right);
+    }
+
+    #[test]
+    fn an_established_key_is_not_delayed_but_the_admin_token_is() {
+        for (target, is_exempt) in [(key("orders"), true), (AdminToken, false)] {
+            let mut throttle = Throttle::default();
+            assert_eq!(throttle.judge(NOW, REMOTE, &right(target)), Verdict::Right);
+            exhaust(&mut throttle, target);
+
+            let verdict = throttle.judge(NOW, REMOTE, &right(target));
+
+            assert_eq!(verdict == Verdict::Right, is_exempt);
+        }
+    }
+
+    #[test]
+    fn repeating_a_wrong_secret_causes_no_delay() {
+        let mut throttle = Throttle::default();
+
+        for _ in 0..1_000 {
+            let verdict = throttle.judge(NOW, REMOTE, &wrong(AdminToken, 7));
+            assert_eq!(verdict, Verdict::Wrong(Duration::ZERO));
+        }
+    }
+
+    #[test]
+    fn the_tables_are_bounded_and_a_flood_does_not_free_a_guesser() {
+        let mut throttle = Throttle::default();
+        exhaust(&mut throttle, AdminToken);
+        let address = |number: usize| IpAddr::from((number as u128).to_be_bytes());
+
+        for number in 0..limits::AUTH_FAILURE_ENTRIES_MAX + 10 {
+            throttle.judge(NOW, address(number), &wrong(AdminToken, 0));
+        }
+        let success = right(key("orders"));
+        for number in 0..2 * limits::AUTH_ESTABLISHED_MAX + 10 {
+            throttle.judge(NOW, address(number), &success);
+        }
+
+        assert_eq!(throttle.failures.len(), limits::AUTH_FAILURE_ENTRIES_MAX);
+        let established: usize = throttle.established.iter().map(BTreeSet::len).sum();
+        assert!(established <= 2 * limits::AUTH_ESTABLISHED_MAX);
+        let verdict = throttle.judge(NOW, REMOTE, &right(AdminToken));
+        assert!(matches!(verdict, Verdict::Wait(_)));
+    }
+}

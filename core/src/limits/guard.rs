@@ -1,0 +1,25 @@
+//! Limits for authentication: the delays after wrong secrets, and what nodes remember about them.
+
+use std::time::Duration;
+
+/// Number of different wrong secrets from one address that cause no delay, to allow for typing
+/// errors.
+pub const AUTH_FREE_ATTEMPTS: u32 = 5;
+/// The longest delay after a wrong secret. It starts at 1 s and doubles with each further one.
+pub const AUTH_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The wrong secrets of an address are forgotten this long after the last one.
+pub const AUTH_FAILURE_TTL: Duration = Duration::from_secs(600);
+/// Maximum number of pairs of address and key whose wrong secrets a node tracks. The pair with the
+/// fewest makes room for another.
+pub const AUTH_FAILURE_ENTRIES_MAX: usize = 4_096;
+/// Maximum number of wrong secrets that are remembered for each such pair, so that repeating one
+/// does not count again.
+pub const AUTH_WRONG_SECRETS_MAX: usize = 32;
+/// A node remembers at least this many, and at most twice as many, pairs of address and key that
+/// have authenticated. Guesses from the same address do not delay them.
+pub const AUTH_ESTABLISHED_MAX: usize = 32_768;
+/// Maximum number of keys and certificates that one connection can authenticate with.
+pub const PRINCIPALS_PER_CONNECTION_MAX: usize = 16;
+/// Maximum number of applications of one address whose refusals get their own log lines. The rest
+/// share theirs, because a client can invent names.
+pub const REFUSAL_LOG_APPS_MAX: usize = 16;

@@ -1,0 +1,80 @@
+//! What each Bolt connection has lost through changes of the access keys.
+//!
+//! Bolt cannot tell a client that a registration has ended, and a client registers again only after
+//! a reconnect. A connection is therefore closed when it has nothing left, or when a permission
+//! that it lost returns. Until then its other registrations are not disturbed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::gateway::Revocation;
+use crate::limits;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::session::event::Effect;
+
+use super::connections::ClientConnection;
+
+/// A registration that lost its permission.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LostRegistration {
+    Publisher(RegisterId, DataInfoId),
+    Subscriber(DataInfoId),
+    Configurator(DataInfoId),
+}
+
+impl LostRegistration {
+    pub(super) fn is_allowed(&self, connect_id: ConnectId, revocation: &Revocation) -> bool {
+        match self {
+            Self::Publisher(id, service) => revocation.change.after.allows_publisher(id, service),
+            Self::Subscriber(service) => revocation.allows_subscriber(connect_id, service, false),
+            Self::Configurator(value) => revocation.allows_subscriber(connect_id, value, true),
+        }
+    }
+}
+
+/// The lost registrations of this core's open connections.
+#[derive(Debug, Default)]
+pub(super) struct RevokedRegistrations {
+    latest: Option<Arc<Revocation>>,
+    by_connection: BTreeMap<ConnectId, BTreeSet<LostRegistration>>,
+}
+
+impl RevokedRegistrations {
+    /// Closes the connections that have regained a permission.
+    pub(super) fn on_keys_changed(&mut self, revocation: &Arc<Revocation>, out: &mut Vec<Effect>) {
+        self.latest = Some(Arc::clone(revocation));
+        for (&connect_id, lost) in &self.by_connection {
+            if lost.iter().any(|it| it.is_allowed(connect_id, revocation)) {
+                out.push(Effect::Close(connect_id));
+            }
+        }
+    }
+
+    /// Records registrations that were removed from a connection.
+    pub(super) fn record(
+        &mut self,
+        connection: &ClientConnection,
+        lost: Vec<LostRegistration>,
+        out: &mut Vec<Effect>,
+    ) {
+        let connect_id = connection.connect_id;
+        if lost.is_empty() || connect_id.is_gateway() {
+            return;
+        }
+        // The keys may have changed again while the home core removed the publishers.
+        let has_regained = self
+            .latest
+            .as_ref()
+            .is_some_and(|latest| lost.iter().any(|it| it.is_allowed(connect_id, latest)));
+        let all = self.by_connection.entry(connect_id).or_default();
+        all.extend(lost);
+        let is_empty = connection.publishers == 0 && connection.subscriptions == 0;
+        if is_empty || has_regained || all.len() > limits::REGISTRATIONS_PER_CONNECTION_MAX {
+            out.push(Effect::Close(connect_id));
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, connect_id: ConnectId) {
+        self.by_connection.remove(&connect_id);
+    }
+}

@@ -1,0 +1,41 @@
+//! Removes the publishers that a change of the access keys no longer allows.
+
+use crate::gateway::Revocation;
+use crate::model::names::CoreId;
+use crate::session::core_message::ToSocket;
+
+use super::{RegistrationAction, SessionRegistrations};
+
+impl SessionRegistrations {
+    /// Removes the claims that the connections of `core` have lost, also those in a grace period.
+    /// Returns the messages for that core.
+    pub(in crate::session) fn revoke(
+        &mut self,
+        core: CoreId,
+        revocation: &Revocation,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> Vec<ToSocket> {
+        let connections = self.ledger.connections();
+        let affected = connections.filter(|it| it.core == core && !revocation.spared.contains(it));
+        let mut affected: Vec<_> = affected.collect();
+        affected.sort_unstable();
+        let mut messages = Vec::new();
+        for connect_id in affected {
+            let claims = self.ledger.claims_of(connect_id);
+            let ended =
+                claims.filter(|(id, service)| revocation.change.ends_publisher(id, service));
+            let publishers: Vec<_> = ended.cloned().collect();
+            for (id, service) in publishers.iter().cloned() {
+                self.ledger.unindex_claim(connect_id, &service, &id);
+                self.remove_claim(connect_id, service, id, false, actions);
+            }
+            if !publishers.is_empty() {
+                messages.push(ToSocket::PublishersRevoked {
+                    connect_id,
+                    publishers,
+                });
+            }
+        }
+        messages
+    }
+}
