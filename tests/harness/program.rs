@@ -120,6 +120,11 @@ impl Options {
         }
     }
 
+    /// Changes the number of cores.
+    pub fn with_cores(self, cores: usize) -> Self {
+        Self { cores, ..self }
+    }
+
     /// Adds an environment variable.
     pub fn variable(mut self, name: &'static str, value: impl ToString) -> Self {
         self.variables.push((name, value.to_string()));

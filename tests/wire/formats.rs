@@ -16,6 +16,11 @@ use rollcall_core::cluster::link::{
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
+use rollcall_core::gateway::homes::LeaseSubject;
+use rollcall_core::gateway::leases::{
+    LeaseAction, LeaseContent, LeaseMessage, LeaseReply, OfferOutcome,
+};
+use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
@@ -68,6 +73,16 @@ fn links() -> Json {
     layouts.with::<PeerPayload>().with::<PeerMessage>().listed()
 }
 
+/// The layouts of the messages about leases.
+fn leases() -> Json {
+    let layouts = Layouts::new().with::<IpAddr>().with::<SocketAddr>();
+    let layouts = layouts.with::<Protocol>().with::<RefusalKind>();
+    let layouts = layouts.with::<LeaseSubject>().with::<LeaseAction>();
+    let layouts = layouts.with::<LeaseReply>().with::<OfferOutcome>();
+    let layouts = layouts.with::<LeaseContent>();
+    layouts.with::<LeaseMessage>().listed()
+}
+
 /// The layouts of the commands in the Raft log.
 fn commands() -> Json {
     let layouts = Layouts::new().with::<RegistrationSide>().with::<Switch>();
@@ -113,6 +128,7 @@ fn added_in(protocol: u8) -> Json {
                 .with::<HealthSummary>();
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
+        3 => json!({ "links": leases() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

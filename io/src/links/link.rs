@@ -469,8 +469,13 @@ impl NodeLink {
                 return Poll::Ready(false);
             }
             std::mem::swap(&mut *self.queue.borrow_mut(), batch);
-            if batch.is_empty() && self.is_dialled() {
+            if self.is_dialled() && batch.is_empty() {
                 self.append_stream(batch);
+            } else if self.is_dialled() {
+                // A steady flow of notices must not hold back the stream.
+                let mut stream = Vec::new();
+                self.append_stream(&mut stream);
+                batch.append(&mut stream);
             }
             if batch.is_empty() {
                 self.writer.replace(Some(context.waker().clone()));

@@ -5,6 +5,8 @@
 //! arrive at the same core here, so they stay in order. Both sides report a replacement link before
 //! any message on it. Late messages on the old link are dropped, because the sender has started
 //! over.
+//!
+//! Lease messages use the same links. They are notices outside the stream, and may be lost.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,6 +19,7 @@ use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Pe
 use rollcall_core::cluster::peer_message::{
     MalformedPeerFrame, PeerDecoder, PeerEncoder, PeerMessage,
 };
+use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, NodeId};
@@ -35,6 +38,8 @@ pub enum PeerArrival {
     Linked(NodeId, Direction),
     /// A message arrived.
     Message(NodeId, Box<PeerMessage>),
+    /// A message about a lease arrived.
+    Lease(Box<LeaseMessage>),
 }
 
 /// The links of one data core.
@@ -58,6 +63,8 @@ struct PeerQueues {
     wake_handle: WakeHandle,
     outboxes: RefCell<BTreeMap<NodeId, PeerOutbox>>,
     inbox: RefCell<PeerInbox>,
+    /// The highest protocol version of each node that was dialed, also while its link is down.
+    protocols: RefCell<BTreeMap<NodeId, u8>>,
 }
 
 /// The messages for a node on one link. They are encoded only when the link has room, so a backlog
@@ -98,6 +105,7 @@ impl PeerMessenger {
             wake_handle,
             outboxes: RefCell::default(),
             inbox: RefCell::default(),
+            protocols: RefCell::default(),
         });
         let (service, listener) = (Rc::clone(&queues), Box::new(Rc::clone(&queues)));
         let links = Links::start(local, LinkPurpose::data(core), service, vec![listener])?;
@@ -135,6 +143,8 @@ impl PeerMessenger {
         inbox
             .newest
             .retain(|(node, ..), _| peers.contains_key(node));
+        let mut protocols = self.queues.protocols.borrow_mut();
+        protocols.retain(|node, _| peers.contains_key(node));
         for (&node, peer) in &peers {
             let incarnation = Some(peer.incarnation);
             self.links
@@ -187,6 +197,23 @@ impl PeerMessenger {
         if outbox.messages.len() == 1 {
             self.links.wake_writer(node);
         }
+    }
+
+    /// Queues a lease message. Returns false if no link is up that can carry it.
+    pub fn send_lease(&self, node: NodeId, message: &LeaseMessage) -> bool {
+        self.links.protocol(node) >= Some(LeaseMessage::PROTOCOL)
+            && self
+                .links
+                .notify(node, LeaseMessage::TOPIC, &message.encode())
+                .is_ok()
+    }
+
+    /// Whether a node supported no protocol with lease messages when it was last dialed.
+    pub fn is_older(&self, node: NodeId) -> bool {
+        let protocols = self.queues.protocols.borrow();
+        protocols
+            .get(&node)
+            .is_some_and(|&it| it < LeaseMessage::PROTOCOL)
     }
 
     /// Whether nothing has arrived.
@@ -243,7 +270,19 @@ impl LinkService for PeerQueues {
         NullLinkService.answer(from, topic, body)
     }
 
-    fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
+    fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) {
+        if topic != LeaseMessage::TOPIC {
+            return;
+        }
+        let Some(message) = LeaseMessage::decode(&body) else {
+            let peer = &*from.hello.identity.name;
+            return tracing::debug!(target: "rollcall_io::links::parcels", peer, "ignoring a lease message that cannot be decoded");
+        };
+        let inbox = &mut *self.inbox.borrow_mut();
+        inbox.bytes += body.len();
+        inbox.arrivals.push(PeerArrival::Lease(Box::new(message)));
+        self.wake_handle.wake_if_asleep();
+    }
 
     fn write_stream(&self, to: &Peer, link: u64, encoder: &mut PeerEncoder, out: &mut Vec<u8>) {
         let mut outboxes = self.outboxes.borrow_mut();
@@ -307,6 +346,8 @@ impl LinkObserver for Rc<PeerQueues> {
     fn on_up(&self, link: &LinkInfo) {
         let node = link.hello.identity.node;
         if link.direction == Direction::Out {
+            let highest = link.hello.identity.protocols.highest;
+            self.protocols.borrow_mut().insert(node, highest);
             let outbox = PeerOutbox {
                 link: link.number,
                 messages: VecDeque::new(),

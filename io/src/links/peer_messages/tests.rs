@@ -64,6 +64,7 @@ impl TestDataNode {
             arrivals.extend(core.take().into_iter().map(|arrival| match arrival {
                 PeerArrival::Linked(_, direction) => TestArrival::Linked(direction),
                 PeerArrival::Message(_, message) => TestArrival::Message(message.epoch.0),
+                PeerArrival::Lease(message) => panic!("unexpected {message:?}"),
             }));
         }
     }
@@ -400,6 +401,7 @@ fn late_messages_of_an_old_link_are_dropped() {
         wake_handle: WakeHandle::new().expect("a descriptor"),
         outboxes: RefCell::default(),
         inbox: RefCell::default(),
+        protocols: RefCell::default(),
     };
     let peer = Peer {
         hello: Hello {

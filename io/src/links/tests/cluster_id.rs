@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PROTOCOLS: [u8; 2] = [1, 2];
+const PROTOCOLS: [u8; 3] = [1, 2, 3];
 
 /// Two nodes with presence links, of which the first dials the second.
 async fn linked(protocol: u8, first_id: Option<u64>) -> (TestLinkNode, TestLinkNode) {

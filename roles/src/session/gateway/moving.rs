@@ -5,7 +5,10 @@
 //! that they have. Those requests still count, and first requests are served, so a client that
 //! reaches no other node loses nothing.
 
-use hyper::StatusCode;
+use std::rc::Rc;
+
+use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_io::clock::Clock;
@@ -14,17 +17,23 @@ use super::{Gateway, HttpError};
 
 impl Gateway {
     /// Starts refusing the repeated requests of connectionless clients.
-    pub(crate) fn ask_to_move(&self, now: Instant) {
+    pub(crate) fn ask_to_move(self: &Rc<Self>, now: Instant) {
         self.asked_to_move_at.set(Some(now));
+        self.on_lease_event(LeaseEvent::AskedToMove);
+    }
+
+    /// Refuses a repeated request while clients are asked to move.
+    pub(crate) fn refuse_if_moving(&self) -> Result<(), Refusal> {
+        if !self.was_asked_to_move_since(Clock::monotonic()) {
+            return Ok(());
+        }
+        let reason = "this node is not ready; use another node";
+        Err(Refusal::new(RefusalKind::Unavailable, reason))
     }
 
     /// The error for a repeated request, while clients are asked to move.
     pub(crate) fn check_staying(&self) -> Result<(), HttpError> {
-        if !self.was_asked_to_move_since(Clock::monotonic()) {
-            return Ok(());
-        }
-        let reason = "this node is not ready; use another node".to_owned();
-        Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, reason))
+        Ok(self.refuse_if_moving()?)
     }
 
     /// Like [`Self::check_staying`], but refuses only the first request after the ask. The client's

@@ -1,0 +1,383 @@
+//! Leases: registrations that last as long as their client renews them, such as Nacos instances
+//! with HTTP heartbeats and `/v1` providers with a TTL.
+//!
+//! A request may arrive on any core of any node. It is forwarded to the lease's home, which
+//! publishes the registration and runs its timers.
+//!
+//! ```text
+//! request ──► any core ──link──► a core of the home node ──mesh──► the home core ──offer──► copy
+//!                └── no response in time: served on this node, and offered to the home later
+//! ```
+//!
+//! - A node that publishes a lease whose home is elsewhere offers it to the home, and withdraws its
+//!   own registration only when the home's is confirmed. Both have one id, so lists do not change.
+//! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
+//!   a copy, and publishes it when the home leaves the cluster.
+//! - A deregistration goes to all nodes, because any of them may hold the lease. They remember it,
+//!   and reject later offers of the ended lease.
+
+mod calls;
+mod ended;
+mod event;
+mod key;
+mod lease;
+mod message;
+mod request;
+mod store;
+mod table;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::limits;
+use crate::machine::{Instant, Machine, Now};
+use crate::model::names::{DataInfoId, NodeId};
+
+use super::homes::Homes;
+use super::{Caller, Refusal, RefusalKind};
+use calls::{Call, Calls};
+use lease::SharedState;
+use message::{CallId, LeaseWrite};
+use table::LeaseTable;
+
+pub use event::{LeaseEffect, LeaseEvent, PublishError};
+pub use key::{LeaseClient, LeaseKey};
+pub use message::{LeaseContent, LeaseMessage, OfferOutcome};
+pub use request::{HeartbeatDetail, LeaseAction, LeaseReply, LeaseRequest};
+
+/// How far this machine's clock is ahead of the monotonic one. That one starts with the process,
+/// and a lease that another node offers may have been renewed before then.
+const CLOCK_LEAD: Duration = limits::NACOS_HEARTBEAT_EXPIRY_MAX;
+
+type Effects = Vec<LeaseEffect>;
+
+/// The lease machine of one core. It routes requests, and holds the leases whose home it is.
+#[derive(Debug)]
+pub struct Leases {
+    table: LeaseTable,
+    calls: Calls,
+    /// The deregistrations in progress, by ticket.
+    endings: BTreeMap<u64, Ending>,
+}
+
+#[derive(Debug)]
+struct Ending {
+    /// The number of nodes that have yet to respond.
+    waiting: usize,
+    reply: LeaseReply,
+}
+
+impl Leases {
+    /// Creates a machine without leases.
+    pub fn new(now: Now, homes: Homes) -> Self {
+        Self {
+            table: LeaseTable::new(homes),
+            // A response to an earlier process of this node must not match a call.
+            calls: Calls::new(now.wall_ms << 20),
+            endings: BTreeMap::new(),
+        }
+    }
+
+    /// The current view of the nodes.
+    pub fn homes(&self) -> &Homes {
+        self.table.homes()
+    }
+
+    /// Ends the leases and copies whose holder may no longer publish their service.
+    pub fn retain(
+        &mut self,
+        is_allowed: impl FnMut(&Caller, &DataInfoId) -> bool,
+        out: &mut Vec<LeaseEffect>,
+    ) {
+        self.table.retain(is_allowed, out);
+    }
+
+    fn on_request(&mut self, now: Instant, ticket: u64, write: LeaseWrite, out: &mut Effects) {
+        if self.calls.len() >= limits::LEASE_CALLS_MAX {
+            return out.push(LeaseEffect::Reply(ticket, Err(too_many_requests())));
+        }
+        if write.request.action == LeaseAction::End {
+            return self.end_everywhere(now, ticket, &write, out);
+        }
+        let home = self.homes().place(&write.request.subject).remote_home();
+        match home.filter(|it| !it.is_older) {
+            Some(home) => {
+                let content = LeaseContent::Write(write.clone());
+                self.send(
+                    now,
+                    home.node,
+                    Call::Forwarded { ticket, write },
+                    content,
+                    out,
+                );
+            }
+            None => self.serve_here(now, ticket, write, out),
+        }
+    }
+
+    fn serve_here(&mut self, now: Instant, ticket: u64, write: LeaseWrite, out: &mut Effects) {
+        let (me, content) = (self.homes().me().node, LeaseContent::Write(write));
+        self.send(now, me, Call::Local { ticket }, content, out);
+    }
+
+    fn end_everywhere(&mut self, now: Instant, ticket: u64, write: &LeaseWrite, out: &mut Effects) {
+        let homes = self.homes();
+        let nodes: Vec<_> = homes.peers().chain([homes.me().node]).collect();
+        let (waiting, reply) = (nodes.len(), LeaseReply::Unknown);
+        self.endings.insert(ticket, Ending { waiting, reply });
+        for node in nodes {
+            let call = Call::End {
+                ticket: Some(ticket),
+                node,
+                write: write.clone(),
+                resends_left: limits::LEASE_END_RESENDS_MAX,
+            };
+            self.send(now, node, call, LeaseContent::Write(write.clone()), out);
+        }
+    }
+
+    /// Counts one node's part of a deregistration as done.
+    fn on_end_settled(&mut self, ticket: Option<u64>, was_held: bool, out: &mut Effects) {
+        let Some((ticket, ending)) = ticket.and_then(|it| Some((it, self.endings.get_mut(&it)?)))
+        else {
+            return;
+        };
+        if was_held {
+            ending.reply = LeaseReply::Ended;
+        }
+        ending.waiting -= 1;
+        if ending.waiting == 0 {
+            out.push(LeaseEffect::Reply(ticket, Ok(ending.reply)));
+            self.endings.remove(&ticket);
+        }
+    }
+
+    /// Sends a request to a node, which may be this one.
+    fn send(
+        &mut self,
+        now: Instant,
+        to: NodeId,
+        call: Call,
+        what: LeaseContent,
+        out: &mut Effects,
+    ) {
+        let from = self.homes().me();
+        let timeout = if to == from.node {
+            limits::LEASE_LOCAL_TIMEOUT
+        } else {
+            limits::NACOS_FORWARD_TIMEOUT
+        };
+        let number = self.calls.insert(now + timeout, call);
+        let message = Box::new(LeaseMessage {
+            call: CallId { from, number },
+            content: what,
+        });
+        if to == from.node {
+            self.on_message(now, message, out);
+        } else {
+            out.push(LeaseEffect::ToNode(to, message));
+        }
+    }
+
+    fn on_message(&mut self, now: Instant, message: Box<LeaseMessage>, out: &mut Effects) {
+        let (homes, call) = (self.homes(), message.call);
+        let me = homes.me();
+        // An earlier process of this node may have had more cores.
+        if call.from.node == me.node && call.from.core.0 >= homes.cores() {
+            return;
+        }
+        let core = match message.subject() {
+            Some(subject) => homes.core_of(subject),
+            None if call.from.node == me.node => call.from.core,
+            None => return,
+        };
+        if core != me.core {
+            return out.push(LeaseEffect::ToCore(core, message));
+        }
+        match message.content {
+            LeaseContent::Write(write) => self.table.write(now, call, write, out),
+            LeaseContent::Offer(offer) => {
+                let outcome = LeaseContent::Offered(self.table.on_offer(now, call, offer, out));
+                out.push(LeaseEffect::respond(me.node, call, outcome));
+            }
+            response => {
+                if let Some(call) = self.calls.take(call.number) {
+                    self.on_response(now, call, response, out);
+                }
+            }
+        }
+    }
+
+    fn on_response(&mut self, now: Instant, call: Call, response: LeaseContent, out: &mut Effects) {
+        match (call, response) {
+            // The home is stopping, or has not learned of the caller's key yet.
+            (Call::Forwarded { ticket, write }, LeaseContent::Refused(refusal))
+                if matches!(refusal.kind, RefusalKind::Unavailable | RefusalKind::Denied) =>
+            {
+                self.serve_here(now, ticket, write, out);
+            }
+            (
+                Call::Forwarded { ticket, .. } | Call::Local { ticket },
+                LeaseContent::Refused(refusal),
+            ) => out.push(LeaseEffect::Reply(ticket, Err(refusal))),
+            (
+                Call::Forwarded { ticket, .. } | Call::Local { ticket },
+                LeaseContent::Written(reply),
+            ) => out.push(LeaseEffect::Reply(ticket, Ok(reply))),
+            (Call::End { ticket, .. }, LeaseContent::Written(reply)) => {
+                self.on_end_settled(ticket, reply == LeaseReply::Ended, out);
+            }
+            (Call::Offer { key, state }, LeaseContent::Offered(outcome)) => {
+                self.table.on_offered(now, &key, state, outcome, out);
+            }
+            (call, _) => self.on_unanswered(now, call, out),
+        }
+    }
+
+    fn on_unsent(&mut self, now: Instant, message: &LeaseMessage, out: &mut Effects) {
+        if message.subject().is_none() {
+            return;
+        }
+        let number = message.call.number;
+        if let Some(Call::End { ticket, .. }) = self.calls.get_mut(number) {
+            // It is sent again at its deadline, but the client does not wait for that.
+            let ticket = ticket.take();
+            self.on_end_settled(ticket, false, out);
+        } else if let Some(call) = self.calls.take(number) {
+            self.on_unanswered(now, call, out);
+        }
+    }
+
+    fn on_unanswered(&mut self, now: Instant, call: Call, out: &mut Effects) {
+        match call {
+            Call::Forwarded { ticket, write } => self.serve_here(now, ticket, write, out),
+            Call::Local { ticket } => {
+                let reason = "the core that holds this registration did not respond; retry";
+                let refusal = Refusal::new(RefusalKind::Unavailable, reason.to_owned());
+                out.push(LeaseEffect::Reply(ticket, Err(refusal)));
+            }
+            Call::End {
+                ticket,
+                node,
+                mut write,
+                resends_left,
+            } => {
+                self.on_end_settled(ticket, false, out);
+                // Resends leave room for the requests of clients.
+                let has_room = self.calls.len() < limits::LEASE_CALLS_MAX / 2;
+                if resends_left > 0 && has_room && self.homes().peers().any(|it| it == node) {
+                    write.is_resent = true;
+                    let content = LeaseContent::Write(write.clone());
+                    let call = Call::End {
+                        ticket: None,
+                        node,
+                        write,
+                        resends_left: resends_left - 1,
+                    };
+                    self.send(now, node, call, content, out);
+                }
+            }
+            Call::Offer { key, state } => {
+                self.table
+                    .on_offered(now, &key, state, OfferOutcome::Declined, out);
+            }
+        }
+    }
+
+    fn has_room_for_offers(&self) -> bool {
+        self.calls.offers() < limits::LEASE_OFFERS_MAX
+    }
+
+    /// Handles the responses that this core has sent to itself, from `out[first]` on.
+    fn deliver_own(&mut self, now: Instant, first: usize, out: &mut Effects) {
+        let me = self.homes().me().core;
+        let mut pending = out.split_off(first);
+        while !pending.is_empty() {
+            for effect in std::mem::take(&mut pending) {
+                match effect {
+                    LeaseEffect::ToCore(core, message) if core == me => {
+                        self.on_message(now, message, &mut pending);
+                    }
+                    effect => out.push(effect),
+                }
+            }
+        }
+    }
+}
+
+impl Machine for Leases {
+    type Event = LeaseEvent;
+    type Effect = LeaseEffect;
+
+    fn handle(&mut self, now: Now, event: LeaseEvent, out: &mut Vec<LeaseEffect>) {
+        let (stamp, now, first) = (now.wall_ms, now.monotonic + CLOCK_LEAD, out.len());
+        match event {
+            LeaseEvent::Request {
+                ticket,
+                caller,
+                request,
+            } => {
+                let write = LeaseWrite {
+                    caller,
+                    request,
+                    stamp,
+                    is_resent: false,
+                };
+                self.on_request(now, ticket, write, out);
+            }
+            LeaseEvent::Message(message) => self.on_message(now, message, out),
+            LeaseEvent::Unsent(message) => self.on_unsent(now, &message, out),
+            LeaseEvent::Published(number, result) => {
+                self.table.on_published(now, number, result, out);
+            }
+            LeaseEvent::Closed(client) => self.table.on_closed(&client),
+            LeaseEvent::Homes(homes) => self.table.set_homes(homes),
+            LeaseEvent::Stalled => self.table.on_stall(now),
+            LeaseEvent::AskedToMove => self.table.on_asked_to_move(now),
+            LeaseEvent::Stopping => self.table.stop(),
+        }
+        self.deliver_own(now, first, out);
+    }
+
+    fn next_timeout(&self) -> Option<Instant> {
+        let offer = self.table.next_offer_at();
+        let offer = offer.filter(|_| self.has_room_for_offers());
+        let timeouts = [self.table.next_due_at(), self.calls.next_deadline(), offer];
+        timeouts
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|at| at - CLOCK_LEAD)
+    }
+
+    fn handle_timeout(&mut self, now: Now, out: &mut Vec<LeaseEffect>) {
+        let (now, first) = (now.monotonic + CLOCK_LEAD, out.len());
+        for _ in 0..limits::LEASES_DUE_PER_TURN {
+            if let Some(call) = self.calls.take_overdue(now) {
+                self.on_unanswered(now, call, out);
+            } else if self.table.handle_next_due(now, out) {
+                continue;
+            } else if self.has_room_for_offers()
+                && let Some((partner, offer)) = self.table.take_offer(now)
+            {
+                let call = Call::Offer {
+                    key: offer.key.clone(),
+                    state: SharedState::new(partner, offer.stamp),
+                };
+                self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
+            } else {
+                break;
+            }
+        }
+        self.deliver_own(now, first, out);
+    }
+}
+
+fn too_many_requests() -> Refusal {
+    let limit = limits::LEASE_CALLS_MAX;
+    let reason = format!("too many registrations in progress on one core: limit is {limit}; retry");
+    Refusal::new(RefusalKind::Busy, reason)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+//! The requests that a core has sent and that await their response, ordered by deadline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::machine::Instant;
+use crate::model::names::NodeId;
+
+use super::key::LeaseKey;
+use super::lease::SharedState;
+use super::message::LeaseWrite;
+
+/// Why a request was sent.
+#[derive(Debug)]
+pub(super) enum Call {
+    /// A client's request on this node.
+    Local { ticket: u64 },
+    /// A client's request on its home node. This node serves it if that one does not.
+    Forwarded { ticket: u64, write: LeaseWrite },
+    /// One node's part of a deregistration.
+    End {
+        /// `None` once the client no longer waits for this node.
+        ticket: Option<u64>,
+        node: NodeId,
+        write: LeaseWrite,
+        resends_left: u32,
+    },
+    /// An offer of this state of a lease.
+    Offer { key: LeaseKey, state: SharedState },
+}
+
+#[derive(Debug)]
+pub(super) struct Calls {
+    by_number: BTreeMap<u64, (Instant, Box<Call>)>,
+    deadlines: BTreeSet<(Instant, u64)>,
+    last_number: u64,
+    offers: usize,
+}
+
+impl Calls {
+    /// Numbers follow `last_number`.
+    pub(super) fn new(last_number: u64) -> Self {
+        Self {
+            by_number: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            last_number,
+            offers: 0,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_number.len()
+    }
+
+    /// How many of the calls are offers.
+    pub(super) fn offers(&self) -> usize {
+        self.offers
+    }
+
+    /// Adds a call, and returns its number.
+    pub(super) fn insert(&mut self, deadline: Instant, call: Call) -> u64 {
+        self.last_number = self.last_number.wrapping_add(1);
+        let number = self.last_number;
+        self.offers += usize::from(matches!(call, Call::Offer { .. }));
+        self.by_number.insert(number, (deadline, Box::new(call)));
+        self.deadlines.insert((deadline, number));
+        number
+    }
+
+    pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Call> {
+        self.by_number.get_mut(&number).map(|(_, call)| &mut **call)
+    }
+
+    pub(super) fn take(&mut self, number: u64) -> Option<Call> {
+        let (deadline, call) = self.by_number.remove(&number)?;
+        self.deadlines.remove(&(deadline, number));
+        self.offers -= usize::from(matches!(*call, Call::Offer { .. }));
+        Some(*call)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(at, _)| at)
+    }
+
+    pub(super) fn take_overdue(&mut self, now: Instant) -> Option<Call> {
+        let &(_, number) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
+        self.take(number)
+    }
+}

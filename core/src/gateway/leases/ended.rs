@@ -1,0 +1,50 @@
+//! Remembers deregistrations, so that a node which missed one cannot bring the lease back.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bincode::Options;
+use sha2::{Digest, Sha256};
+
+use crate::limits;
+
+use super::key::LeaseKey;
+
+/// Stands for a key in constant space. It is cryptographic, because clients choose the names.
+type KeyDigest = [u8; 32];
+
+/// The stamps of the latest deregistrations. The oldest is forgotten first.
+#[derive(Debug, Default)]
+pub(super) struct EndedLeases {
+    stamps: BTreeMap<KeyDigest, u64>,
+    by_age: VecDeque<(KeyDigest, u64)>,
+}
+
+impl EndedLeases {
+    pub(super) fn insert(&mut self, key: &LeaseKey, stamp: u64) {
+        let digest = digest(key);
+        if self.stamps.get(&digest) >= Some(&stamp) {
+            return;
+        }
+        self.stamps.insert(digest, stamp);
+        self.by_age.push_back((digest, stamp));
+        if self.by_age.len() > limits::LEASES_ENDED_MAX
+            && let Some((oldest, stamp)) = self.by_age.pop_front()
+            && self.stamps.get(&oldest) == Some(&stamp)
+        {
+            self.stamps.remove(&oldest);
+        }
+    }
+
+    /// The stamp of the latest deregistration of a lease.
+    pub(super) fn stamp_of(&self, key: &LeaseKey) -> Option<u64> {
+        if self.stamps.is_empty() {
+            return None;
+        }
+        self.stamps.get(&digest(key)).copied()
+    }
+}
+
+fn digest(key: &LeaseKey) -> KeyDigest {
+    let bytes = bincode::DefaultOptions::new().serialize(key);
+    Sha256::digest(bytes.expect("plain data without a size limit always serializes")).into()
+}

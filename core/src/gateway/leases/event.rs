@@ -1,0 +1,97 @@
+//! The inputs and outputs of the lease machine.
+
+use std::sync::Arc;
+
+use crate::gateway::homes::Homes;
+use crate::gateway::{Caller, Refusal};
+use crate::model::names::{CoreId, NodeId};
+
+use super::key::{LeaseClient, LeaseKey};
+use super::message::{CallId, LeaseContent, LeaseMessage};
+use super::request::{LeaseReply, LeaseRequest};
+
+/// An input of [`super::Leases`].
+#[derive(Debug)]
+pub enum LeaseEvent {
+    /// An authorized request arrived on this core. It gets exactly one [`LeaseEffect::Reply`].
+    Request {
+        /// Identifies the request until then.
+        ticket: u64,
+        /// The client.
+        caller: Caller,
+        /// The request.
+        request: LeaseRequest,
+    },
+    /// A message arrived from another core or node.
+    Message(Box<LeaseMessage>),
+    /// This message of [`LeaseEffect::ToNode`] could not be sent.
+    Unsent(Box<LeaseMessage>),
+    /// The result of the [`LeaseEffect::Publish`] with this number. Each must get one.
+    Published(u64, Result<(), PublishError>),
+    /// A client's virtual connection was closed, by an operator or a drain.
+    Closed(LeaseClient),
+    /// The nodes that can be homes have changed.
+    Homes(Homes),
+    /// The core has resumed after a stall, during which no client could renew.
+    Stalled,
+    /// The node has asked its clients to use other nodes.
+    AskedToMove,
+    /// The node is stopping, and takes no more leases from other nodes.
+    Stopping,
+}
+
+/// Why a registration is not confirmed.
+#[derive(Clone, Debug)]
+pub enum PublishError {
+    /// The session keeps the registration, and passes it on when its owner answers.
+    Unconfirmed(Refusal),
+    /// A removal stamped by a clock that runs ahead won. Another attempt is stamped later.
+    Superseded(Refusal),
+    /// The registration will not be listed.
+    Refused(Refusal),
+}
+
+/// An action for the driver of [`super::Leases`].
+#[derive(Debug)]
+pub enum LeaseEffect {
+    /// Answer the request with this ticket.
+    Reply(u64, Result<LeaseReply, Refusal>),
+    /// Send a message to another core of this node.
+    ToCore(CoreId, Box<LeaseMessage>),
+    /// Send a message to another node, on this core's link.
+    ToNode(NodeId, Box<LeaseMessage>),
+    /// Publish a lease on its client's connection, and open that connection if there is none.
+    Publish {
+        /// Identifies the result.
+        number: u64,
+        /// The lease.
+        key: Arc<LeaseKey>,
+        /// The caller whose permission the registration depends on.
+        holder: Caller,
+        /// The value.
+        text: Arc<str>,
+    },
+    /// Remove the registration of a lease.
+    Remove {
+        /// The lease.
+        key: Arc<LeaseKey>,
+        /// The caller that published it.
+        holder: Caller,
+        /// The client deregistered. Otherwise the lease has expired or moved.
+        is_explicit: bool,
+    },
+    /// Close the connection of a client that has no published lease left.
+    Close(LeaseClient),
+}
+
+impl LeaseEffect {
+    /// Sends the response to a call back to where it came from.
+    pub(super) fn respond(me: NodeId, call: CallId, content: LeaseContent) -> Self {
+        let message = Box::new(LeaseMessage { call, content });
+        if call.from.node == me {
+            Self::ToCore(call.from.core, message)
+        } else {
+            Self::ToNode(call.from.node, message)
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The identity of a lease. It includes the owner, so one key cannot name another key's lease.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::gateway::homes::LeaseSubject;
+use crate::model::names::{DataInfoId, OwnerTag, RegisterId};
+use crate::protocol::json;
+
+use super::request::LeaseRequest;
+
+/// One owner's subject. Its leases are published on one virtual connection.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeaseClient {
+    pub(super) subject: LeaseSubject,
+    /// `None` for a client without a key.
+    pub(super) owner: Option<OwnerTag>,
+}
+
+/// Identifies a lease in the cluster. The clusters of one service sort next to each other.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeaseKey {
+    pub(super) client: LeaseClient,
+    pub(super) service: DataInfoId,
+    pub(super) cluster: Arc<str>,
+}
+
+impl LeaseKey {
+    pub(super) fn new(request: &LeaseRequest, owner: Option<OwnerTag>) -> Self {
+        let subject = request.subject.clone();
+        Self {
+            client: LeaseClient { subject, owner },
+            service: request.service.clone(),
+            cluster: Arc::clone(&request.cluster),
+        }
+    }
+
+    /// The client whose connection publishes the lease.
+    pub fn client(&self) -> &LeaseClient {
+        &self.client
+    }
+
+    /// The service.
+    pub fn service(&self) -> &DataInfoId {
+        &self.service
+    }
+
+    /// The id of the registration, before it is scoped to its owner. It is the same on every node,
+    /// so a lease that two nodes publish during a handover is listed once.
+    pub fn register_id(&self) -> RegisterId {
+        match &self.client.subject {
+            LeaseSubject::Instance { ip, port } => {
+                RegisterId::new(&format!("{ip}#{port}#{}", self.cluster))
+            }
+            LeaseSubject::Provider { name, .. } => json::register_id(name),
+        }
+    }
+
+    /// The size of the names.
+    pub(super) fn bytes(&self) -> usize {
+        let (LeaseSubject::Instance { ip: name, .. } | LeaseSubject::Provider { name, .. }) =
+            &self.client.subject;
+        name.len() + self.service.len() + self.cluster.len()
+    }
+}

@@ -1,0 +1,203 @@
+//! The state of one lease on one node, and what is due for it next.
+
+use std::sync::Arc;
+
+use crate::gateway::Caller;
+use crate::gateway::homes::{HomeCandidate, Placement};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::{Incarnation, NodeId};
+
+use super::message::{LeaseOffer, OfferOutcome};
+use super::request::LeaseTerms;
+
+/// Whether this node publishes a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Publication {
+    /// It does not. It keeps the lease in case it becomes the home.
+    Copy,
+    /// The publish with this number awaits its result.
+    Pending(u64),
+    /// The session has the registration, but no owner has confirmed it.
+    Unconfirmed,
+    Confirmed,
+}
+
+/// A state of a lease that another node is known to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SharedState {
+    with: (NodeId, Incarnation),
+    stamp: u64,
+}
+
+impl SharedState {
+    pub(super) fn new(partner: HomeCandidate, stamp: u64) -> Self {
+        let with = (partner.node, partner.incarnation);
+        Self { with, stamp }
+    }
+}
+
+/// The progress of passing a lease to its partner node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sharing {
+    pub(super) shared: Option<SharedState>,
+    pub(super) is_in_flight: bool,
+    /// The number of consecutive offers that did not settle the lease.
+    attempts: u32,
+    retry_at: Instant,
+}
+
+impl Sharing {
+    /// Delays the next offer, twice as long each time.
+    fn back_off(&mut self, now: Instant) {
+        let delay = limits::LEASE_OFFER_RETRY_MIN * (1 << self.attempts.min(16));
+        self.retry_at = now + delay.min(limits::LEASE_OFFER_RETRY_MAX);
+        self.attempts = self.attempts.saturating_add(1);
+    }
+
+    pub(super) fn reset_backoff(&mut self) {
+        (self.attempts, self.retry_at) = (0, Instant::default());
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) holder: Caller,
+    pub(super) terms: LeaseTerms,
+    /// Orders the states of this lease across nodes. It follows the wall clocks, and never goes back.
+    pub(super) stamp: u64,
+    pub(super) renewed_at: Instant,
+    /// The renewal is overdue, so the lease is published as unhealthy.
+    pub(super) is_overdue: bool,
+    /// The client waits for the result of its registration, and cannot renew meanwhile.
+    pub(super) is_awaited: bool,
+    pub(super) publication: Publication,
+    pub(super) placement: Placement,
+    pub(super) sharing: Sharing,
+}
+
+impl Lease {
+    /// A lease that is not published yet.
+    pub(super) fn new(holder: Caller, terms: LeaseTerms, placement: Placement) -> Self {
+        Self {
+            holder,
+            terms,
+            stamp: 0,
+            renewed_at: Instant::default(),
+            is_overdue: false,
+            is_awaited: false,
+            publication: Publication::Copy,
+            placement,
+            sharing: Sharing::default(),
+        }
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.publication == Publication::Copy
+    }
+
+    /// Restarts the timers for a request with this stamp.
+    pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
+        self.stamp = stamp.max(self.stamp.saturating_add(1));
+        self.renewed_at = now;
+        self.is_overdue = false;
+    }
+
+    /// The text that subscribers see.
+    pub(super) fn visible_text(&self) -> Arc<str> {
+        if self.is_overdue {
+            self.terms.unhealthy_text()
+        } else {
+            Arc::clone(&self.terms.text)
+        }
+    }
+
+    /// When the lease becomes unhealthy, is removed, or turns from a copy into a registration.
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        if self.is_awaited {
+            return None;
+        }
+        if self.is_copy() && self.placement.is_first {
+            return Some(Instant::default());
+        }
+        let removed_after = self.terms.removed_after;
+        let can_turn_unhealthy = !self.is_copy() && !self.is_overdue;
+        let unhealthy_after = self.terms.unhealthy_after.filter(|_| can_turn_unhealthy);
+        Some(self.renewed_at + unhealthy_after.map_or(removed_after, |it| it.min(removed_after)))
+    }
+
+    /// Whether this node publishes a lease whose home is another node.
+    pub(super) fn is_misplaced(&self) -> bool {
+        !self.is_copy() && !self.placement.is_home
+    }
+
+    /// When the lease is to be offered to its partner node.
+    pub(super) fn offer_at(&self) -> Option<Instant> {
+        let partner = self.placement.partner.filter(|it| !it.is_older)?;
+        let is_shared = self.sharing.shared == Some(SharedState::new(partner, self.stamp));
+        let is_needed = self.is_misplaced() || !is_shared && self.terms.needs_copy();
+        // A registration that may yet be refused is not passed on.
+        let can_offer = !self.sharing.is_in_flight && !self.is_awaited;
+        (is_needed && can_offer).then_some(self.sharing.retry_at)
+    }
+
+    /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the
+    /// partner node. Returns true if the registration has to be published again.
+    pub(super) fn merge(
+        &mut self,
+        now: Instant,
+        offer: LeaseOffer,
+        sender: Option<HomeCandidate>,
+    ) -> bool {
+        if offer.stamp <= self.stamp {
+            return false;
+        }
+        let is_late = offer
+            .terms
+            .unhealthy_after
+            .is_some_and(|it| offer.silence >= it);
+        let is_overdue = self.is_overdue && is_late;
+        let has_changed = self.terms.text != offer.terms.text || self.is_overdue != is_overdue;
+        // The holder of a published lease is the caller whose grant the registration has.
+        if has_changed || self.is_copy() {
+            self.holder = offer.holder;
+        }
+        (self.terms, self.stamp) = (offer.terms, offer.stamp);
+        self.renewed_at = self.renewed_at.max(now - offer.silence);
+        self.is_overdue = is_overdue;
+        self.sharing.shared = sender.map(|it| SharedState::new(it, offer.stamp));
+        has_changed && !self.is_copy()
+    }
+
+    /// Records the response to the offer of the state `offered`. Returns true if the home has taken
+    /// over, which makes this lease a copy.
+    pub(super) fn on_offered(
+        &mut self,
+        now: Instant,
+        offered: SharedState,
+        outcome: OfferOutcome,
+    ) -> bool {
+        self.sharing.is_in_flight = false;
+        let is_stored = matches!(outcome, OfferOutcome::Published | OfferOutcome::Stored);
+        if is_stored {
+            self.sharing.shared = Some(offered);
+        }
+        let current = self
+            .placement
+            .partner
+            .map(|it| SharedState::new(it, self.stamp));
+        let is_handed_over = outcome == OfferOutcome::Published
+            && current == Some(offered)
+            && self.is_misplaced()
+            && !self.is_awaited;
+        if is_handed_over {
+            self.publication = Publication::Copy;
+        }
+        if is_stored && !self.is_misplaced() {
+            self.sharing.reset_backoff();
+        } else {
+            self.sharing.back_off(now);
+        }
+        is_handed_over
+    }
+}

@@ -1,0 +1,106 @@
+//! The messages about leases between cores, within a node and over data links.
+
+use std::time::Duration;
+
+use bincode::Options;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::link::LinkTopic;
+use crate::gateway::homes::LeaseSubject;
+use crate::gateway::{Caller, Refusal};
+use crate::model::names::NodeCore;
+
+use super::key::LeaseKey;
+use super::request::{LeaseReply, LeaseRequest, LeaseTerms};
+
+/// A request or its response. Either may be lost.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeaseMessage {
+    pub(super) call: CallId,
+    pub(super) content: LeaseContent,
+}
+
+/// Identifies a request, and the core that awaits its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CallId {
+    pub(super) from: NodeCore,
+    pub(super) number: u64,
+}
+
+/// The payload of a lease message.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum LeaseContent {
+    /// A client's request.
+    Write(LeaseWrite),
+    /// The response to a `Write` that was carried out.
+    Written(LeaseReply),
+    /// The response to a `Write` that was not.
+    Refused(Refusal),
+    /// A lease for its home, or for the node that keeps its copy.
+    Offer(LeaseOffer),
+    /// The response to an `Offer`.
+    Offered(OfferOutcome),
+}
+
+/// A request that the node which received it has authorized.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeaseWrite {
+    pub(super) caller: Caller,
+    pub(super) request: LeaseRequest,
+    /// When the request was received, in Unix milliseconds.
+    pub(super) stamp: u64,
+    /// The request is a deregistration that was sent before. It spares a lease with a later stamp.
+    pub(super) is_resent: bool,
+}
+
+/// The state of a lease.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeaseOffer {
+    pub(super) key: LeaseKey,
+    pub(super) holder: Caller,
+    pub(super) terms: LeaseTerms,
+    /// Orders the states of one lease. Each request raises it.
+    pub(super) stamp: u64,
+    /// The time since the last renewal.
+    pub(super) silence: Duration,
+}
+
+/// What a node did with an offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OfferOutcome {
+    /// It is the home and the lease is listed, so the sender can stop publishing it.
+    Published,
+    /// It has the offered state or a later one.
+    Stored,
+    /// The client deregistered at this stamp.
+    Ended(u64),
+    /// It has no room, or is stopping.
+    Declined,
+}
+
+impl LeaseMessage {
+    /// The first link protocol that has these messages.
+    pub const PROTOCOL: u8 = 3;
+    /// Their topic on a data link. They are sent as notices.
+    pub const TOPIC: LinkTopic = LinkTopic(1);
+
+    /// Encodes the message for a link.
+    pub fn encode(&self) -> Vec<u8> {
+        let bytes = bincode::DefaultOptions::new().serialize(self);
+        bytes.expect("plain data without a size limit always serializes")
+    }
+
+    /// Decodes a message. Returns `None` if it is malformed.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        bincode::DefaultOptions::new().deserialize(bytes).ok()
+    }
+
+    /// The subject of a request, or `None` for a response.
+    pub(super) fn subject(&self) -> Option<&LeaseSubject> {
+        match &self.content {
+            LeaseContent::Write(write) => Some(&write.request.subject),
+            LeaseContent::Offer(offer) => Some(&offer.key.client.subject),
+            LeaseContent::Written(_) | LeaseContent::Refused(_) | LeaseContent::Offered(_) => None,
+        }
+    }
+}

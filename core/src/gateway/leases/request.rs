@@ -1,0 +1,193 @@
+//! What clients ask of leases, and how Nacos instances and `/v1` providers map onto that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::gateway::homes::LeaseSubject;
+use crate::limits;
+use crate::model::names::DataInfoId;
+use crate::protocol::nacos::Instance;
+
+/// The metadata keys with which a Nacos instance sets its timers, in milliseconds.
+const INTERVAL_KEY: &str = "preserved.heart.beat.interval";
+const UNHEALTHY_KEY: &str = "preserved.heart.beat.timeout";
+const REMOVED_KEY: &str = "preserved.ip.delete.timeout";
+
+/// What a lease publishes, and how long it lasts without a renewal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseTerms {
+    pub(super) text: Arc<str>,
+    /// `None` if the registration has no health.
+    pub(super) unhealthy_after: Option<Duration>,
+    pub(super) removed_after: Duration,
+    /// The renewal interval that is reported to the client.
+    pub(super) interval_ms: u32,
+}
+
+impl LeaseTerms {
+    fn of_instance(instance: &Instance) -> Self {
+        let timer = |key| {
+            let milliseconds = instance.metadata.get(key)?.parse().ok()?;
+            Some(Duration::from_millis(milliseconds).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX))
+        };
+        let interval = timer(INTERVAL_KEY).filter(|it| !it.is_zero());
+        Self {
+            text: instance.to_string().into(),
+            unhealthy_after: Some(timer(UNHEALTHY_KEY).unwrap_or(limits::NACOS_HEARTBEAT_TIMEOUT)),
+            removed_after: timer(REMOVED_KEY).unwrap_or(limits::NACOS_HEARTBEAT_EXPIRY),
+            interval_ms: milliseconds(interval.unwrap_or(limits::LEASE_INTERVAL_DEFAULT)),
+        }
+    }
+
+    /// Whether a second node keeps a copy. A Nacos client with ordinary timers needs none: if its
+    /// home fails, it registers again before the home's registrations are removed.
+    pub(super) fn needs_copy(&self) -> bool {
+        let unhealthy_after = self.unhealthy_after;
+        unhealthy_after.is_none_or(|it| it > limits::NACOS_HEARTBEAT_TIMEOUT)
+    }
+
+    /// The text to publish while the renewal is overdue.
+    pub(super) fn unhealthy_text(&self) -> Arc<str> {
+        let Some(mut instance) = Instance::parse(&self.text) else {
+            return Arc::clone(&self.text);
+        };
+        instance.healthy = false;
+        instance.to_string().into()
+    }
+}
+
+fn milliseconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// What a request does to its lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseAction {
+    /// Creates the lease, or renews it with these terms.
+    Put(LeaseTerms),
+    /// Renews the lease and keeps its terms.
+    Renew {
+        /// Renews the subject's leases in all clusters of the service.
+        in_any_cluster: bool,
+        /// The terms with which an unknown lease is created.
+        or_put: Option<LeaseTerms>,
+    },
+    /// Deregisters.
+    End,
+}
+
+/// A client's request about one lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRequest {
+    pub(super) subject: LeaseSubject,
+    pub(super) service: DataInfoId,
+    /// The Nacos cluster; empty for a provider.
+    pub(super) cluster: Arc<str>,
+    pub(super) action: LeaseAction,
+}
+
+/// How much a Nacos heartbeat contains besides the address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeartbeatDetail {
+    /// It names a cluster. Otherwise it is for every cluster at the address.
+    pub names_cluster: bool,
+    /// It describes the whole instance, and so registers an unknown one.
+    pub is_full: bool,
+}
+
+impl LeaseRequest {
+    /// Registers a `/v1` provider with `value`, or renews it.
+    pub fn put_provider(service: DataInfoId, provider: &str, value: &str, ttl: Duration) -> Self {
+        let terms = LeaseTerms {
+            text: value.into(),
+            unhealthy_after: None,
+            removed_after: ttl,
+            interval_ms: milliseconds(ttl / 3),
+        };
+        Self::for_provider(service, provider, LeaseAction::Put(terms))
+    }
+
+    /// Deregisters a `/v1` provider.
+    pub fn end_provider(service: DataInfoId, provider: &str) -> Self {
+        Self::for_provider(service, provider, LeaseAction::End)
+    }
+
+    /// Registers a Nacos instance. Its metadata can set the timers.
+    pub fn put_instance(service: DataInfoId, instance: &Instance) -> Self {
+        let terms = LeaseTerms::of_instance(instance);
+        Self::for_instance(service, instance, LeaseAction::Put(terms))
+    }
+
+    /// The heartbeat of a Nacos instance.
+    pub fn renew_instance(service: DataInfoId, instance: &Instance, beat: HeartbeatDetail) -> Self {
+        let action = LeaseAction::Renew {
+            in_any_cluster: !beat.names_cluster,
+            or_put: beat.is_full.then(|| LeaseTerms::of_instance(instance)),
+        };
+        Self::for_instance(service, instance, action)
+    }
+
+    /// Deregisters the Nacos instance with this address and cluster.
+    pub fn end_instance(service: DataInfoId, instance: &Instance) -> Self {
+        Self::for_instance(service, instance, LeaseAction::End)
+    }
+
+    /// The service, on which the caller needs the permission to publish.
+    pub fn service(&self) -> &DataInfoId {
+        &self.service
+    }
+
+    /// The names that the client chose besides the service's, each with its parameter.
+    pub fn names(&self) -> [(&'static str, &str); 2] {
+        let name = match &self.subject {
+            LeaseSubject::Instance { ip, .. } => ("ip", &**ip),
+            LeaseSubject::Provider { name, .. } => ("provider", &**name),
+        };
+        [name, ("clusterName", &self.cluster)]
+    }
+
+    fn for_provider(service: DataInfoId, provider: &str, action: LeaseAction) -> Self {
+        Self {
+            subject: LeaseSubject::Provider {
+                service: service.clone(),
+                name: provider.into(),
+            },
+            service,
+            cluster: Arc::default(),
+            action,
+        }
+    }
+
+    fn for_instance(service: DataInfoId, instance: &Instance, action: LeaseAction) -> Self {
+        Self {
+            subject: LeaseSubject::Instance {
+                ip: instance.ip.as_str().into(),
+                port: instance.port,
+            },
+            service,
+            cluster: instance.cluster.as_str().into(),
+            action,
+        }
+    }
+}
+
+/// The result of a request that was not refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseReply {
+    /// The request's text is published.
+    Registered {
+        /// How often the client should renew.
+        interval_ms: u32,
+    },
+    /// The lease existed, and its timers were restarted.
+    Renewed {
+        /// How often the client should renew.
+        interval_ms: u32,
+    },
+    /// The lease existed, and was ended.
+    Ended,
+    /// The caller has no such lease.
+    Unknown,
+}

@@ -1,0 +1,466 @@
+//! The life of the leases that one core holds: registration, renewal, expiry and handover.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::gateway::homes::{HomeCandidate, Homes};
+use crate::gateway::{Caller, Refusal, RefusalKind};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::DataInfoId;
+
+use super::ended::EndedLeases;
+use super::event::{LeaseEffect, PublishError};
+use super::key::{LeaseClient, LeaseKey};
+use super::lease::{Lease, Publication, SharedState};
+use super::message::{CallId, LeaseContent, LeaseOffer, LeaseWrite, OfferOutcome};
+use super::request::{LeaseAction, LeaseReply, LeaseTerms};
+use super::store::LeaseStore;
+
+type Effects = Vec<LeaseEffect>;
+
+#[derive(Debug)]
+pub(super) struct LeaseTable {
+    homes: Homes,
+    store: LeaseStore,
+    ended: EndedLeases,
+    /// The publishes that await their result, by number.
+    publishing: BTreeMap<u64, PendingPublish>,
+    last_number: u64,
+    /// No timer counts from before this.
+    stalled_at: Instant,
+    /// Until when the node refuses renewals, to make its clients move.
+    moving_until: Instant,
+    is_stopping: bool,
+}
+
+#[derive(Debug)]
+struct PendingPublish {
+    key: Arc<LeaseKey>,
+    /// The request that waits for the result, and its reply if that is a success.
+    waiting: Option<(CallId, LeaseReply)>,
+    is_retry: bool,
+}
+
+impl LeaseTable {
+    pub(super) fn new(homes: Homes) -> Self {
+        Self {
+            homes,
+            store: LeaseStore::default(),
+            ended: EndedLeases::default(),
+            publishing: BTreeMap::new(),
+            last_number: 0,
+            stalled_at: Instant::default(),
+            moving_until: Instant::default(),
+            is_stopping: false,
+        }
+    }
+
+    pub(super) fn homes(&self) -> &Homes {
+        &self.homes
+    }
+
+    pub(super) fn set_homes(&mut self, homes: Homes) {
+        if homes == self.homes {
+            return;
+        }
+        self.store.update_all(|key, lease| {
+            let placement = homes.place(&key.client.subject);
+            if std::mem::replace(&mut lease.placement, placement) != placement {
+                // A partner that was out of reach may have seen a deregistration.
+                lease.sharing.shared = None;
+                lease.sharing.reset_backoff();
+            }
+        });
+        self.homes = homes;
+    }
+
+    pub(super) fn on_stall(&mut self, now: Instant) {
+        self.stalled_at = now;
+    }
+
+    pub(super) fn on_asked_to_move(&mut self, now: Instant) {
+        self.moving_until = now + limits::HTTP_MOVE_PERIOD;
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    /// Carries out a request, and responds at once or when its registration is confirmed.
+    pub(super) fn write(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        write: LeaseWrite,
+        out: &mut Effects,
+    ) {
+        let is_remote = call.from.node != self.homes.me().node;
+        let result = match &write.request.action {
+            LeaseAction::End => Some(Ok(self.end(&write, out))),
+            _ if self.is_stopping && is_remote => {
+                let reason = "the node is stopping".to_owned();
+                Some(Err(Refusal::new(RefusalKind::Unavailable, reason)))
+            }
+            LeaseAction::Put(terms) => self.put(now, call, &write, terms, out),
+            LeaseAction::Renew {
+                in_any_cluster,
+                or_put,
+            } => match (self.renew(now, &write, *in_any_cluster, out), or_put) {
+                (LeaseReply::Unknown, Some(terms)) => self.put(now, call, &write, terms, out),
+                (reply, _) => Some(Ok(reply)),
+            },
+        };
+        out.extend(result.map(|result| self.respond(call, result)));
+    }
+
+    fn respond(&self, call: CallId, result: Result<LeaseReply, Refusal>) -> LeaseEffect {
+        let content = result.map_or_else(LeaseContent::Refused, LeaseContent::Written);
+        LeaseEffect::respond(self.homes.me().node, call, content)
+    }
+
+    /// Returns `None` if the response waits for the session.
+    fn put(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        write: &LeaseWrite,
+        terms: &LeaseTerms,
+        out: &mut Effects,
+    ) -> Option<Result<LeaseReply, Refusal>> {
+        let key = LeaseKey::new(&write.request, write.caller.owner_tag());
+        let existing = self.store.get(&key);
+        // A provider renews by repeating its registration.
+        let is_renewal = terms.unhealthy_after.is_none()
+            && existing.is_some_and(|it| {
+                it.publication == Publication::Confirmed && it.terms.text == terms.text
+            });
+        if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
+            return Some(Err(super::too_many_requests()));
+        }
+        let ended = existing.is_none().then(|| self.ended.stamp_of(&key));
+        let placement = self.homes.place(&key.client.subject);
+        let key = self.store.find_or_insert(key, || Lease {
+            stamp: ended.flatten().unwrap_or(0),
+            ..Lease::new(write.caller.clone(), terms.clone(), placement)
+        });
+        self.store.update(&key, |lease| {
+            lease.holder = write.caller.clone();
+            lease.terms = terms.clone();
+            lease.renew(now, write.stamp);
+        });
+        let interval_ms = terms.interval_ms;
+        if is_renewal {
+            return Some(Ok(LeaseReply::Renewed { interval_ms }));
+        }
+        let pending = PendingPublish {
+            key,
+            waiting: Some((call, LeaseReply::Registered { interval_ms })),
+            is_retry: false,
+        };
+        self.start_publish(pending, out);
+        None
+    }
+
+    /// The leases that a request names: the caller's own, or else those registered without a key.
+    fn resolve(&self, write: &LeaseWrite, in_any_cluster: bool) -> Vec<Arc<LeaseKey>> {
+        let find = |owner| {
+            let key = LeaseKey::new(&write.request, owner);
+            if in_any_cluster {
+                self.store.find_in_any_cluster(key)
+            } else {
+                Vec::from_iter(self.store.find(&key))
+            }
+        };
+        let owner = write.caller.owner_tag();
+        let own = find(owner);
+        if own.is_empty() && owner.is_some() {
+            find(None)
+        } else {
+            own
+        }
+    }
+
+    fn renew(
+        &mut self,
+        now: Instant,
+        write: &LeaseWrite,
+        in_any_cluster: bool,
+        out: &mut Effects,
+    ) -> LeaseReply {
+        let mut shortest_ms = u32::MAX;
+        let keys = self.resolve(write, in_any_cluster);
+        for key in &keys {
+            let must_publish = self.store.update(key, |lease| {
+                let must_publish = lease.is_overdue || lease.is_copy();
+                lease.renew(now, write.stamp);
+                shortest_ms = shortest_ms.min(lease.terms.interval_ms);
+                must_publish
+            });
+            if must_publish == Some(true) {
+                self.publish(key, out);
+            }
+        }
+        if keys.is_empty() {
+            return LeaseReply::Unknown;
+        }
+        LeaseReply::Renewed {
+            interval_ms: shortest_ms,
+        }
+    }
+
+    fn end(&mut self, write: &LeaseWrite, out: &mut Effects) -> LeaseReply {
+        let held = self.resolve(write, false).pop();
+        let held = held.and_then(|key| Some((self.store.get(&key)?.stamp, key)));
+        let Some((stamp, key)) = held else {
+            let key = LeaseKey::new(&write.request, write.caller.owner_tag());
+            self.ended.insert(&key, write.stamp);
+            return LeaseReply::Unknown;
+        };
+        if write.is_resent && stamp > write.stamp {
+            return LeaseReply::Unknown;
+        }
+        self.ended.insert(&key, stamp.max(write.stamp));
+        self.remove(&key, true, out);
+        LeaseReply::Ended
+    }
+
+    /// Publishes the current state of a lease. No request waits for the result.
+    fn publish(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
+        let pending = PendingPublish {
+            key: Arc::clone(key),
+            waiting: None,
+            is_retry: false,
+        };
+        self.start_publish(pending, out);
+    }
+
+    fn start_publish(&mut self, pending: PendingPublish, out: &mut Effects) {
+        self.last_number += 1;
+        let number = self.last_number;
+        out.extend(self.store.update(&pending.key, |lease| {
+            lease.publication = Publication::Pending(number);
+            lease.is_awaited |= pending.waiting.is_some();
+            LeaseEffect::Publish {
+                number,
+                key: Arc::clone(&pending.key),
+                holder: lease.holder.clone(),
+                text: lease.visible_text(),
+            }
+        }));
+        self.publishing.insert(number, pending);
+    }
+
+    pub(super) fn on_published(
+        &mut self,
+        now: Instant,
+        number: u64,
+        result: Result<(), PublishError>,
+        out: &mut Effects,
+    ) {
+        let Some(mut pending) = self.publishing.remove(&number) else {
+            return;
+        };
+        let lease = self.store.get(&pending.key);
+        let is_latest = lease.is_some_and(|it| it.publication == Publication::Pending(number));
+        let (publication, result) = match result {
+            Ok(()) => (Some(Publication::Confirmed), Ok(())),
+            Err(PublishError::Superseded(_)) if is_latest && !pending.is_retry => {
+                pending.is_retry = true;
+                return self.start_publish(pending, out);
+            }
+            // The session keeps it, so it must expire like any other.
+            Err(PublishError::Unconfirmed(why)) => (Some(Publication::Unconfirmed), Err(why)),
+            Err(PublishError::Superseded(why) | PublishError::Refused(why)) => (None, Err(why)),
+        };
+        match publication {
+            _ if !is_latest => {}
+            Some(publication) => drop(self.store.update(&pending.key, |lease| {
+                lease.publication = publication;
+                if std::mem::take(&mut lease.is_awaited) {
+                    lease.renewed_at = now;
+                }
+            })),
+            None => self.remove(&pending.key, false, out),
+        }
+        if let Some((call, reply)) = pending.waiting {
+            out.push(self.respond(call, result.map(|()| reply)));
+        }
+    }
+
+    fn remove(&mut self, key: &Arc<LeaseKey>, is_explicit: bool, out: &mut Effects) {
+        if let Some(lease) = self.store.remove(key).filter(|it| !it.is_copy()) {
+            self.withdraw(key, lease.holder, is_explicit, out);
+        }
+    }
+
+    /// Removes the registration of a lease that the store no longer counts as published.
+    fn withdraw(&self, key: &Arc<LeaseKey>, holder: Caller, is_explicit: bool, out: &mut Effects) {
+        out.push(LeaseEffect::Remove {
+            key: Arc::clone(key),
+            holder,
+            is_explicit,
+        });
+        if self.store.published_by(&key.client).is_none() {
+            out.push(LeaseEffect::Close(key.client.clone()));
+        }
+    }
+
+    /// Forgets the leases of a closed connection. Their registrations end with it.
+    pub(super) fn on_closed(&mut self, client: &LeaseClient) {
+        for key in self.store.published_by(client).cloned().unwrap_or_default() {
+            self.store.remove(&key);
+        }
+    }
+
+    pub(super) fn retain(
+        &mut self,
+        mut is_allowed: impl FnMut(&Caller, &DataInfoId) -> bool,
+        out: &mut Effects,
+    ) {
+        let leases = self.store.iter();
+        let denied = leases.filter(|(key, lease)| !is_allowed(&lease.holder, &key.service));
+        for key in Vec::from_iter(denied.map(|(key, _)| Arc::clone(key))) {
+            self.remove(&key, false, out);
+        }
+    }
+
+    pub(super) fn next_due_at(&self) -> Option<Instant> {
+        self.store.next_due().map(|(at, _)| *at)
+    }
+
+    /// Handles the lease whose deadline is the earliest. Returns false if none is due.
+    pub(super) fn handle_next_due(&mut self, now: Instant, out: &mut Effects) -> bool {
+        let Some((_, key)) = self.store.next_due().filter(|(at, _)| *at <= now).cloned() else {
+            return false;
+        };
+        let (stalled_at, moving_until) = (self.stalled_at, self.moving_until);
+        let is_stopping = self.is_stopping;
+        let step = self.store.update(&key, |lease| {
+            lease.renewed_at = lease.renewed_at.max(stalled_at);
+            let silence = now.since(lease.renewed_at);
+            let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
+            // The renewals go to another node, and an unhealthy registration would hide that one's.
+            let has_moved = lease.is_misplaced() || lease.renewed_at < moving_until;
+            let takes_over = lease.is_copy() && lease.placement.is_first;
+            let is_newly_late = is_late && !lease.is_copy() && !lease.is_overdue;
+            if silence >= lease.terms.removed_after
+                || is_newly_late && has_moved
+                || takes_over && is_stopping
+            {
+                return Step::Remove;
+            }
+            if !takes_over && !is_newly_late {
+                return Step::Wait;
+            }
+            lease.is_overdue = is_late;
+            Step::Publish
+        });
+        match step {
+            Some(Step::Remove) => self.remove(&key, false, out),
+            Some(Step::Publish) => self.publish(&key, out),
+            Some(Step::Wait) | None => {}
+        }
+        true
+    }
+
+    pub(super) fn next_offer_at(&self) -> Option<Instant> {
+        self.store.next_offer().map(|(at, _)| *at)
+    }
+
+    /// Takes the next lease that is due to be passed to its partner node.
+    pub(super) fn take_offer(&mut self, now: Instant) -> Option<(HomeCandidate, LeaseOffer)> {
+        let (_, key) = self
+            .store
+            .next_offer()
+            .filter(|(at, _)| *at <= now)?
+            .clone();
+        let stalled_at = self.stalled_at;
+        self.store.update(&key, |lease| {
+            lease.sharing.is_in_flight = true;
+            let offer = LeaseOffer {
+                key: LeaseKey::clone(&key),
+                holder: lease.holder.clone(),
+                terms: lease.terms.clone(),
+                stamp: lease.stamp,
+                silence: now.since(lease.renewed_at.max(stalled_at)),
+            };
+            Some((lease.placement.partner?, offer))
+        })?
+    }
+
+    /// Takes a lease from another node: to publish it if this node is the home, or else as a copy.
+    pub(super) fn on_offer(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        offer: LeaseOffer,
+        out: &mut Effects,
+    ) -> OfferOutcome {
+        let placement = self.homes.place(&offer.key.client.subject);
+        let existing = self.store.get(&offer.key);
+        let ended = existing.is_none().then(|| self.ended.stamp_of(&offer.key));
+        if let Some(stamp) = ended.flatten().filter(|&it| it >= offer.stamp) {
+            return OfferOutcome::Ended(stamp);
+        }
+        let grows = existing.is_none_or(|it| it.terms.text.len() < offer.terms.text.len());
+        let is_full = self.store.copy_bytes() >= limits::LEASE_COPIES_BYTES_MAX;
+        if self.is_stopping || grows && is_full && !placement.is_first {
+            return OfferOutcome::Declined;
+        }
+        let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement);
+        let key = self.store.find_or_insert(offer.key.clone(), create);
+        let has_changed = self.store.update(&key, |lease| {
+            let sender = placement.partner.filter(|it| it.node == call.from.node);
+            lease.merge(now, offer, sender)
+        });
+        if has_changed == Some(true) {
+            self.publish(&key, out);
+        }
+        let publication = self.store.get(&key).map(|it| it.publication);
+        // What an isolated node confirms is listed only on that node.
+        let is_home = placement.is_home && !self.homes.is_isolated();
+        if is_home && publication == Some(Publication::Confirmed) {
+            OfferOutcome::Published
+        } else {
+            OfferOutcome::Stored
+        }
+    }
+
+    /// Handles the response to the offer of the state `offered`.
+    pub(super) fn on_offered(
+        &mut self,
+        now: Instant,
+        key: &LeaseKey,
+        offered: SharedState,
+        outcome: OfferOutcome,
+        out: &mut Effects,
+    ) {
+        let Some(key) = self.store.find(key) else {
+            return;
+        };
+        if let OfferOutcome::Ended(stamp) = outcome
+            && self.store.get(&key).is_some_and(|it| it.stamp <= stamp)
+        {
+            self.ended.insert(&key, stamp);
+            return self.remove(&key, true, out);
+        }
+        let handed_over = self.store.update(&key, |lease| {
+            let is_handed_over = lease.on_offered(now, offered, outcome);
+            is_handed_over.then(|| (lease.holder.clone(), lease.terms.needs_copy()))
+        });
+        if let Some((holder, needs_copy)) = handed_over.flatten() {
+            self.withdraw(&key, holder, false, out);
+            if !needs_copy {
+                self.store.remove(&key);
+            }
+        }
+    }
+}
+
+/// What a deadline leads to.
+enum Step {
+    Wait,
+    Publish,
+    Remove,
+}

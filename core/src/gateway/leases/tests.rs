@@ -1,0 +1,376 @@
+//! Tests of leases on one node. Those with several nodes are in `homes`.
+
+mod cluster;
+mod homes;
+
+use crate::gateway::{Principal, Protocol};
+use crate::protocol::nacos::Instance;
+
+use super::*;
+use cluster::TestCluster;
+
+const REGISTERED: LeaseReply = LeaseReply::Registered { interval_ms: 5_000 };
+const RENEWED: LeaseReply = LeaseReply::Renewed { interval_ms: 5_000 };
+const LIGHT: HeartbeatDetail = HeartbeatDetail {
+    names_cluster: true,
+    is_full: false,
+};
+const ADDRESS: &str = "10.0.0.7:80";
+const UNHEALTHY: &str = "10.0.0.7:80?nacos.healthy=false";
+
+fn shop() -> DataInfoId {
+    DataInfoId::new("shop", "", "")
+}
+
+fn caller(key: Option<&str>) -> Caller {
+    let principal = key.map(|name| Principal {
+        name: name.into(),
+        generation: Some(1),
+    });
+    Caller::new(principal, ([10, 0, 0, 7], 5_000).into(), Protocol::V1)
+}
+
+fn instance(text: &str) -> Instance {
+    Instance::parse(text).expect("an instance")
+}
+
+fn register(text: &str) -> LeaseRequest {
+    LeaseRequest::put_instance(shop(), &instance(text))
+}
+
+fn beat(text: &str, detail: HeartbeatDetail) -> LeaseRequest {
+    LeaseRequest::renew_instance(shop(), &instance(text), detail)
+}
+
+fn deregister(text: &str) -> LeaseRequest {
+    LeaseRequest::end_instance(shop(), &instance(text))
+}
+
+fn put(value: &str, ttl_s: u64) -> LeaseRequest {
+    LeaseRequest::put_provider(shop(), "echo", value, Duration::from_secs(ttl_s))
+}
+
+fn delete() -> LeaseRequest {
+    LeaseRequest::end_provider(shop(), "echo")
+}
+
+fn refusal() -> Refusal {
+    Refusal::new(RefusalKind::Unavailable, "refused".to_owned())
+}
+
+impl TestCluster {
+    /// Sends a request that succeeds at once.
+    fn send_as(&mut self, node: u64, key: Option<&str>, request: LeaseRequest) -> LeaseReply {
+        let reply = self.request(node, &caller(key), request);
+        reply.expect("a reply").expect("no refusal")
+    }
+
+    fn send(&mut self, node: u64, request: LeaseRequest) -> LeaseReply {
+        self.send_as(node, None, request)
+    }
+}
+
+#[test]
+fn an_instance_turns_unhealthy_recovers_and_expires() {
+    let mut node = TestCluster::new(1);
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+    assert_eq!(node.send(1, register(ADDRESS)), REGISTERED);
+
+    node.wait(14_900);
+    assert_eq!(node.texts(), [ADDRESS]);
+    node.wait(100);
+    assert_eq!(node.texts(), [UNHEALTHY]);
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+    assert_eq!(node.texts(), [ADDRESS]);
+    node.wait(29_900);
+    assert_eq!(node.texts(), [UNHEALTHY]);
+    node.wait(100);
+
+    assert_eq!(node.removals, [false]);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn metadata_sets_the_timers_up_to_their_limit() {
+    let mut node = TestCluster::new(1);
+    let quick = "10.0.0.7:80?preserved.heart.beat.interval=700&preserved.ip.delete.timeout=2000";
+    let slow =
+        "10.0.0.8:80?preserved.heart.beat.interval=0&preserved.ip.delete.timeout=99999999999";
+    node.send(1, register(quick));
+    assert_eq!(node.send(1, register(slow)), REGISTERED);
+
+    let interval_ms = 700;
+    assert_eq!(
+        node.send(1, beat(ADDRESS, LIGHT)),
+        LeaseReply::Renewed { interval_ms }
+    );
+    node.wait(2_000);
+    assert_eq!(node.texts(), [slow]);
+    node.wait(3_598_000);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_full_heartbeat_registers_an_unknown_instance_but_changes_no_known_one() {
+    let mut node = TestCluster::new(1);
+    let full = HeartbeatDetail {
+        is_full: true,
+        ..LIGHT
+    };
+
+    assert_eq!(node.send(1, beat("10.0.0.7:80?v=1", full)), REGISTERED);
+    assert_eq!(node.send(1, beat("10.0.0.7:80?v=2", full)), RENEWED);
+
+    assert_eq!(node.texts(), ["10.0.0.7:80?v=1"]);
+}
+
+#[test]
+fn one_host_has_instances_on_several_ports_and_in_several_clusters() {
+    let mut node = TestCluster::new(1);
+    let [east, west] = ["10.0.0.7:80?nacos.cluster=E", "10.0.0.7:80?nacos.cluster=W"];
+    for text in [east, west, "10.0.0.7:81"] {
+        node.send(1, register(text));
+    }
+    assert_eq!(node.connections.len(), 2, "one for each address");
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+
+    node.wait(20_000);
+    let any_cluster = HeartbeatDetail {
+        names_cluster: false,
+        ..LIGHT
+    };
+    assert_eq!(node.send(1, beat(ADDRESS, any_cluster)), RENEWED);
+    node.wait(10_000);
+    assert_eq!(node.texts(), [east, west]);
+
+    assert_eq!(node.send(1, deregister(east)), LeaseReply::Ended);
+    assert_eq!((node.texts(), node.connections.len()), (vec![west], 1));
+}
+
+#[test]
+fn a_provider_is_published_again_only_when_its_value_changes() {
+    let mut node = TestCluster::new(1);
+    assert_eq!(node.send(1, put("one", 15)), REGISTERED);
+    node.wait(10_000);
+    assert_eq!(node.send(1, put("one", 15)), RENEWED);
+    node.wait(14_900);
+    assert_eq!((node.texts(), node.publishes), (vec!["one"], 1));
+
+    assert_eq!(node.send(1, put("two", 15)), REGISTERED);
+    assert_eq!(node.texts(), ["two"]);
+    assert_eq!(node.send(1, delete()), LeaseReply::Ended);
+
+    assert_eq!(node.send(1, delete()), LeaseReply::Unknown);
+    assert_eq!(node.removals, [true]);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn another_key_can_neither_renew_end_replace_nor_block_a_lease() {
+    let mut node = TestCluster::new(1);
+    node.send_as(1, Some("a"), register(ADDRESS));
+
+    for other in [Some("b"), None] {
+        assert_eq!(
+            node.send_as(1, other, beat(ADDRESS, LIGHT)),
+            LeaseReply::Unknown
+        );
+        assert_eq!(
+            node.send_as(1, other, deregister(ADDRESS)),
+            LeaseReply::Unknown
+        );
+        assert_eq!(
+            node.send_as(1, other, register("10.0.0.7:80?v=2")),
+            REGISTERED
+        );
+        assert_eq!(node.texts(), [ADDRESS, "10.0.0.7:80?v=2"]);
+        assert_eq!(
+            node.send_as(1, other, deregister(ADDRESS)),
+            LeaseReply::Ended
+        );
+        assert_eq!(node.texts(), [ADDRESS]);
+    }
+}
+
+#[test]
+fn any_publisher_may_renew_and_end_a_lease_without_a_key() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+
+    assert_eq!(node.send_as(1, Some("a"), beat(ADDRESS, LIGHT)), RENEWED);
+    assert_eq!(
+        node.send_as(1, Some("a"), deregister(ADDRESS)),
+        LeaseReply::Ended
+    );
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_stall_restarts_the_timers() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+    node.send(1, put("one", 15));
+
+    node.skip(60_000);
+    node.broadcast(|_| LeaseEvent::Stalled);
+
+    node.wait(14_900);
+    assert_eq!(node.texts(), [ADDRESS, "one"]);
+    node.wait(100);
+    assert_eq!(node.texts(), [UNHEALTHY]);
+}
+
+#[test]
+fn the_ttl_counts_from_the_response() {
+    let mut node = TestCluster::new(1);
+    node.unanswered = Some(Vec::new());
+    assert!(node.request(1, &caller(None), put("one", 1)).is_none());
+
+    node.wait(5_000);
+    for (at, number) in node.unanswered.take().expect("it is set") {
+        node.handle(at, LeaseEvent::Published(number, Ok(())));
+    }
+
+    assert!(matches!(node.reply, Some(Ok(_))));
+    node.wait(900);
+    assert_eq!(node.texts(), ["one"]);
+    node.wait(100);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn an_unconfirmed_registration_fails_is_sent_again_and_expires() {
+    let mut node = TestCluster::new(1);
+    node.failures = [(); 2]
+        .map(|()| PublishError::Unconfirmed(refusal()))
+        .into();
+
+    for _ in 0..2 {
+        assert!(matches!(
+            node.request(1, &caller(None), put("one", 15)),
+            Some(Err(_))
+        ));
+    }
+
+    assert_eq!((node.texts(), node.publishes), (vec!["one"], 2));
+    node.wait(15_000);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_superseded_registration_is_retried_once_and_a_refused_one_leaves_nothing() {
+    let mut node = TestCluster::new(1);
+    let superseded = || PublishError::Superseded(refusal());
+    node.failures = [superseded()].into();
+    assert_eq!(node.send(1, put("one", 15)), REGISTERED);
+
+    for failures in [
+        vec![superseded(), superseded()],
+        vec![PublishError::Refused(refusal())],
+    ] {
+        node.failures = failures.into();
+        assert!(matches!(
+            node.request(1, &caller(None), put("two", 15)),
+            Some(Err(_))
+        ));
+        assert!(node.is_empty());
+    }
+}
+
+#[test]
+fn a_retry_does_not_revive_a_lease_that_has_ended() {
+    let mut node = TestCluster::new(1);
+    node.unanswered = Some(Vec::new());
+    node.request(1, &caller(None), put("one", 15));
+    node.send(1, delete());
+
+    for (at, number) in node.unanswered.take().expect("it is set") {
+        node.handle(
+            at,
+            LeaseEvent::Published(number, Err(PublishError::Superseded(refusal()))),
+        );
+    }
+
+    assert!(node.texts().is_empty() && node.is_empty());
+}
+
+#[test]
+fn a_closed_connection_takes_its_leases_with_it() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+
+    let (at, client) = node.connections.pop_first().expect("a connection");
+    node.handle(at, LeaseEvent::Closed(client));
+
+    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn an_instance_that_was_asked_to_move_is_removed_instead_of_turning_unhealthy() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+
+    node.broadcast(|_| LeaseEvent::AskedToMove);
+    node.wait(15_000);
+
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_turn_handles_a_bounded_number_of_deadlines_and_only_those_that_are_due() {
+    let mut node = TestCluster::new(1);
+    let count = 4 * limits::LEASES_DUE_PER_TURN;
+    for number in 0..2 * count {
+        let ttl = Duration::from_secs(if number < count { 1 } else { 100 });
+        node.send(
+            1,
+            LeaseRequest::put_provider(shop(), &number.to_string(), "x", ttl),
+        );
+    }
+
+    node.wait(1_000);
+    assert_eq!(node.removals.len(), 2 * limits::LEASES_DUE_PER_TURN);
+    node.wait(1_000);
+
+    assert_eq!(node.removals.len(), count);
+    let next = node
+        .machines
+        .values()
+        .filter_map(Leases::next_timeout)
+        .min();
+    assert_eq!(next, Some(node.now.monotonic + Duration::from_secs(98)));
+}
+
+#[test]
+fn requests_beyond_the_limit_are_refused() {
+    let mut node = TestCluster::new(1);
+    node.unanswered = Some(Vec::new());
+    for _ in 0..limits::LEASE_CALLS_MAX {
+        assert!(node.request(1, &caller(None), put("one", 15)).is_none());
+    }
+
+    let reply = node.request(1, &caller(None), put("one", 15));
+
+    assert!(matches!(reply, Some(Err(refusal)) if refusal.kind == RefusalKind::Busy));
+}
+
+#[test]
+fn a_truncated_message_is_malformed() {
+    let mut cluster = TestCluster::new(2);
+    let machine = cluster.machines.values_mut().next().expect("a core");
+    let mut out = Vec::new();
+    let event = LeaseEvent::Request {
+        ticket: 1,
+        caller: caller(Some("a")),
+        request: delete(),
+    };
+    machine.handle(cluster.now, event, &mut out);
+
+    let LeaseEffect::ToNode(_, message) = &out[0] else {
+        panic!("{out:?}");
+    };
+    let bytes = message.encode();
+    assert!(LeaseMessage::decode(&bytes).is_some());
+    assert!((0..bytes.len()).all(|length| LeaseMessage::decode(&bytes[..length]).is_none()));
+}

@@ -1,0 +1,279 @@
+//! Tests of forwarding, handovers and copies among three nodes.
+
+use super::*;
+
+/// A cluster with one provider, and the provider's home.
+fn with_provider() -> (TestCluster, NodeId) {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, put("one", 300));
+    cluster.wait(1_000);
+    let home = cluster.holder();
+    (cluster, home)
+}
+
+fn other_than(node: NodeId) -> u64 {
+    node.0 % 3 + 1
+}
+
+#[test]
+fn every_core_of_every_node_reaches_the_same_lease() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, register(ADDRESS));
+
+    for node in [1, 1, 2, 2, 3, 3] {
+        assert_eq!(cluster.send(node, beat(ADDRESS, LIGHT)), RENEWED);
+    }
+
+    assert_eq!(cluster.publishes, 1);
+    let node = other_than(cluster.holder());
+    assert_eq!(cluster.send(node, deregister(ADDRESS)), LeaseReply::Ended);
+    assert!(cluster.is_empty());
+}
+
+#[test]
+fn the_copy_takes_over_when_the_home_dies_and_keeps_the_deadline() {
+    let (mut cluster, home) = with_provider();
+    cluster.wait(99_000);
+
+    cluster.kill(home);
+    cluster.wait(1_000);
+    cluster.kill(cluster.holder());
+
+    cluster.wait(198_900);
+    assert_eq!(cluster.texts(), ["one"]);
+    cluster.wait(100);
+    assert!(cluster.is_empty());
+}
+
+#[test]
+fn a_home_that_has_restarted_gets_its_leases_back() {
+    let (mut cluster, home) = with_provider();
+
+    cluster.start(home);
+    cluster.wait(1_000);
+
+    assert_eq!(cluster.holder(), home);
+}
+
+#[test]
+fn a_node_that_has_just_started_does_not_extend_an_older_lease() {
+    let (mut cluster, home) = with_provider();
+    cluster.wait(199_000);
+    cluster.kill(home);
+    cluster.wait(1_000);
+    let mut offers = Vec::new();
+    let (young, core) = (
+        Instant(1_000_000_000),
+        cluster.connections.first().expect("one").0,
+    );
+    let me = crate::model::names::NodeCore { node: home, ..core };
+    cluster.start(home);
+    let holder = cluster.machines.get_mut(&core).expect("it runs");
+    holder.handle_timeout(cluster.now, &mut offers);
+    let Some(LeaseEffect::ToNode(_, offer)) = offers.pop() else {
+        panic!("no offer");
+    };
+
+    let now = Now {
+        monotonic: young,
+        ..cluster.now
+    };
+    let machine = cluster.machines.get_mut(&me).expect("it runs");
+    machine.handle(now, LeaseEvent::Message(offer), &mut Vec::new());
+    machine.handle_timeout(now, &mut Vec::new());
+
+    assert_eq!(
+        machine.next_timeout(),
+        Some(young + Duration::from_secs(99))
+    );
+}
+
+#[test]
+fn a_lease_is_handed_over_only_after_its_home_has_confirmed_it() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, register(ADDRESS));
+    let stopping = cluster.holder();
+    cluster.unanswered = Some(Vec::new());
+
+    let members = cluster.members.iter_mut();
+    members.for_each(|it| it.is_stopping = it.node == stopping);
+    cluster.announce_members();
+    cluster.wait(3_000);
+    assert_eq!(cluster.texts(), [ADDRESS, ADDRESS]);
+    for (at, number) in cluster.unanswered.take().expect("it is set") {
+        cluster.handle(at, LeaseEvent::Published(number, Ok(())));
+    }
+    cluster.wait(6_000);
+
+    assert_ne!(cluster.holder(), stopping);
+    assert_eq!(cluster.removals, [false]);
+    assert_eq!(cluster.send(stopping.0, beat(ADDRESS, LIGHT)), RENEWED);
+}
+
+#[test]
+fn a_request_is_served_here_if_the_home_is_silent_and_the_later_value_wins() {
+    let (mut cluster, home) = with_provider();
+    cluster.silent = vec![home];
+
+    let reply = cluster.request(other_than(home), &caller(None), put("two", 300));
+    assert!(reply.is_none());
+    cluster.wait(1_000);
+    assert!(matches!(cluster.reply, Some(Ok(_))));
+    assert_eq!(cluster.texts(), ["one", "two"]);
+
+    cluster.silent.clear();
+    cluster.wait(5_000);
+    assert_eq!((cluster.holder(), cluster.texts()), (home, vec!["two"]));
+}
+
+#[test]
+fn a_request_is_served_here_at_once_without_a_link_or_if_the_home_is_stopping() {
+    let (mut cluster, home) = with_provider();
+    cluster.unlinked = vec![home];
+    cluster.send(other_than(home), put("two", 300));
+
+    cluster.unlinked.clear();
+    let cores = cluster.machines.keys().filter(|it| it.node == home);
+    for at in Vec::from_iter(cores.copied()) {
+        cluster.handle(at, LeaseEvent::Stopping);
+    }
+    cluster.send(other_than(home), put("three", 300));
+
+    cluster.wait(5_000);
+    assert_eq!(cluster.texts(), ["one", "three"]);
+}
+
+#[test]
+fn a_deregistration_reaches_an_earlier_home() {
+    for node in 1..=3 {
+        let (mut cluster, home) = with_provider();
+        cluster.kill(home);
+        cluster.wait(1_000);
+        cluster.start(home);
+
+        assert_eq!(cluster.send(node, delete()), LeaseReply::Ended);
+
+        assert!(cluster.is_empty());
+    }
+}
+
+#[test]
+fn a_deregistration_is_sent_again_but_spares_a_later_registration() {
+    for registers_again in [false, true] {
+        let (mut cluster, home) = with_provider();
+        cluster.unlinked = vec![home];
+        assert_eq!(cluster.send(other_than(home), delete()), LeaseReply::Ended);
+        cluster.wait(2_500);
+        assert_eq!(cluster.texts(), ["one"]);
+
+        cluster.unlinked.clear();
+        if registers_again {
+            cluster.send(other_than(home), put("one", 300));
+        }
+        cluster.wait(2_000);
+
+        assert_eq!(cluster.texts().len(), usize::from(registers_again));
+    }
+}
+
+#[test]
+fn a_node_that_missed_a_deregistration_drops_the_lease_when_it_returns() {
+    let (mut cluster, home) = with_provider();
+    let everyone = cluster.members.clone();
+    cluster.members.retain(|it| it.node != home);
+    cluster.announce_members();
+    cluster.silent = (1..=3).map(NodeId).collect();
+    cluster.request(other_than(home), &caller(None), delete());
+    cluster.silent = vec![home];
+    cluster.wait(60_000);
+    assert_eq!(cluster.holder(), home);
+
+    cluster.silent.clear();
+    cluster.members = everyone;
+    cluster.announce_members();
+    cluster.wait(2_000);
+
+    assert!(cluster.is_empty());
+}
+
+#[test]
+fn a_registration_after_a_deregistration_stays_whatever_the_clocks_show() {
+    let (mut cluster, home) = with_provider();
+    cluster.now.wall_ms += 60_000;
+    cluster.send(1, delete());
+    cluster.now.wall_ms -= 60_000;
+
+    cluster.send(2, put("two", 300));
+    cluster.wait(1_000);
+    cluster.kill(home);
+    cluster.wait(1_000);
+
+    assert_eq!(cluster.texts(), ["two"]);
+}
+
+#[test]
+fn an_instance_whose_home_is_an_older_node_is_removed_instead_of_turning_unhealthy() {
+    let mut cluster = TestCluster::new(1);
+    for port in 0..20 {
+        cluster.send(1, register(&format!("10.0.0.7:{port}")));
+    }
+
+    cluster.members.push(crate::gateway::homes::HomeCandidate {
+        node: NodeId(0x1234_5678_9abc),
+        is_older: true,
+        ..Default::default()
+    });
+    cluster.announce_members();
+    cluster.wait(14_900);
+    assert_eq!(cluster.texts().len(), 20);
+    cluster.wait(100);
+
+    assert!((1..20).contains(&cluster.texts().len()));
+}
+
+#[test]
+fn a_lease_and_its_copy_end_with_their_permission() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send_as(1, Some("gone"), put("one", 300));
+    cluster.send_as(1, Some("stays"), put("two", 300));
+    cluster.wait(1_000);
+
+    for at in Vec::from_iter(cluster.machines.keys().copied()) {
+        let mut out = Vec::new();
+        let machine = cluster.machines.get_mut(&at).expect("it runs");
+        machine.retain(
+            |it, _| it.owner_tag() != caller(Some("gone")).owner_tag(),
+            &mut out,
+        );
+        cluster.perform(at, out);
+    }
+    assert_eq!(cluster.texts(), ["two"]);
+
+    cluster.kill(cluster.holder());
+    cluster.wait(1_000);
+    assert_eq!(cluster.texts(), ["two"]);
+}
+
+#[test]
+fn copies_take_bounded_memory() {
+    let mut cluster = TestCluster::new(2);
+    let value = "x".repeat(limits::LEASE_COPIES_BYTES_MAX / 4);
+    let ttl = Duration::from_secs(300);
+    let mut homes = Vec::new();
+    for number in 0..24 {
+        cluster.send(
+            1,
+            LeaseRequest::put_provider(shop(), &number.to_string(), &value, ttl),
+        );
+        homes = Vec::from_iter(cluster.published.keys().map(|(_, node)| *node));
+    }
+    cluster.wait(100);
+    let on = |node| homes.iter().filter(|&&it| it == NodeId(node)).count();
+    let (busier, other) = if on(1) > on(2) { (1, 2) } else { (2, 1) };
+
+    cluster.kill(NodeId(busier));
+    cluster.wait(100);
+
+    let copies = cluster.published.len() - on(other);
+    assert!((4..=8).contains(&copies), "{copies} of {}", on(busier));
+}
