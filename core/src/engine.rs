@@ -104,6 +104,11 @@ impl<O: Observer> Engine<O> {
         self.now = now;
     }
 
+    /// The node and core that the engine runs on.
+    pub fn me(&self) -> NodeCore {
+        self.options.me
+    }
+
     /// The time of the current turn.
     pub fn now(&self) -> Now {
         self.now

@@ -10,7 +10,9 @@
 
 mod grants;
 mod guard;
+pub mod homes;
 mod identity;
+pub mod leases;
 mod refusal;
 mod refusal_limiter;
 mod revocation;

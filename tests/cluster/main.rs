@@ -23,6 +23,7 @@ mod idle;
 mod journal;
 mod large_state;
 mod last_node;
+mod leases;
 mod limits;
 mod links;
 mod members;

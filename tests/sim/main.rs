@@ -9,6 +9,7 @@ mod crash_points;
 mod crashes;
 mod disk;
 mod invariants;
+mod leases;
 mod model_log;
 mod network;
 mod observer;

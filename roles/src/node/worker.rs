@@ -7,6 +7,7 @@
 mod commands;
 mod drain;
 mod gateway;
+mod leases;
 mod peers;
 mod queries;
 pub(crate) mod query_queue;
@@ -17,6 +18,7 @@ use std::rc::Rc;
 
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
+use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::CoreId;
 use rollcall_core::session;
@@ -155,6 +157,7 @@ impl Worker {
     /// Runs the event loop until the control executor stops it.
     pub(crate) async fn run(mut self, mut wakeup: Wakeup) {
         self.handler.engine.data_mut().serve(Clock::monotonic());
+        self.update_homes();
         self.reload_centers();
         self.load_keys();
         if self.transport.links.is_none() {
@@ -307,12 +310,16 @@ impl Worker {
     fn poll_cores(&mut self) -> bool {
         let mut commands = Vec::new();
         let (mesh, engine) = (&mut self.transport.mesh, &mut self.handler.engine);
+        let apis = &self.frontends.apis;
         let received = mesh.receive(|from, message| match (from, message) {
             (MeshAddress::Core(core), MeshMessage::Session(message)) => {
                 engine.enqueue(session::Event::FromCore { core, message })
             }
             (_, MeshMessage::FromNode(node, message)) => engine.on_peer_message(node, message),
             (_, MeshMessage::Linked(node)) => engine.on_linked(node),
+            (_, MeshMessage::Lease(message)) => {
+                apis.gateway.on_lease_event(LeaseEvent::Message(message))
+            }
             (_, MeshMessage::ToCore(command)) => commands.push(command),
             (from, message) => unreachable!("unexpected {message:?} from {from:?} to a data core"),
         });

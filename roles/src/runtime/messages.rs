@@ -9,6 +9,7 @@ use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
+use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
@@ -26,6 +27,8 @@ pub(crate) enum MeshMessage {
     FromNode(NodeId, Box<PeerMessage>),
     /// Between data cores: this peer reconnected, so its earlier messages may be lost.
     Linked(NodeId),
+    /// Between data cores: a request or a response about a lease.
+    Lease(Box<LeaseMessage>),
     /// From the control executor to a data core.
     ToCore(ToCore),
     /// From a data core to the control executor.

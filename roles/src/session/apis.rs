@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::engine::ClientEffect;
+use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Name};
@@ -122,6 +123,7 @@ impl ClientApis {
     /// Closes the listeners, at the start of a drain.
     pub(crate) fn stop_accepting(&self) {
         self.nacos.stop_accepting();
+        self.gateway.on_lease_event(LeaseEvent::Stopping);
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {
                 // Clients whose requests are cut off retry on another node.
@@ -174,9 +176,10 @@ impl ClientApis {
         }
     }
 
-    /// Runs the periodic sweep if it is due: heartbeat and lease expiry, health checks and liveness
-    /// probes.
+    /// Handles the leases that are due, and runs the periodic sweep if it is due: health checks and
+    /// liveness probes.
     pub(crate) fn sweep(&self, now: Instant) {
+        self.gateway.handle_lease_timeouts(now);
         if self.gateway.connections() == 0
             || now.since(self.swept_at.get()) < limits::NACOS_IDLE_CHECK_INTERVAL
         {
@@ -189,15 +192,21 @@ impl ClientApis {
         self.gateway.check_liveness(now, response::liveness_probe);
     }
 
-    /// When the next sweep is due.
+    /// When the next sweep or lease is due.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let has_connections = self.gateway.connections() > 0;
-        has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL)
+        let sweep =
+            has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL);
+        sweep
+            .into_iter()
+            .chain(self.gateway.next_lease_timeout())
+            .min()
     }
 
     /// Restarts all idle timers after a stall of this core.
     pub(crate) fn on_stall(&self, now: Now) {
         self.nacos.on_stall(now);
         self.gateway.on_stall(now.monotonic);
+        self.gateway.on_lease_event(LeaseEvent::Stalled);
     }
 }

@@ -11,6 +11,7 @@ mod connection;
 mod connectionless;
 mod control;
 mod http_error;
+mod leases;
 mod list;
 mod moving;
 mod permit;
@@ -45,9 +46,11 @@ use slab::Slab;
 use crate::admin::AccessPolicy;
 use crate::session::permissions::SharedGuard;
 use control::ControlClient;
+use leases::LeaseDriver;
 
 pub(crate) use connection::{Endpoints, GatewayConnection, GatewayEvent};
 pub(crate) use http_error::HttpError;
+pub(crate) use leases::LeaseRoute;
 pub(crate) use list::{ListSink, ListUpdate};
 pub(crate) use permit::RequestPermit;
 pub(crate) use watcher::ListWatcher;
@@ -81,6 +84,7 @@ pub(crate) struct Gateway {
     guard: SharedGuard,
     /// Counts the changes of the access keys.
     keys_version: Cell<u64>,
+    leases: LeaseDriver,
     connections: RefCell<Slab<Rc<GatewayConnection>>>,
     /// The generation of the next connection id.
     next_generation: Cell<u32>,
@@ -115,6 +119,7 @@ impl Gateway {
             guard: Rc::new(RefCell::new(Guard::new(options.access.empty_keys()))),
             access: options.access,
             keys_version: Cell::default(),
+            leases: LeaseDriver::new(),
             connections: RefCell::default(),
             next_generation: Cell::default(),
             ready: RefCell::default(),
@@ -127,7 +132,7 @@ impl Gateway {
 
     /// Whether nothing is queued for the worker.
     pub(crate) fn is_idle(&self) -> bool {
-        self.ready.borrow().is_empty() && self.control.is_idle()
+        self.ready.borrow().is_empty() && self.control.is_idle() && self.leases.is_idle()
     }
 
     /// Opens a virtual connection whose output goes to `line`.
@@ -310,9 +315,9 @@ impl Gateway {
     /// ignored a redirect.
     pub(crate) fn check_liveness(&self, now: Instant, probe: fn() -> GrpcMessage) {
         for (_, connection) in &*self.connections.borrow() {
-            if connection.list_sink.borrow().is_some() {
-                // A watcher sends nothing. It lives until its owner, such as an HTTP response,
-                // drops it.
+            if connection.list_sink.borrow().is_some() || !connection.notices_close.get() {
+                // A connectionless client sends nothing. It lives until its owner, such as a lease
+                // or an HTTP response, ends it.
                 connection.mark_active(now);
             }
             if connection.outbox.stalled_for() > limits::WRITE_STALL_MAX {

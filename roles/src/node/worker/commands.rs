@@ -29,6 +29,7 @@ impl Worker {
             }
             ToCore::Topology(topology) => {
                 self.on_topology(&topology);
+                self.set_lease_nodes(&topology);
                 if self.frontends.apis.nacos.set_peers(topology) {
                     self.reload_nacos_values(None);
                 }
@@ -53,6 +54,7 @@ impl Worker {
             ToCore::Evacuate(duration) => self.evacuate(duration),
             ToCore::Unreachable(nodes) => {
                 self.handler.engine.set_unreachable(&nodes);
+                self.set_unreachable_for_leases(&nodes);
                 self.set_unreachable_for_clients(&nodes);
             }
             ToCore::Probe => self.on_probe(),

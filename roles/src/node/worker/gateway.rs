@@ -32,6 +32,7 @@ impl Worker {
         for message in apis.gateway.control.take_outgoing() {
             self.send_to_control(message);
         }
+        self.send_lease_messages();
         for service in apis.nacos.take_refreshes() {
             self.handler
                 .engine
@@ -92,6 +93,7 @@ impl Worker {
         let Some(change) = gateway.reload_keys(self.handler.engine.session().settings()) else {
             return;
         };
+        gateway.end_denied_leases();
         let revocation = Arc::new(Revocation {
             change,
             principals: self.handler.permissions.principals(),

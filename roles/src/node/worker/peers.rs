@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use rollcall_core::cluster::slots::Slot;
-use rollcall_core::model::names::{CoreId, Incarnation};
+use rollcall_core::gateway::homes::HomeCandidate;
+use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::links::{Direction, LinkEndpoint, PeerArrival, PeerMessenger};
 use rollcall_io::mesh::MeshAddress;
@@ -20,7 +22,11 @@ pub(crate) struct CoreLinks {
     local: Arc<LinkEndpoint>,
     wake_handle: WakeHandle,
     /// Started with the first slot table, because earlier messages could not be handled.
-    channels: Option<PeerMessenger>,
+    pub(super) channels: Option<PeerMessenger>,
+    /// The session nodes, which can be the homes of leases.
+    pub(super) sessions: Vec<HomeCandidate>,
+    /// The nodes that this node cannot reach while it is isolated.
+    pub(super) unreachable: Vec<NodeId>,
 }
 
 impl CoreLinks {
@@ -30,6 +36,8 @@ impl CoreLinks {
             local,
             wake_handle,
             channels: None,
+            sessions: Vec::new(),
+            unreachable: Vec::new(),
         }
     }
 
@@ -89,7 +97,15 @@ impl Worker {
         for arrival in channels.take() {
             match arrival {
                 // An outgoing link carries only this core's messages.
-                PeerArrival::Linked(node, Direction::Out) => self.handler.engine.on_linked(node),
+                PeerArrival::Linked(node, Direction::Out) => {
+                    self.handler.engine.on_linked(node);
+                    // The link shows whether the node has lease messages.
+                    self.update_homes();
+                }
+                PeerArrival::Lease(message) => {
+                    let gateway = &self.frontends.apis.gateway;
+                    gateway.on_lease_event(LeaseEvent::Message(message));
+                }
                 PeerArrival::Linked(node, Direction::In) => {
                     for index in 0..self.transport.mesh.cores() {
                         self.transport

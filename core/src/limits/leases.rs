@@ -1,0 +1,34 @@
+//! Limits for leases: Nacos instances with HTTP heartbeats, and `/v1` providers.
+
+use std::time::Duration;
+
+use super::session::REGISTRATION_RESPONSE_TIMEOUT;
+
+/// The heartbeat interval that a Nacos client is given, unless its metadata sets one.
+pub const LEASE_INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
+/// Maximum number of lease requests per core that await another core or node, and of those that
+/// await the session. A further request is refused.
+pub const LEASE_CALLS_MAX: usize = 64 << 10;
+/// Maximum number of lease messages that wait while the channels to other cores are full. A further
+/// one is dropped, and its request times out.
+pub const LEASE_OUTBOX_MESSAGES_MAX: usize = 2 * LEASE_CALLS_MAX;
+/// Timeout for a lease request within a node. It covers a registration and its one retry.
+pub const LEASE_LOCAL_TIMEOUT: Duration = REGISTRATION_RESPONSE_TIMEOUT.saturating_mul(2);
+/// Maximum number of lease deadlines and offers that a core handles in one turn.
+pub const LEASES_DUE_PER_TURN: usize = 256;
+/// Maximum number of a core's unanswered offers of leases to other nodes. The others wait.
+pub const LEASE_OFFERS_MAX: usize = 1_024;
+/// Initial delay before a lease is offered again. It doubles up to the maximum.
+pub const LEASE_OFFER_RETRY_MIN: Duration = Duration::from_millis(100);
+/// Maximum delay before a lease is offered again.
+pub const LEASE_OFFER_RETRY_MAX: Duration = Duration::from_secs(5);
+/// Maximum memory per core for copies of other nodes' leases. A further copy is declined, so its
+/// lease outlives its home only if the client renews within the grace period.
+pub const LEASE_COPIES_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of deregistrations that a core remembers. The oldest is forgotten.
+pub const LEASES_ENDED_MAX: usize = 16 << 10;
+/// How often a deregistration is sent again to a node that does not respond, once a second.
+pub const LEASE_END_RESENDS_MAX: u32 = 30;
+/// Maximum number of polls per core that await the core which pushes to their address by UDP. A
+/// further poll is refused.
+pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
