@@ -5,6 +5,7 @@
 
 mod client;
 mod peer;
+mod revoked_names;
 mod session;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use std::time::SystemTime;
 
 use futures_rustls::TlsAcceptor;
 use peer::PeerTlsConfigs;
+use revoked_names::{RevokedNames, RevokingVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
@@ -25,6 +27,7 @@ use rustls::{RootCertStore, ServerConfig, version};
 pub use client::{BlockingTlsStream, TlsClientFiles};
 pub(crate) use peer::CertificateNames;
 pub use peer::LinkTls;
+pub use revoked_names::RevokedName;
 pub(crate) use session::{TlsBuffers, TlsSession, TlsSessionError};
 
 /// The first byte of a TLS handshake. No other supported protocol starts with it.
@@ -230,6 +233,7 @@ fn verifier(
     provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
     let (roots, revoked) = authorities(file)?;
+    let names = RevokedNames::read(file, &revoked)?;
     let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
         .with_crls(revoked)
         .only_check_end_entity_revocation()
@@ -240,7 +244,8 @@ fn verifier(
     } else {
         builder
     };
-    builder.build().map_err(|error| file_error(file, error))
+    let signed = builder.build().map_err(|error| file_error(file, error))?;
+    Ok(Arc::new(RevokingVerifier { signed, names }))
 }
 
 /// When a certificate expires, in Unix milliseconds.
@@ -286,12 +291,30 @@ pub fn organization(file: &Path) -> Result<String, TlsFileError> {
     Ok(name.to_owned())
 }
 
-/// The serial number of a file's first certificate, by which a revocation list names it.
-pub fn serial_number(file: &Path) -> Result<Vec<u8>, TlsFileError> {
-    let certificates = certificates(file)?;
-    let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
-    let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
-    Ok(parsed.raw_serial().to_vec())
+/// What a revocation needs to know about a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IssuedCertificate {
+    /// The serial number, by which a revocation list names the certificate.
+    pub serial: Vec<u8>,
+    /// The start of its validity, in Unix seconds.
+    pub not_before_s: i64,
+    /// Its subject.
+    pub subject: PeerCertificate,
+}
+
+impl IssuedCertificate {
+    /// Reads a file's first certificate.
+    pub fn read(file: &Path) -> Result<Self, TlsFileError> {
+        let certificates = certificates(file)?;
+        let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
+        let (_, parsed) = parsed.map_err(|error| file_error(file, error))?;
+        let subject = PeerCertificate::of(Some(&certificates));
+        Ok(Self {
+            serial: parsed.raw_serial().to_vec(),
+            not_before_s: parsed.validity().not_before.timestamp(),
+            subject: subject.ok_or_else(|| file_error(file, "has no subject"))?,
+        })
+    }
 }
 
 fn file_error(file: &Path, why: impl fmt::Display) -> TlsFileError {

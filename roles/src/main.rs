@@ -2,7 +2,6 @@
 //! sets the exit code.
 #![forbid(unsafe_code)]
 
-use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use rollcall::cli::args::{
 };
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::error::Error;
+use rollcall::cli::output::{Output, report, warn};
 use rollcall::cli::status::StatusError;
 use rollcall::cli::{completion, demo, journal, status, top};
 use rollcall::config::Config;
@@ -38,11 +38,11 @@ fn main() -> ExitCode {
         }
         Err(error @ Error::NoSubcommand(_)) => {
             // Help is printed as it is, without the prefix of an error line.
-            let _ = write!(std::io::stderr(), "{error}");
+            Output::local_text(&error.to_string()).print_to_stderr();
             error.exit().into()
         }
         Err(error) => {
-            print_error(&error.to_string());
+            error.lines().iter().for_each(|line| report(line));
             error.exit().into()
         }
     }
@@ -53,11 +53,11 @@ fn run() -> Result<(), Error> {
     if let Some(shell) = shell.and_then(|name| name.parse().ok()) {
         let load = |file| load(Flags::from_file(file)).ok();
         let candidates = completion::answer(shell, std::env::args_os(), load);
-        return print(&candidates.map_err(Error::Output)?);
+        return print(Output::local_text(&candidates.map_err(Error::Output)?));
     }
     let args = match CommandLine::from_words(std::env::args_os()) {
         Err(Error::Usage(help)) if !help.use_stderr() => {
-            return print(&help.render().to_string());
+            return print(Output::local_text(&help.render().to_string()));
         }
         parsed => parsed?,
     };
@@ -66,7 +66,7 @@ fn run() -> Result<(), Error> {
         Command::CheckConfig => check_config(args.flags),
         Command::Journal { directory, verify } => {
             let report = journal::inspect(&directory)?;
-            print(&report.to_string())?;
+            Output::local_text(&report.to_string()).print()?;
             match report.damages() {
                 regions if verify && regions > 0 => Err(Error::Damaged(regions)),
                 _ => Ok(()),
@@ -77,7 +77,7 @@ fn run() -> Result<(), Error> {
             json,
             wait.map(Duration::from_secs),
         ),
-        Command::Top { once, admin } => top::show(open(args.flags, admin)?, once, print),
+        Command::Top { once, admin } => top::show(open(args.flags, admin)?, once),
         Command::Drain {
             node,
             cancel,
@@ -87,7 +87,7 @@ fn run() -> Result<(), Error> {
             if cancel {
                 Ok(admin.undrain(&node)?)
             } else {
-                admin.drain(&node, |line| print(&format!("{line}\n")))
+                admin.drain(&node)
             }
         }
         Command::Copies { count, admin } => Ok(open(args.flags, admin)?.set_replica_count(count)?),
@@ -96,17 +96,16 @@ fn run() -> Result<(), Error> {
         Command::Moves { wish, admin } => {
             Ok(open(args.flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
         }
-        Command::Backup { admin } => {
-            let backup = open(args.flags, admin)?.back_up()?;
-            print(&format!("{backup}\n"))
-        }
+        Command::Backup { admin } => print(open(args.flags, admin)?.back_up()?),
         Command::Restore { file, admin } => restore(args.flags, admin, &file),
-        Command::Tls { subcommand } => print(&run_tls_command(subcommand)?),
-        Command::Access { subcommand } => print(&change_access(args.flags, subcommand)?),
+        Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
+        Command::Access { subcommand } => print(change_access(args.flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(args.flags, subcommand),
-        Command::Demo { nodes } => demo::run(load(args.flags)?.node.bind, nodes, print),
-        Command::Completions { shell } => print(&completion::script(shell).map_err(Error::Output)?),
-        Command::Man { out_dir: None } => print(&manual::main_page()?),
+        Command::Demo { nodes } => demo::run(load(args.flags)?.node.bind, nodes),
+        Command::Completions { shell } => print(Output::local_text(
+            &completion::script(shell).map_err(Error::Output)?,
+        )),
+        Command::Man { out_dir: None } => print(Output::local_text(&manual::main_page()?)),
         Command::Man {
             out_dir: Some(directory),
         } => manual::write_pages(&directory),
@@ -118,28 +117,28 @@ fn restore(flags: Flags, admin: AdminArgs, file: &Path) -> Result<(), Error> {
     let backup = std::fs::read_to_string(file).map_err(unread)?;
     let done = open(flags, admin)?.restore(&backup)?;
     let plural = if done == 1 { "" } else { "s" };
-    print(&format!("Restored {done} setting{plural}\n"))
+    print(Output::line(format!("Restored {done} setting{plural}")))
 }
 
 fn check_config(flags: Flags) -> Result<(), Error> {
     let config = load(flags)?;
     for warning in config.warnings() {
-        print_error(&format!("warning: {warning}"));
+        warn(&warning);
     }
-    print(&config.to_string())
+    print(Output::local_text(&config.to_string()))
 }
 
 fn show_status(admin: &AdminClient, json: bool, timeout: Option<Duration>) -> Result<(), Error> {
     let status = match timeout {
         Some(timeout) => {
-            admin.wait_until_stable(timeout, |why| print_error(&format!("waiting: {why}")))?
+            admin.wait_until_stable(timeout, |why| report(&format!("waiting: {why}")))?
         }
         None => status::fetch(admin)?,
     };
     if json {
-        print(&format!("{}\n", status.json()))?
+        status.json().print()?
     } else {
-        print(&status.to_string())?
+        status.summary().print()?
     }
     match timeout.map_or_else(|| status.faults(), |_| status.blockers()) {
         faults if faults.is_empty() => Ok(()),
@@ -167,19 +166,17 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
             watch(&admin, &service, once)
         }
         ClientCommand::Show { service, node } => {
-            print(&AdminClient::from_config(node.http, load(flags)?).show(&service)?)
+            print(AdminClient::from_config(node.http, load(flags)?).show(&service)?)
         }
         ClientCommand::Clients { node } => {
-            print(&AdminClient::from_config(node.http, load(flags)?).clients()?)
+            print(AdminClient::from_config(node.http, load(flags)?).clients()?)
         }
         ClientCommand::Who { address, node } => {
-            print(&AdminClient::from_config(node.http, load(flags)?).who(&address)?)
+            print(AdminClient::from_config(node.http, load(flags)?).who(&address)?)
         }
         ClientCommand::List { group, http } => {
             let names = AdminClient::from_config(http, load(flags)?).services(&group)?;
-            names
-                .iter()
-                .try_for_each(|name| print(&format!("{name}\n")))
+            print(Output::lines(names))
         }
     }
 }
@@ -188,22 +185,22 @@ fn watch(admin: &AdminClient, service: &ServiceArgs, once: bool) -> Result<(), E
     let mut list = admin.providers(service)?;
     let mut previous = list.values();
     if once {
-        return previous.iter().try_for_each(|it| print(&format!("{it}\n")));
+        return print(Output::lines(previous));
     }
-    let mut lines: Vec<_> = previous.iter().map(|it| format!("+ {it}\n")).collect();
-    while print_to_reader(&lines.concat())? {
+    let mut lines: Vec<_> = previous.iter().map(|it| format!("+ {it}")).collect();
+    while Output::lines(&lines).print_to_reader()? {
         list = admin.next_providers(service, &list)?;
         let now = list.values();
-        let gone = previous.difference(&now).map(|it| format!("- {it}\n"));
+        let gone = previous.difference(&now).map(|it| format!("- {it}"));
         lines = gone
-            .chain(now.difference(&previous).map(|it| format!("+ {it}\n")))
+            .chain(now.difference(&previous).map(|it| format!("+ {it}")))
             .collect();
         previous = now;
     }
     Ok(())
 }
 
-fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<String, Error> {
+fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Error> {
     Ok(match subcommand {
         AccessCommand::AddKey {
             name,
@@ -215,9 +212,9 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<String, Erro
         } => open(flags, admin)?.add_key(&name, &publish, &subscribe, may, anyway)?,
         AccessCommand::RemoveKey { name, admin } => {
             open(flags, admin)?.remove_key(&name)?;
-            String::new()
+            Output::default()
         }
-        AccessCommand::List { admin } => format!("{}\n", open(flags, admin)?.keys()?),
+        AccessCommand::List { admin } => open(flags, admin)?.keys()?,
     })
 }
 
@@ -241,9 +238,9 @@ fn change_meta(flags: Flags, subcommand: MetaSubcommand) -> Result<(), Error> {
         }
         MetaSubcommand::Recover { yes: false, admin } => {
             let status = status::fetch(&open(flags, admin)?)?;
-            print(&status.recovery_preview()?)
+            print(status.recovery_preview()?)
         }
-        MetaSubcommand::Recover { yes: true, admin } => print(&open(flags, admin)?.recover()?),
+        MetaSubcommand::Recover { yes: true, admin } => print(open(flags, admin)?.recover()?),
     }
 }
 
@@ -252,7 +249,7 @@ fn open(flags: Flags, admin: AdminArgs) -> Result<AdminClient, Error> {
     Ok(AdminClient::from_config(admin.http, load(flags)?))
 }
 
-fn run_tls_command(subcommand: TlsCommand) -> Result<String, Error> {
+fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {
     Ok(match subcommand {
         TlsCommand::Init {
             name,
@@ -269,7 +266,11 @@ fn run_tls_command(subcommand: TlsCommand) -> Result<String, Error> {
             holder.unwrap_or(CertificateKind::Client),
             &hosts,
         )?,
-        TlsCommand::Revoke { name, folder } => CertificateFolder::at(folder).revoke(&name)?,
+        TlsCommand::Revoke {
+            name,
+            anyway,
+            folder,
+        } => CertificateFolder::at(folder).revoke(&name, anyway)?,
     })
 }
 
@@ -300,22 +301,8 @@ fn serve(flags: Flags) -> Result<(), Error> {
     Ok(node::run(config)?)
 }
 
-/// Prints to standard output. A closed pipe, as in `rollcall man | head`, is not an error.
-fn print(text: &str) -> Result<(), Error> {
-    print_to_reader(text).map(drop)
-}
-
-/// Prints, and returns whether standard output still has a reader.
-fn print_to_reader(text: &str) -> Result<bool, Error> {
-    let mut output = std::io::stdout().lock();
-    match output
-        .write_all(text.as_bytes())
-        .and_then(|()| output.flush())
-    {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Error::Output(error)),
-    }
+fn print(output: Output) -> Result<(), Error> {
+    Ok(output.print()?)
 }
 
 /// Makes any panic print its location and end the process, because it may have left shared state
@@ -330,16 +317,7 @@ fn install_panic_hook() {
             .location()
             .map(|at| format!(" at {}:{}", at.file(), at.line()))
             .unwrap_or_default();
-        print_error(&format!("internal error{location}: {message}"));
+        report(&format!("internal error{location}: {message}"));
         std::process::exit(Exit::Internal as i32);
     }));
-}
-
-/// Writes to standard error after flushing the log. A write error is ignored, since it cannot be
-/// reported.
-fn print_error(text: &str) {
-    log::finish();
-    for line in text.lines() {
-        let _ = writeln!(std::io::stderr(), "rollcall: {line}");
-    }
 }

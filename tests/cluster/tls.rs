@@ -2,8 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Command;
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{binary, signal};
 use rollcall_tests::{Certificates, Options, Rollcall, cpu, eventually};
 
 #[test]
@@ -66,4 +67,60 @@ fn a_port_that_requires_tls_closes_a_plaintext_connection() {
     assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
     let refused = r#"rollcall_connections_refused_total{reason="without_tls"}"#;
     eventually("the refusal is counted", || node.metric(refused) == 1);
+}
+
+#[test]
+fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
+    let certificates = Certificates::new();
+    let sign = |copy: &str| {
+        certificates.run_tls("sign", &["alice", "--for", "operator"]);
+        for extension in ["pem", "key"] {
+            let [from, to] =
+                ["alice", copy].map(|name| certificates.file(&format!("{name}.{extension}")));
+            std::fs::copy(from, to).expect("a file of ours");
+        }
+    };
+    sign("unrecorded");
+    // Earlier releases kept no record of what they issued.
+    let _ = std::fs::remove_file(certificates.file("clients-ca.issued"));
+    sign("replaced");
+    sign("current");
+    certificates.run_tls("revoke", &["alice"]);
+    sign("between");
+    std::fs::remove_file(certificates.file("alice.pem")).expect("a file of ours");
+    certificates.run_tls("revoke", &["alice"]);
+    sign("later");
+
+    let node = Rollcall::with(certificates.with_client_tls(Options::cores(1)));
+
+    let status = |name| certificates.run_as_operator(name, &["status"], node.addresses.meta);
+    for name in ["unrecorded", "replaced", "current", "between"] {
+        assert!(!status(name).status.success(), "{name}");
+    }
+    for name in ["later", "operator"] {
+        assert!(status(name).status.success(), "{name}: {:?}", status(name));
+    }
+}
+
+#[test]
+fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() {
+    let certificates = Certificates::new();
+    let revoke = |words: &[&str]| {
+        let mut command = Command::new(binary());
+        command.args(["tls", "revoke"]).args(words);
+        let output = command.arg("--folder").arg(certificates.file("")).output();
+        output.expect("the binary runs").status.code()
+    };
+    let has_list = || {
+        let authority = std::fs::read_to_string(certificates.file("nodes-ca.pem"));
+        authority.expect("a file of ours").contains("X509 CRL")
+    };
+
+    assert_eq!(revoke(&["clinet"]), Some(64));
+    assert_eq!(revoke(&["clients-ca"]), Some(64));
+    assert_eq!(
+        (revoke(&["clinet", "--anyway"]), has_list()),
+        (Some(0), false)
+    );
+    assert_eq!((revoke(&["node"]), has_list()), (Some(0), true));
 }

@@ -16,6 +16,7 @@ use rustls::{
 };
 use x509_parser::extensions::GeneralName;
 
+use super::revoked_names::RevokedNames;
 use super::{TlsCredentials, TlsFileError, authorities, file_error, provider, verifier};
 
 /// A placeholder server name. The real name is checked after the link handshake.
@@ -65,6 +66,7 @@ impl PeerTlsConfigs {
     ) -> Result<Self, TlsFileError> {
         let provider = provider();
         let (roots, revoked) = authorities(authority)?;
+        let names = RevokedNames::read(authority, &revoked)?;
         let signed = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .with_crls(revoked)
             .only_check_end_entity_revocation()
@@ -75,7 +77,7 @@ impl PeerTlsConfigs {
             .with_protocol_versions(&[&version::TLS13])
             .expect("the crypto provider supports TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed)))
+            .with_custom_certificate_verifier(Arc::new(AnyNameVerifier(signed, names)))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())
             .map_err(|error| file_error(authority, error))?;
         // Links are few and long-lived, so disable resumption: each presents its certificates, and
@@ -95,9 +97,10 @@ impl PeerTlsConfigs {
     }
 }
 
-/// Accepts any certificate signed by the authority for nodes, whatever its name.
+/// Accepts any certificate signed by the authority for nodes, whatever its host names, unless it
+/// is revoked.
 #[derive(Debug)]
-struct AnyNameVerifier(Arc<WebPkiServerVerifier>);
+struct AnyNameVerifier(Arc<WebPkiServerVerifier>, RevokedNames);
 
 impl ServerCertVerifier for AnyNameVerifier {
     fn verify_server_cert(
@@ -108,7 +111,8 @@ impl ServerCertVerifier for AnyNameVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Self(signed) = self;
+        let Self(signed, revoked) = self;
+        revoked.check(certificate)?;
         // The name is checked last, so a name error means that all other checks passed.
         match signed.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             Err(rustls::Error::InvalidCertificate(

@@ -5,17 +5,22 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_core::auth::AdminRole;
+use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::cli::error::Error;
+use crate::cli::output::{Output, warn};
 use crate::cli::status::{self, ClusterStatus, StatusError};
 use crate::runtime::admin_client::AdminClient;
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
+/// The size of the access keys in one request of a restore. The node commits them one by one
+/// before it responds.
+const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,6 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 struct ChangeResponse {
     success: bool,
     data: Option<Value>,
+    /// The ways in which the change left the registry more open.
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// The part of an access key that is returned once, when the key is added.
@@ -46,11 +54,7 @@ struct RecoveryResponse {
 
 impl AdminClient {
     /// Drains a node, and reports progress until it holds no slots.
-    pub fn drain<E: From<StatusError>>(
-        &self,
-        node: &str,
-        report: impl Fn(&str) -> Result<(), E>,
-    ) -> Result<(), E> {
+    pub fn drain(&self, node: &str) -> Result<(), Error> {
         self.post_change(&format!("/api/cluster/drain?node={}", escaped(node)))?;
         let mut reported = 0;
         let status = || {
@@ -62,12 +66,13 @@ impl AdminClient {
         };
         while let Some(left) = status()?.slots_on(node).filter(|left| *left > 0) {
             if left != reported {
-                report(&format!("{node}: {left} slots left"))?;
+                Output::line(format!("{node}: {left} slots left")).print()?;
             }
             reported = left;
             thread::sleep(POLL_INTERVAL);
         }
-        report(&format!("{node} is drained and can be stopped permanently"))
+        let done = format!("{node} is drained and can be stopped permanently");
+        Ok(Output::line(done).print()?)
     }
 
     /// Waits until the cluster is stable or `timeout` has passed, and returns its status. Reports
@@ -132,14 +137,17 @@ impl AdminClient {
         subscribe: &str,
         may: AdminRole,
         anyway: bool,
-    ) -> Result<String, StatusError> {
+    ) -> Result<Output, StatusError> {
         let [key, publish, subscribe] = [name, publish, subscribe].map(escaped);
         let added = self.post_for_data(
             &format!("/api/access/add?name={key}&publish={publish}&subscribe={subscribe}&may={}&anyway={anyway}", may.as_str()),
             "",
         )?;
         let AddedKey { secret_key: secret } = self.data(added)?;
-        Ok(format!("access key  {name}\nsecret key  {secret}\n"))
+        Ok(Output::lines([
+            format!("access key  {name}"),
+            format!("secret key  {secret}"),
+        ]))
     }
 
     /// Revokes an access key.
@@ -148,11 +156,11 @@ impl AdminClient {
     }
 
     /// All access keys, as JSON.
-    pub fn keys(&self) -> Result<String, StatusError> {
+    pub fn keys(&self) -> Result<Output, StatusError> {
         let json = self.request("GET", "/api/access", "")?;
         let keys: Vec<Value> = self.parse(&json)?;
         if keys.iter().all(|key| key["accessKey"].is_string()) {
-            Ok(json)
+            Ok(Output::json(&json))
         } else {
             Err(self.unexpected("not a list of access keys"))
         }
@@ -179,32 +187,32 @@ impl AdminClient {
     }
 
     /// Recovers the cluster from this node's state, and returns a report for the operator.
-    pub fn recover(&self) -> Result<String, StatusError> {
+    pub fn recover(&self) -> Result<Output, StatusError> {
         let resumed = self.post_for_data("/api/cluster/meta/recover", "")?;
         let RecoveryResponse {
             generation,
             place,
             unsure,
         } = self.data(resumed)?;
-        Ok(format!(
+        Ok(Output::local_text(&format!(
             "Recovered the cluster from Raft log index {place}, in generation {generation}. Later changes are lost.\n\
              The last {unsure} entries were not known to be committed; they were kept.\n\
              Start the other meta nodes with empty data directories so that they rejoin.\n"
-        ))
+        )))
     }
 
     /// The operator settings, as JSON.
-    pub fn back_up(&self) -> Result<String, StatusError> {
+    pub fn back_up(&self) -> Result<Output, StatusError> {
         let json = self.request("GET", BACKUP, "")?;
         if self.parse::<BackupSections>(&json)?.contains_key("values") {
-            Ok(json)
+            Ok(Output::json(&json))
         } else {
             Err(self.unexpected("not a backup"))
         }
     }
 
     /// Restores a backup and returns the number of settings. The whole backup may be too large for
-    /// one request, so each value is sent separately, and disabled clients in batches.
+    /// one request, so it is sent in batches.
     pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
         let parts: BackupSections = serde_json::from_str(backup).map_err(|why| {
             StatusError::Refused(format!(
@@ -219,11 +227,8 @@ impl AdminClient {
                 .map(|_| 0);
         }
         let batches = parts.iter().flat_map(|(kind, settings)| {
-            let length = match kind.as_str() {
-                "clientsOff" => limits::CLIENTS_OFF_BATCH_MAX,
-                _ => 1,
-            };
-            settings.chunks(length).map(move |batch| (kind, batch))
+            let batches = restore_batches(kind, settings).into_iter();
+            batches.map(move |batch| (kind, batch))
         });
         let mut done = 0;
         for (kind, batch) in batches {
@@ -248,12 +253,17 @@ impl AdminClient {
     }
 
     /// The data of an accepted response to a change. The node must confirm the change explicitly.
+    /// Prints its warnings.
     pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
         match self.parse(body)? {
             ChangeResponse {
                 success: true,
                 data,
-            } => Ok(data),
+                warnings,
+            } => {
+                warnings.iter().for_each(|warning| warn(warning));
+                Ok(data)
+            }
             ChangeResponse { success: false, .. } => {
                 Err(self.unexpected("the change was not confirmed"))
             }
@@ -264,6 +274,30 @@ impl AdminClient {
         let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
         serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
     }
+}
+
+/// Divides one section of a backup into requests. Access keys go together as far as they fit, so
+/// that the node judges their combined effect on who has access.
+fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>> {
+    if kind == "clientsOff" {
+        let batches = settings.chunks(limits::CLIENTS_OFF_BATCH_MAX);
+        return batches.map(Vec::from_iter).collect();
+    }
+    let is_key = |value: &&Value| value["group"] == AccessKey::id("").group();
+    let (keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(is_key);
+    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for key in keys {
+        let key_bytes = key.to_string().len();
+        if !batch.is_empty() && bytes + key_bytes > KEY_BATCH_BYTES_MAX {
+            batches.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+        batch.push(key);
+        bytes += key_bytes;
+    }
+    batches.extend((!batch.is_empty()).then_some(batch));
+    batches.extend(others.into_iter().map(|value| vec![value]));
+    batches
 }
 
 /// Percent-encodes a value for a URL's query string.

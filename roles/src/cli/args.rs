@@ -323,10 +323,13 @@ pub enum TlsCommand {
         #[arg(long, value_name = "DIR", default_value = "tls")]
         folder: PathBuf,
     },
-    /// Revoke a client or operator certificate
+    /// Revoke every certificate issued to a name so far
     Revoke {
-        /// Name of the certificate
+        /// Name of the certificates
         name: String,
+        /// Revoke the name even though the directory has no certificate or record of it
+        #[arg(long)]
+        anyway: bool,
         /// Directory created by `rollcall tls init`
         #[arg(long, value_name = "DIR", default_value = "tls")]
         folder: PathBuf,

@@ -3,6 +3,8 @@
 //! A directory holds two authorities: one signs node certificates, and the other signs client and
 //! operator certificates. A client therefore cannot pass for a node.
 
+mod ledger;
+
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::io::Write;
@@ -16,8 +18,12 @@ use rcgen::{
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
 use rollcall_io::clock::Clock;
-use rollcall_io::tls::{organization, serial_number};
+use rollcall_io::tls::{IssuedCertificate, organization};
 use time::{Duration, OffsetDateTime};
+
+use crate::cli::output::{Output, warn};
+use crate::runtime::printable::printable;
+use ledger::Ledger;
 
 /// The validity of an authority.
 const AUTHORITY_DAYS: i64 = 10 * 365;
@@ -95,7 +101,7 @@ impl CertificateFolder {
 
     /// Creates both authorities of the cluster `name`, and one certificate each for its nodes, an
     /// operator and a client. Returns instructions for using them.
-    pub fn init(&self, name: &str, hosts: &[String]) -> Result<String, CertificateError> {
+    pub fn init(&self, name: &str, hosts: &[String]) -> Result<Output, CertificateError> {
         let Self(folder) = self;
         fs::create_dir_all(folder)
             .map_err(|error| CertificateError::File(folder.clone(), error))?;
@@ -110,9 +116,9 @@ impl CertificateFolder {
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
             self.write(authority, &params.self_signed(&key)?.pem(), &key)?;
         }
-        self.sign("node", CertificateKind::Node, hosts)?;
-        self.sign("operator", CertificateKind::Operator, &[])?;
-        self.sign("client", CertificateKind::Client, &[])?;
+        self.issue("node", CertificateKind::Node, hosts)?;
+        self.issue("operator", CertificateKind::Operator, &[])?;
+        self.issue("client", CertificateKind::Client, &[])?;
         let path = |name: &str, extension| self.file(name, extension).display().to_string();
         let settings = format!(
             "# TLS settings for operators. Usage: rollcall status --config {} --http https://{}:9615\n\
@@ -125,7 +131,7 @@ impl CertificateFolder {
         );
         let file = self.file("operator", "toml");
         fs::write(&file, settings).map_err(|error| CertificateError::File(file, error))?;
-        Ok(format!(
+        Ok(Output::local_text(&format!(
             "Copy these files to every node, and add this to its configuration:\n\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\nclient_authority = {:?}\n\n\
              Operators: pass --config {} to rollcall commands.\n\
@@ -141,28 +147,46 @@ impl CertificateFolder {
             path(NODES, "pem"),
             path(NODES, "key"),
             path(CLIENTS, "key"),
-        ))
+        )))
     }
 
-    /// Issues a certificate for one year, replacing any of the same name. Returns a message that
-    /// names the files.
+    /// Issues a certificate for one year, replacing the files of the same name. Returns a message
+    /// that names them.
     pub fn sign(
         &self,
         name: &str,
         holder: CertificateKind,
         hosts: &[String],
-    ) -> Result<String, CertificateError> {
-        if name.is_empty() || name.contains(['/', '\0']) || name.starts_with('.') {
-            let why = format!(
-                "invalid certificate name {name:?}: it must be a file name that does not start with a dot"
-            );
-            return Err(CertificateError::Invalid(why));
+    ) -> Result<Output, CertificateError> {
+        check_name(name)?;
+        let ledger = self.ledger(holder.authority())?;
+        let earlier = IssuedCertificate::read(&self.file(name, "pem"));
+        let is_renewal = earlier.is_ok_and(|it| !ledger.is_revoked(&it.serial));
+        self.issue(name, holder, hosts)?;
+        if holder == CertificateKind::Operator {
+            warn(&format!(
+                "the certificate {name} gives full admin access to its holder"
+            ));
         }
-        if [NODES, CLIENTS].contains(&name) {
-            let why =
-                format!("{name:?} would overwrite a certificate authority; choose another name");
-            return Err(CertificateError::Invalid(why));
+        if is_renewal {
+            warn(&format!(
+                "the earlier certificate of {name} stays valid; if its key has leaked, run `rollcall tls revoke {name}` and sign again"
+            ));
         }
+        let [certificate, key] = ["pem", "key"].map(|extension| self.file(name, extension));
+        Ok(Output::line(format!(
+            "Wrote {} and {}",
+            certificate.display(),
+            key.display()
+        )))
+    }
+
+    fn issue(
+        &self,
+        name: &str,
+        holder: CertificateKind,
+        hosts: &[String],
+    ) -> Result<(), CertificateError> {
         let cluster = self.cluster(holder.authority())?;
         let names = match (holder, hosts) {
             (CertificateKind::Node, []) => {
@@ -180,6 +204,10 @@ impl CertificateFolder {
         let issuer = self.issuer(holder.authority())?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(&cluster, holder.as_str(), name, SIGNED_DAYS);
+        let mut ledger = self.ledger(holder.authority())?;
+        let not_before_s = ledger.start_of_next(name, params.not_before.unix_timestamp());
+        params.not_before =
+            OffsetDateTime::from_unix_timestamp(not_before_s).unwrap_or(params.not_before);
         params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -189,36 +217,56 @@ impl CertificateFolder {
             params.extended_key_usages.push(server_auth);
         }
         self.write(name, &params.signed_by(&key, &issuer)?.pem(), &key)?;
-        let [certificate, key] = ["pem", "key"].map(|extension| self.file(name, extension));
-        Ok(format!(
-            "Wrote {} and {}\n",
-            certificate.display(),
-            key.display()
-        ))
+        ledger.record_issued(name, &self.certificate(name)?);
+        ledger.save()
     }
 
-    /// Revokes a client or operator certificate. Nodes reject it once they reload the authority's
-    /// file.
-    pub fn revoke(&self, name: &str) -> Result<String, CertificateError> {
-        let issuer = self.issuer(CLIENTS)?;
-        let certificate = self.file(name, "pem");
-        let serial = serial_number(&certificate);
-        let serial = serial.map_err(|error| CertificateError::Invalid(error.to_string()))?;
-        let list = self.file(CLIENTS, "revoked");
-        let before = match fs::read_to_string(&list) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            read => read.map_err(|error| CertificateError::File(list.clone(), error))?,
-        };
-        let serial: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
-        let all = format!("{before}{serial} {name}\n");
-        replace(&list, 0o644, &all).map_err(|error| CertificateError::File(list, error))?;
+    /// Revokes every certificate issued to a name so far. Nodes reject them once they reload the
+    /// authority's file. An unknown name is probably mistyped, so it needs `anyway`.
+    pub fn revoke(&self, name: &str, anyway: bool) -> Result<Output, CertificateError> {
+        check_name(name)?;
+        let file = self.file(name, "pem");
+        let current = file.exists().then(|| self.certificate(name)).transpose()?;
+        // The file may have been renamed, and nodes know a certificate by its subject.
+        let name = current.as_ref().map_or(name, |it| &it.subject.name);
+        let is_node = |it: &&IssuedCertificate| *it.subject.role == *CertificateKind::Node.as_str();
+        let of_node = current.as_ref().filter(is_node);
+        let of_client = current.as_ref().filter(|it| !is_node(it));
+        let is_node_name = of_node.is_some() || self.ledger(NODES)?.has_issued(name);
+        if current.is_none() && !is_node_name && !anyway && !self.ledger(CLIENTS)?.has_issued(name)
+        {
+            return Err(CertificateError::Invalid(format!(
+                "{} does not exist, and the directory has no record of {name:?}; check the name and --folder, or pass --anyway",
+                file.display()
+            )));
+        }
+        // A node's name may have belonged to a client before, without a record.
+        let mut files = self.revoke_at(CLIENTS, name, of_client)?;
+        if is_node_name {
+            files = format!("{} and {files}", self.revoke_at(NODES, name, of_node)?);
+        }
+        Ok(Output::line(format!(
+            "Revoked {name}. Copy {files} to every node."
+        )))
+    }
 
-        let now = now();
-        let revoked = all
-            .lines()
-            .filter_map(|line| decode_hex(line.split(' ').next()?));
+    /// Adds a name to an authority's revocation list, and returns the path of the changed file.
+    fn revoke_at(
+        &self,
+        authority: &str,
+        name: &str,
+        current: Option<&IssuedCertificate>,
+    ) -> Result<String, CertificateError> {
+        let (issuer, now) = (self.issuer(authority)?, now());
+        let mut ledger = self.ledger(authority)?;
+        if let Some(current) = current {
+            ledger.record_issued(name, current);
+        }
+        ledger.revoke(name, (now - BACKDATE).unix_timestamp());
+        ledger.save()?;
+        let revoked = ledger.revoked_serials();
         let revoked = revoked.map(|serial| RevokedCertParams {
-            serial_number: SerialNumber::from_slice(&serial),
+            serial_number: SerialNumber::from_slice(serial),
             revocation_time: now,
             reason_code: None,
             invalidity_date: None,
@@ -232,17 +280,26 @@ impl CertificateFolder {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let file = self.file(CLIENTS, "pem");
-        let authority = self.read(CLIENTS, "pem")?;
+        let file = self.file(authority, "pem");
+        let authority = self.read(authority, "pem")?;
         const END: &str = "-----END CERTIFICATE-----\n";
         let authority = authority.split_inclusive(END).next().unwrap_or_default();
         let text = format!("{authority}{}", params.signed_by(&issuer)?.pem()?);
         replace(&file, 0o644, &text)
             .map_err(|error| CertificateError::File(file.clone(), error))?;
-        Ok(format!(
-            "Revoked {name}. Copy {} to every node.\n",
-            file.display()
-        ))
+        Ok(file.display().to_string())
+    }
+
+    fn ledger(&self, authority: &str) -> Result<Ledger, CertificateError> {
+        Ledger::read(
+            self.file(authority, "issued"),
+            self.file(authority, "revoked"),
+        )
+    }
+
+    fn certificate(&self, name: &str) -> Result<IssuedCertificate, CertificateError> {
+        let certificate = IssuedCertificate::read(&self.file(name, "pem"));
+        certificate.map_err(|error| CertificateError::Invalid(error.to_string()))
     }
 
     /// The cluster name in an authority's certificate.
@@ -281,6 +338,20 @@ impl CertificateFolder {
     }
 }
 
+fn check_name(name: &str) -> Result<(), CertificateError> {
+    let is_file_name = !name.is_empty() && !name.contains('/') && printable(name) == name;
+    let why = if !is_file_name || name.starts_with('.') {
+        format!(
+            "invalid certificate name {name:?}: it must be a file name that does not start with a dot"
+        )
+    } else if [NODES, CLIENTS].contains(&name) {
+        format!("{name:?} is the name of a certificate authority; choose another name")
+    } else {
+        return Ok(());
+    };
+    Err(CertificateError::Invalid(why))
+}
+
 /// Replaces a file atomically, because a node may be reading it.
 fn replace(file: &Path, mode: u32, text: &str) -> io::Result<()> {
     let fresh = file.with_extension("new");
@@ -307,10 +378,4 @@ fn now() -> OffsetDateTime {
     let seconds = Clock::now().wall_ms / 1000;
     let seconds = i64::try_from(seconds).unwrap_or_default();
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
-}
-
-fn decode_hex(hex: &str) -> Option<Vec<u8>> {
-    let pairs = (0..hex.len()).step_by(2);
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    pairs.map(byte).collect()
 }

@@ -17,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::cli::error::Error;
+use crate::cli::output::Output;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::AdminClient;
 
@@ -73,11 +74,7 @@ struct Demo {
 
 /// Runs the demo until a stop signal. The nodes use the default ports on consecutive addresses,
 /// starting at `bind` or loopback.
-pub fn run(
-    bind: Option<IpAddr>,
-    nodes: u8,
-    print: impl Fn(&str) -> Result<(), Error>,
-) -> Result<(), Error> {
+pub fn run(bind: Option<IpAddr>, nodes: u8) -> Result<(), Error> {
     let first = match bind {
         Some(IpAddr::V4(first)) => first,
         _ => Ipv4Addr::LOCALHOST,
@@ -90,11 +87,11 @@ pub fn run(
             "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
         ))
     })?;
-    print(&format!("Starting {} …\n", count(addresses.len(), "node")))?;
+    Output::line(format!("Starting {} …", count(addresses.len(), "node"))).print()?;
     let mut demo = Demo::start(&addresses)?;
     demo.consume(&sender)?;
-    print(&instructions(&addresses))?;
-    demo.play(&events, print)
+    Output::local_text(&instructions(&addresses)).print()?;
+    demo.play(&events)
 }
 
 /// `count` addresses starting at `first`, or `None` if they would overflow.
@@ -158,19 +155,15 @@ impl Demo {
         Ok(())
     }
 
-    fn play(
-        &mut self,
-        events: &Receiver<DemoEvent>,
-        print: impl Fn(&str) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    fn play(&mut self, events: &Receiver<DemoEvent>) -> Result<(), Error> {
         for step in 0.. {
-            print(&self.step(step)?)?;
+            self.step(step)?.print()?;
             let until = Instant::now() + STEP;
             loop {
                 let left = until.saturating_duration_since(Instant::now());
                 match events.recv_timeout(left) {
                     Ok(DemoEvent::Received(service, what)) => {
-                        print(&line(service, &format!("  subscribers receive  {what}")))?;
+                        line(service, &format!("  subscribers receive  {what}")).print()?;
                     }
                     Ok(DemoEvent::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                     Err(RecvTimeoutError::Timeout) => break,
@@ -181,7 +174,7 @@ impl Demo {
     }
 
     /// Starts, stops or crashes the next provider, and returns a line that describes it.
-    fn step(&mut self, step: usize) -> Result<String, StatusError> {
+    fn step(&mut self, step: usize) -> Result<Output, StatusError> {
         let number = step * 4 % PROVIDERS;
         let (service, port) = (SERVICES[number % SERVICES.len()], 8080 + number);
         let provider = format!("127.0.0.1:{port}");
@@ -257,8 +250,8 @@ fn count(number: usize, what: &str) -> String {
     }
 }
 
-fn line(service: &str, what: &str) -> String {
-    format!("{service:<22}{what}\n")
+fn line(service: &str, what: &str) -> Output {
+    Output::line(format!("{service:<22}{what}"))
 }
 
 fn failed(error: std::io::Error) -> StatusError {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
+use crate::cli::output::WriteError;
 use crate::cli::status::StatusError;
 use crate::config::ConfigErrors;
 use crate::node::StartError;
@@ -42,7 +43,7 @@ pub enum Error {
     #[error(transparent)]
     Status(#[from] StatusError),
     /// The cluster is degraded for these reasons.
-    #[error("{}", .0.join("\n"))]
+    #[error("{}", .0.join("; "))]
     Degraded(Vec<String>),
     /// A certificate command failed.
     #[error(transparent)]
@@ -56,6 +57,16 @@ pub enum Error {
 }
 
 impl Error {
+    /// The lines to print. A line break within one of them comes from a value, and is escaped.
+    pub fn lines(&self) -> Vec<String> {
+        match self {
+            Self::Config(errors) => errors.0.iter().map(ToString::to_string).collect(),
+            Self::Status(error) => error.lines(),
+            Self::Degraded(faults) => faults.clone(),
+            _ => vec![self.to_string()],
+        }
+    }
+
     /// The exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
@@ -71,6 +82,12 @@ impl Error {
             Self::Start(error) => error.exit(),
             Self::Output(_) => Exit::Internal,
         }
+    }
+}
+
+impl From<WriteError> for Error {
+    fn from(error: WriteError) -> Self {
+        Self::Output(error.0)
     }
 }
 

@@ -1,15 +1,15 @@
 //! `rollcall show`, `clients` and `who`: prints registrations and connections as tables.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use serde::Deserialize;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
+use crate::cli::output::Output;
 use crate::cli::status::StatusError;
-use crate::cli::table::TextTable;
-use crate::runtime::admin_client::{AdminClient, printable};
+use crate::cli::table::table;
+use crate::runtime::admin_client::AdminClient;
 
 /// Registrations by kind.
 #[derive(Deserialize)]
@@ -106,7 +106,7 @@ impl RegistrationLists {
 
 impl AdminClient {
     /// A table of a service's publishers and subscribers on all nodes.
-    pub fn show(&self, service: &ServiceName) -> Result<String, StatusError> {
+    pub fn show(&self, service: &ServiceName) -> Result<Output, StatusError> {
         let id = format!(
             "{}#@#{}#@#{}",
             service.service,
@@ -116,11 +116,11 @@ impl AdminClient {
         let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id));
         let lists: RegistrationLists = self.request_json("GET", &path, "")?;
         let rows = lists.rows(|it| it.source_address.address_string.clone());
-        Ok(TextTable::new(["CLIENT", "TYPE", "DATA", "APP", "ZONE"], rows).to_string())
+        Ok(table(["CLIENT", "TYPE", "DATA", "APP", "ZONE"], rows))
     }
 
     /// A table of this node's clients.
-    pub fn clients(&self) -> Result<String, StatusError> {
+    pub fn clients(&self) -> Result<Output, StatusError> {
         let clients: Vec<ParsedConnection> =
             self.request_json("GET", "/connections/details", "")?;
         let rows = clients.iter().map(|it| {
@@ -148,12 +148,12 @@ impl AdminClient {
             "SUBSCRIBERS",
             "WATCHERS",
         ];
-        Ok(TextTable::new(head, rows).to_string())
+        Ok(table(head, rows))
     }
 
     /// Tables of what this node's clients at an address, with or without a port, publish and
     /// subscribe to.
-    pub fn who(&self, address: &str) -> Result<String, StatusError> {
+    pub fn who(&self, address: &str) -> Result<Output, StatusError> {
         let all: Vec<String> = self.request_json("GET", "/connections/query", "")?;
         let is_match = |client: &String| {
             client == address
@@ -167,14 +167,14 @@ impl AdminClient {
                 format!("no client at {address} is connected to this node; see `rollcall clients`");
             return Err(StatusError::Refused(why));
         }
-        let mut text = String::new();
+        let mut text = Output::default();
         for client in matching {
             let body = serde_json::json!([client]).to_string();
             let lists: RegistrationLists =
                 self.request_json("POST", "/digest/all/connect/query", &body)?;
             let rows = lists.rows(|it| format!("{} ({})", it.data_id, it.group));
-            let table = TextTable::new(["SERVICE", "TYPE", "DATA", "APP", "ZONE"], rows);
-            let _ = write!(text, "{}\n{table}", printable(&client));
+            let table = table(["SERVICE", "TYPE", "DATA", "APP", "ZONE"], rows);
+            text = text.then(Output::line(client)).then(table);
         }
         Ok(text)
     }

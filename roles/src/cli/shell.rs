@@ -2,7 +2,6 @@
 //! API.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::thread;
@@ -14,6 +13,7 @@ use serde::Deserialize;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceArgs;
+use crate::cli::output::report;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::AdminClient;
 
@@ -89,7 +89,7 @@ impl AdminClient {
         let refusal = self.withdraw(&path(service, &provider, "")).err();
         match refusal.or(renewals.refusal) {
             Some(refusal) if status.is_none_or(|it| it.success()) => return Err(refusal),
-            Some(refusal) => warn(&refusal.to_string()),
+            Some(refusal) => refusal.lines().iter().for_each(|line| report(line)),
             None => {}
         }
         Ok(status)
@@ -102,7 +102,7 @@ impl AdminClient {
             // The node restarted, or the lease has expired: there is nothing left to remove.
             Ok(response) if response.status == 404 => return Ok(()),
             Err(error @ StatusError::Unreached(..)) => {
-                warn(&format!("{error}; {consequence}"));
+                report(&format!("{error}; {consequence}"));
                 return Ok(());
             }
             response => response.and_then(|it| self.confirmed(&it.accept(self, path)?)),
@@ -136,7 +136,7 @@ impl AdminClient {
             };
             match list {
                 Err(error) if error.is_transient() && !is_retrying => {
-                    warn(&format!("{error} (retrying)"))
+                    report(&format!("{error} (retrying)"))
                 }
                 Err(error) if error.is_transient() => {}
                 list => return list,
@@ -172,8 +172,8 @@ impl Renewals {
         let failure = outcome.as_ref().err().map(StatusError::to_string);
         match &failure {
             _ if failure == self.reported => {}
-            Some(why) => warn(&format!("cannot renew the registration: {why} (retrying)")),
-            None => warn("renewed the registration"),
+            Some(why) => report(&format!("cannot renew the registration: {why} (retrying)")),
+            None => report("renewed the registration"),
         }
         self.reported = failure;
         if let Some(refusal) = outcome.err().filter(|error| !error.is_transient()) {
@@ -200,12 +200,6 @@ fn run(command: &str, sender: SyncSender<StopReason>) -> Result<Pid, StatusError
     let pid = Pid::from_child(&child);
     thread::spawn(move || drop(sender.send(StopReason::Command(child.wait()))));
     Ok(pid)
-}
-
-/// Prints a warning on standard error.
-fn warn(what: &str) {
-    // Standard error may be closed.
-    let _ = writeln!(std::io::stderr(), "rollcall: {what}");
 }
 
 fn failed(error: std::io::Error) -> StatusError {

@@ -1,12 +1,12 @@
 //! `rollcall status`: a table of the cluster as one node sees it, and its faults.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::Deserialize;
 
-use crate::cli::table::TextTable;
-use crate::runtime::admin_client::{AdminClient, printable};
+use crate::cli::output::Output;
+use crate::cli::table::table;
+use crate::runtime::admin_client::AdminClient;
 
 pub use crate::runtime::admin_client::Error as StatusError;
 
@@ -63,6 +63,28 @@ struct SlotStatus {
     are_kept: bool,
 }
 
+impl SlotStatus {
+    fn line(&self) -> String {
+        let Self {
+            count,
+            moving,
+            incomplete,
+            not_level,
+            short,
+            copies,
+            are_kept,
+        } = self;
+        let paused = if *are_kept {
+            "; rebalancing is paused"
+        } else {
+            ""
+        };
+        format!(
+            "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
+        )
+    }
+}
+
 /// The slot counts of a node.
 #[derive(Debug, Deserialize)]
 pub(crate) struct NodeSlots {
@@ -117,7 +139,7 @@ pub(crate) struct NodeStatus {
 impl NodeStatus {
     /// Its name and address, as messages show it.
     pub(crate) fn label(&self) -> String {
-        printable(&format!("{} ({})", self.name, self.address))
+        format!("{} ({})", self.name, self.address)
     }
 }
 
@@ -138,14 +160,14 @@ pub fn fetch(node: &AdminClient) -> Result<ClusterStatus, StatusError> {
 
 impl ClusterStatus {
     /// The node's response, as one line of JSON.
-    pub fn json(&self) -> &str {
-        &self.json
+    pub fn json(&self) -> Output {
+        Output::json(&self.json)
     }
 
     /// The reasons why the cluster is degraded.
     pub fn faults(&self) -> Vec<String> {
         match &self.faults {
-            Some(faults) => faults.iter().map(|fault| printable(fault)).collect(),
+            Some(faults) => faults.clone(),
             None => self.faults_of_older_node(),
         }
     }
@@ -206,7 +228,7 @@ impl ClusterStatus {
     }
 
     /// Describes the consequences of recovering the cluster from this node.
-    pub fn recovery_preview(&self) -> Result<String, StatusError> {
+    pub fn recovery_preview(&self) -> Result<Output, StatusError> {
         let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
         let Some(raft) = &self.raft else {
             return refused(
@@ -224,13 +246,13 @@ impl ClusterStatus {
             applied,
             ..
         } = raft;
-        Ok(format!(
+        Ok(Output::local_text(&format!(
             "This node is one of {} meta nodes. Its Raft log ends at index {written}; entries up to index {applied} are known to be committed.\n\
              Recovery would lose all changes after index {written}. Run this command on each surviving meta node and recover from the one with the highest index.\n\
              The other meta nodes can then rejoin only with empty data directories.\n\
              Nothing was changed. Add --yes to recover the cluster from this node.\n",
             voters.len()
-        ))
+        )))
     }
 
     /// The node's Raft role: `leader`, `voter` or `-`.
@@ -254,49 +276,12 @@ impl ClusterStatus {
     }
 }
 
-impl fmt::Display for ClusterStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.cluster {
-            None => writeln!(f, "Standalone node")?,
-            Some(name) => {
-                let id = self.id.as_ref();
-                let id = id.map_or("not formed yet".to_owned(), |id| format!("id {id}"));
-                let leader = self.leader.as_ref();
-                let leader = leader.map_or("no leader".to_owned(), |id| {
-                    format!("leader {}", self.name_of(id))
-                });
-                let term = self
-                    .raft
-                    .as_ref()
-                    .map_or(String::new(), |raft| format!(", term {}", raft.term));
-                writeln!(
-                    f,
-                    "Cluster {name} ({id}): epoch {}, {leader}{term}",
-                    self.epoch
-                )?;
-            }
-        }
-        if let Some(slots) = &self.slots {
-            let SlotStatus {
-                count,
-                moving,
-                incomplete,
-                not_level,
-                short,
-                copies,
-                are_kept,
-            } = slots;
-            let paused = if *are_kept {
-                "; rebalancing is paused"
-            } else {
-                ""
-            };
-            writeln!(
-                f,
-                "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
-            )?;
-        }
-        self.write_queried_node(f)?;
+impl ClusterStatus {
+    /// The state of the cluster and a table of its nodes.
+    pub fn summary(&self) -> Output {
+        let mut lines = vec![self.cluster_line()];
+        lines.extend(self.slots.as_ref().map(SlotStatus::line));
+        lines.extend(self.queried_node_lines());
         let head = [
             "ID",
             "NAME",
@@ -311,39 +296,56 @@ impl fmt::Display for ClusterStatus {
             "SUBSCRIBERS",
             "VERSION",
         ];
-        TextTable::new(head, self.nodes.iter().map(|node| self.row(node))).fmt(f)
+        Output::lines(lines).then(table(head, self.nodes.iter().map(|node| self.row(node))))
     }
-}
 
-impl ClusterStatus {
-    /// Writes the lines that apply only to the queried node.
-    fn write_queried_node(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn cluster_line(&self) -> String {
+        let Some(name) = &self.cluster else {
+            return "Standalone node".to_owned();
+        };
+        let id = self.id.as_ref();
+        let id = id.map_or("not formed yet".to_owned(), |id| format!("id {id}"));
+        let leader = self.leader.as_ref();
+        let leader = leader.map_or("no leader".to_owned(), |id| {
+            format!("leader {}", self.name_of(id))
+        });
+        let raft = self.raft.as_ref();
+        let term = raft.map_or(String::new(), |raft| format!(", term {}", raft.term));
+        format!(
+            "Cluster {name} ({id}): epoch {}, {leader}{term}",
+            self.epoch
+        )
+    }
+
+    /// The lines that apply only to the queried node.
+    fn queried_node_lines(&self) -> Vec<String> {
         let queried = self.node.as_deref();
         let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
-        if let Some(runtime) = &self.runtime {
-            writeln!(f, "Runtime{queried}: {}", printable(runtime))?;
-        }
-        if self.degraded_mode {
-            writeln!(
-                f,
+        let runtime = self
+            .runtime
+            .iter()
+            .map(|runtime| format!("Runtime{queried}: {runtime}"));
+        let degraded = self.degraded_mode.then(|| {
+            format!(
                 "Degraded mode{queried}: isolated from the cluster, serving its last known lists"
-            )?;
-        }
-        for warning in &self.warnings {
-            writeln!(f, "Warning{queried}: {}", printable(warning))?;
-        }
-        Ok(())
+            )
+        });
+        let warnings = self
+            .warnings
+            .iter()
+            .map(|warning| format!("Warning{queried}: {warning}"));
+        runtime.chain(degraded).chain(warnings).collect()
     }
 
     /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
     fn name_of(&self, id: &str) -> String {
         let listed = self.nodes.iter().find(|node| node.id == id);
         let address = self.raft.as_ref().and_then(|raft| raft.addresses.get(id));
-        printable(&match (listed, address) {
+        match (listed, address) {
             (Some(node), _) => node.label(),
             (None, Some(address)) => format!("{address} (id {id})"),
             (None, None) => format!("with id {id}"),
-        })
+        }
     }
 
     fn row(&self, node: &NodeStatus) -> [String; 12] {
@@ -396,7 +398,7 @@ mod tests {
     fn the_table_lists_nodes_and_faults_name_missing_and_unresponsive_ones() {
         let status: ClusterStatus = serde_json::from_str(TWO_OF_THREE).expect("as a node tells it");
 
-        let table = status.to_string();
+        let table = status.summary().as_str().to_owned();
 
         let lines: Vec<_> = table.lines().collect();
         assert_eq!(
@@ -427,7 +429,12 @@ mod tests {
             status.faults(),
             ["node a (10.0.0.1:9614) is unready: isolated"]
         );
-        assert!(status.to_string().contains("\nDegraded mode: isolated"));
+        assert!(
+            status
+                .summary()
+                .as_str()
+                .contains("\nDegraded mode: isolated")
+        );
     }
 
     #[test]
@@ -435,7 +442,7 @@ mod tests {
         let json = r#"{"cluster":null,"troubles":[],"nodes":[],"runtime":"epoll","warnings":["a key is deprecated"]}"#;
         let status: ClusterStatus = serde_json::from_str(json).expect("a status");
 
-        let text = status.to_string();
+        let text = status.summary().as_str().to_owned();
 
         assert!(
             text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"),

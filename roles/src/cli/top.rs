@@ -43,11 +43,7 @@ enum TopEvent {
 
 /// Runs the interactive view until the user quits. Prints one view as text if `once` is set or
 /// standard output is not a terminal.
-pub fn show(
-    client: AdminClient,
-    once: bool,
-    print: impl Fn(&str) -> Result<(), Error>,
-) -> Result<(), Error> {
+pub fn show(client: AdminClient, once: bool) -> Result<(), Error> {
     let options = TopOptions::default();
     let first = TopSample::fetch(&client, &options)?;
     if !once && std::io::stdout().is_terminal() {
@@ -55,12 +51,8 @@ pub fn show(
     }
     thread::sleep(FIRST_SAMPLE_INTERVAL);
     let then = TopSample::fetch(&client, &options)?;
-    print(&draw::text(&TopView::new(
-        Some(&first),
-        &then,
-        &options,
-        None,
-    )))
+    let view = TopView::new(Some(&first), &then, &options, None);
+    Ok(draw::text(&view).print()?)
 }
 
 /// The state of the interactive view.
@@ -99,7 +91,8 @@ impl TopSession {
             read_keys(sender);
             self.event_loop(&mut terminal, &events, &requests)
         });
-        ratatui::restore();
+        // The terminal may be gone, and `restore` panics if it cannot report that.
+        let _ = ratatui::try_restore();
         outcome
     }
 

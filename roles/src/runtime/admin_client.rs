@@ -1,7 +1,6 @@
 //! The HTTP client that all commands share: one blocking request per connection, without a runtime.
 
 mod error;
-mod escape;
 mod response;
 
 use std::io::{self, Read, Write};
@@ -14,7 +13,6 @@ use serde::de::DeserializeOwned;
 use crate::config::{Config, MaskedString};
 
 pub use error::Error;
-pub(crate) use escape::printable;
 pub(crate) use response::AdminResponse;
 
 /// The timeout for connecting, sending and queries. The node may query its peers, which have three
@@ -77,7 +75,7 @@ impl AdminClient {
 
     /// The error for an accepted response that no node sends.
     pub(crate) fn unexpected(&self, why: &str) -> Error {
-        Error::NotANode(self.address.clone(), escape::quoted(why))
+        Error::NotANode(self.address.clone(), error::quoted(why))
     }
 
     /// The whole response, for a caller that expects a status other than 200.

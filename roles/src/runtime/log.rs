@@ -1,9 +1,11 @@
 //! Logs to standard error without ever blocking a data core.
 //!
 //! Lines go through a bounded queue to a writer thread. If the reader is too slow, lines are
-//! dropped, and the log reports how many.
+//! dropped, and the log reports how many. Both formats escape control characters, so no log call
+//! needs to.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,12 +13,15 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits::LOG_QUEUE_LINES_MAX;
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::config::{LogConfig, LogFormat};
 use crate::runtime::change_trace;
+use crate::runtime::printable::{EscapingWriter, printable_json};
 
 /// How long the process waits at exit for the last lines to be written.
 const FINISH_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -38,9 +43,10 @@ enum LogQueueItem {
 /// a reload.
 pub fn start(config: &LogConfig, source: LogConfigSource) -> io::Result<()> {
     let (queue, lines) = sync_channel(LOG_QUEUE_LINES_MAX);
+    let is_json = !is_human(config);
     std::thread::Builder::new()
         .name("log".to_owned())
-        .spawn(move || write_lines(&lines, io::stderr()))?;
+        .spawn(move || write_lines(&lines, is_json, io::stderr()))?;
     change_trace::set_sample_rate(config.follow_one_in);
     QUEUE
         .set(queue.clone())
@@ -109,21 +115,25 @@ pub fn dropped_lines() -> u64 {
     DROPPED.load(Ordering::Relaxed)
 }
 
+fn is_human(config: &LogConfig) -> bool {
+    match config.format {
+        LogFormat::Human => true,
+        LogFormat::Json => false,
+        LogFormat::Auto => io::stderr().is_terminal(),
+    }
+}
+
 fn layer(
     config: &LogConfig,
     filter: impl Filter<Registry> + Send + Sync + 'static,
     lines: LogQueueWriter,
 ) -> Box<dyn Layer<Registry> + Send + Sync> {
     let terminal = io::stderr().is_terminal();
-    let human = match config.format {
-        LogFormat::Human => true,
-        LogFormat::Json => false,
-        LogFormat::Auto => terminal,
-    };
     let lines = tracing_subscriber::fmt::layer().with_writer(lines);
-    if human {
+    if is_human(config) {
         let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         lines
+            .fmt_fields(EscapedFields)
             .with_ansi(colour)
             .with_target(false)
             .with_filter(filter)
@@ -135,6 +145,15 @@ fn layer(
             .with_current_span(false)
             .with_span_list(false);
         json.with_filter(filter).boxed()
+    }
+}
+
+/// Formats the message and the fields of the human log, with control characters escaped.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut EscapingWriter(writer)), fields)
     }
 }
 
@@ -163,11 +182,15 @@ impl Write for LogQueueWriter {
     }
 }
 
-fn write_lines(lines: &Receiver<LogQueueItem>, mut out: impl Write) {
+fn write_lines(lines: &Receiver<LogQueueItem>, is_json: bool, mut out: impl Write) {
     let mut reported = 0;
     for line in lines {
         match line {
             // There is nowhere to report a failed write to standard error.
+            LogQueueItem::Text(json) if is_json => {
+                let line = printable_json(&String::from_utf8_lossy(&json)) + "\n";
+                drop(out.write_all(line.as_bytes()));
+            }
             LogQueueItem::Text(text) => drop(out.write_all(&text)),
             LogQueueItem::Finish(written) => drop(written),
         }
@@ -197,6 +220,28 @@ mod tests {
         }
 
         assert_eq!(dropped_lines() - before, 3);
+    }
+
+    #[test]
+    fn no_message_or_field_makes_a_second_line_in_the_human_log() {
+        let (queue, written) = sync_channel(2);
+        let config = LogConfig {
+            format: LogFormat::Human,
+            ..crate::config::Config::default().log
+        };
+        let layer = layer(&config, LevelFilter::INFO, LogQueueWriter(queue));
+        let text = "a\nb\u{202e}";
+
+        tracing::subscriber::with_default(Registry::default().with(layer), || {
+            tracing::info!(shown = %text, quoted = text, "{text}");
+        });
+
+        let Ok(LogQueueItem::Text(line)) = written.try_recv() else {
+            panic!("no line")
+        };
+        let line = String::from_utf8(line).expect("text");
+        let end = r#"a\nb\u{202e} shown=a\nb\u{202e} quoted="a\nb\u{202e}""#;
+        assert!(line.ends_with(&format!("{end}\n")), "{line}");
     }
 
     #[test]

@@ -169,7 +169,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall tls sign",
-        details: "The certificate is valid for one year and replaces one of the same name. Nodes reload replaced files.",
+        details: "The certificate is valid for one year. It replaces the files of an earlier one of the same name, which stays\n\
+                  valid unless you revoke the name first. Nodes reload replaced files.",
         examples: &[
             "rollcall tls sign orders",
             "rollcall tls sign node --for node --hosts 10.0.0.1,10.0.0.2,10.0.0.3",
@@ -177,7 +178,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall tls revoke",
-        details: "Adds the certificate to the revocation list in `clients-ca.pem`. Copy that file to every node.",
+        details: "Adds the name to the revocation list in `clients-ca.pem`, or in `nodes-ca.pem` for a node. Copy the changed\n\
+                  file to every node. A certificate that you sign afterwards is valid. Open connections are not closed.",
         examples: &["rollcall tls revoke orders"],
     },
     HelpTopic {

@@ -10,7 +10,8 @@ use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 
 use super::view::{SortOrder, TopView};
-use crate::runtime::admin_client::printable;
+use crate::cli::output::Output;
+use crate::runtime::printable::printable;
 
 /// From this height on, blank lines separate the sections.
 const ROOMY_LINES: u16 = 34;
@@ -29,7 +30,7 @@ const DRAWN_CHARS_MAX: usize = 2_000;
 const TEXT_COLUMNS: u16 = 120;
 
 /// Renders the whole view as text.
-pub(super) fn text(view: &TopView) -> String {
+pub(super) fn text(view: &TopView) -> Output {
     let rows = view.services.len() + view.nodes.len() + view.faults.len();
     let lines = u16::try_from(rows + 40).unwrap_or(u16::MAX);
     let Ok(mut terminal) = Terminal::new(TestBackend::new(TEXT_COLUMNS, lines));
@@ -43,8 +44,9 @@ pub(super) fn text(view: &TopView) -> String {
         let line: String = cells.iter().map(|cell| cell.symbol()).collect();
         line.trim_end().to_owned()
     });
-    let text = lines.collect::<Vec<_>>().join("\n");
-    format!("{}\n", text.trim_end())
+    let mut lines: Vec<_> = lines.collect();
+    while lines.pop_if(|line| line.is_empty()).is_some() {}
+    Output::lines(lines)
 }
 
 /// Draws the view.
@@ -106,7 +108,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
     frame.render_widget(Text::from(cores), busy);
     draw_nodes(frame, view, cluster);
     draw_services(frame, view, services);
-    frame.render_widget(Line::from(view.keys.as_str()).dim(), keys);
+    frame.render_widget(Line::from(clipped(&view.keys)).dim(), keys);
 }
 
 fn draw_title(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
@@ -247,7 +249,7 @@ fn draw_services(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
         .saturating_sub(NUMBERS.iter().map(|width| width + 1).sum());
     let rows = view.services.iter().map(|cells| {
         let mut cells = cells.clone();
-        cells[0] = end_of(&cells[0], usize::from(room));
+        cells[0] = end_of(&printable(&cells[0]), usize::from(room));
         in_columns(&cells, 1)
     });
     let widths = [Constraint::Fill(1)]
@@ -304,10 +306,10 @@ fn plain(text: &str) -> Cell<'static> {
 }
 
 fn number(text: &str) -> Cell<'static> {
-    Cell::from(Text::from(text.to_owned()).right_aligned())
+    Cell::from(Text::from(clipped(text)).right_aligned())
 }
 
-/// Text from a node, safe to draw: the terminal library counts columns in 16 bits.
+/// Text that is safe to draw. It is escaped, and cut because the terminal library counts columns in 16 bits.
 fn clipped(text: &str) -> String {
     let start: String = text.chars().take(DRAWN_CHARS_MAX).collect();
     printable(&start)
@@ -400,7 +402,7 @@ mod tests {
         let mut view = view();
         view.services = vec![view.services[0].clone(); 200];
 
-        let text = text(&view);
+        let text = text(&view).as_str().to_owned();
 
         assert_eq!(text.matches("com.example.Orders").count(), 200);
         assert!(!text.contains("quit") && text.ends_with("ago\n"), "{text}");

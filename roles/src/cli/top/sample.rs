@@ -25,9 +25,9 @@ impl TopSample {
         let named = escaped(&options.search);
         let status = status::fetch(client)?;
         // A node with a stalled core has no load figures, and the faults say why.
-        let explain = |error: StatusError| match &status.faults()[..] {
-            [] => error,
-            faults => error.with_consequence(&faults.join("\n")),
+        let explain = |error: StatusError| {
+            let faults = status.faults().into_iter();
+            faults.fold(error, |error, fault| error.with_consequence(&fault))
         };
         let load = client.request_json("GET", &format!("/api/load{of}"), "");
         Ok(Self {

@@ -2,6 +2,9 @@
 
 use std::io;
 
+/// How much of a peer's text an error quotes.
+const QUOTED_CHARS_MAX: usize = 500;
+
 /// Why a request to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -21,6 +24,9 @@ pub enum Error {
     /// The node refused the request.
     #[error("{0}")]
     Refused(String),
+    /// A failure followed by its consequences, one line each.
+    #[error("{}", .0.join("; "))]
+    Explained(Vec<String>),
 }
 
 impl Error {
@@ -31,6 +37,21 @@ impl Error {
 
     /// The same failure, with what it means for a command of several steps.
     pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
-        Self::Refused(format!("{self}\n{consequence}"))
+        let mut lines = self.lines();
+        lines.push(consequence.to_owned());
+        Self::Explained(lines)
     }
+
+    /// The lines that a command prints.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        match self {
+            Self::Explained(lines) => lines.clone(),
+            _ => vec![self.to_string()],
+        }
+    }
+}
+
+/// Shortens a peer's text for an error.
+pub(super) fn quoted(text: &str) -> String {
+    text.chars().take(QUOTED_CHARS_MAX).collect()
 }

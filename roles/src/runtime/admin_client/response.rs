@@ -10,8 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::AdminClient;
-use super::error::Error;
-use super::escape::quoted;
+use super::error::{Error, quoted};
 
 /// The longest response that is read: room for a backup of the largest settings, in which a byte
 /// may take six.
