@@ -8,6 +8,7 @@ pub mod demo;
 pub mod error;
 pub mod inspect;
 pub mod journal;
+pub mod output;
 pub mod shell;
 pub mod status;
 pub(crate) mod table;

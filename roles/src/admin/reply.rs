@@ -213,6 +213,10 @@ pub(crate) enum ChangeResult {
     Refused(String),
 }
 
+/// The ways in which a change left the registry more open, attached to its response.
+#[derive(Clone)]
+pub(crate) struct ChangeWarnings(pub(crate) Vec<String>);
+
 /// Attaches the result for the audit log and the console. It is not sent to the client.
 pub(super) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
     response.extensions_mut().insert(result);

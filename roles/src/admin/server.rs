@@ -10,8 +10,8 @@ use std::{fmt, io};
 use hyper::Method;
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_io::http::{
-    Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRequest, HttpResponse, HttpServer,
-    HttpService, RequestHead,
+    Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRefusal, HttpRequest, HttpResponse,
+    HttpServer, HttpService, RequestHead, Urgency,
 };
 
 use super::api::{self, ApiCall};
@@ -131,19 +131,26 @@ impl AdminServer {
     ) -> HttpResponse {
         let AdmittedRoute { found, grant } = admitted_route;
         let RouteMatch { route, capture } = found;
+        let query = request.head.uri.query();
+        let (params, malformed) = match Params::for_request(query, route.urgency == Urgency::Vital)
+        {
+            Ok(params) => (params, None),
+            // The audit log still records what was asked.
+            Err(error) => (Params::from_query(query), Some(error)),
+        };
         let call = ApiCall {
             capture,
             admin_role: grant.admin_role,
-            params: Params::from_query(request.head.uri.query()),
+            params,
             warnings: Rc::clone(&self.warnings),
             request,
         };
         let audited = route
             .is_change()
             .then(|| auth::audit::AuditEntry::new(role, grant, &call.request, &call.params));
-        let outcome = if route.endpoint.needs_cores()
-            && self.node.facts().phase == NodePhase::Starting
-        {
+        let outcome = if let Some(error) = malformed {
+            Err(error)
+        } else if route.endpoint.needs_cores() && self.node.facts().phase == NodePhase::Starting {
             Err(ApiError::Unavailable {
                 why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
             })
@@ -151,8 +158,10 @@ impl AdminServer {
             self.dispatch(role, route.endpoint, &call).await
         };
         if let Some(entry) = audited {
-            let record = entry.finish(&outcome, self.node.wall_ms());
-            self.history.borrow_mut().add_change(record);
+            entry.finish(&outcome, self.node.wall_ms());
+        }
+        if let Err(error) = &outcome {
+            self.refuse(Protocol::Admin, call.request.peer, error);
         }
         match (console::is_console_path(route.path), route.is_change()) {
             (true, true) => console::result_page(outcome),
@@ -419,6 +428,16 @@ impl HttpService for AdminPort {
             admin.count(*role, &response);
             Box::new(response)
         })
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
+        let kind = RefusalKind::from_http_status(refusal.status.as_u16());
+        let node_guard = &self.admin.access.node_guard;
+        node_guard.refuse(
+            Protocol::Admin,
+            peer,
+            &Refusal::new(kind, refusal.message.clone()),
+        );
     }
 
     async fn answer(&self, admitted_route: AdmittedRoute, request: HttpRequest) -> HttpResponse {

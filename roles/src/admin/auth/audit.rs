@@ -4,10 +4,12 @@
 //! denials, so those lines are rate-limited by reason.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_core::limits;
+use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use rollcall_io::log_limit::LogLimiter;
 use serde_json::Value;
@@ -15,7 +17,7 @@ use serde_json::Value;
 use super::access::AdminGrant;
 use crate::admin::Role;
 use crate::admin::params::Params;
-use crate::admin::reply::{ApiError, ChangeResult};
+use crate::admin::reply::{ApiError, ChangeResult, ChangeWarnings};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -68,6 +70,58 @@ pub(crate) struct AuditRecord {
     pub(crate) caller: String,
     /// The reason, if the change was refused.
     pub(crate) refused: Option<String>,
+    /// The ways in which the change left the registry more open.
+    pub(crate) warnings: Vec<String>,
+}
+
+thread_local! {
+    /// The latest changes. All are audited on the control executor, which also serves the console.
+    static RECENT_CHANGES: RefCell<VecDeque<AuditRecord>> = RefCell::default();
+}
+
+/// The latest changes that were made through this node, oldest first.
+pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
+    RECENT_CHANGES.with_borrow(VecDeque::clone)
+}
+
+fn remember(record: AuditRecord) {
+    RECENT_CHANGES.with_borrow_mut(|changes| {
+        if changes.len() >= limits::CONSOLE_EVENTS_MAX {
+            changes.pop_front();
+        }
+        changes.push_back(record);
+    });
+}
+
+/// Audits a change that did not come through an admin port. Call it on the control executor.
+pub(crate) fn audit_change(
+    action: &str,
+    params: &str,
+    caller: &str,
+    peer: Option<SocketAddr>,
+    refused: Option<&str>,
+) {
+    let params = truncated(params.to_owned());
+    let from = peer.map(tracing::field::display);
+    match refused {
+        Some(why) => {
+            tracing::warn!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = false, why, "admin change");
+        }
+        None => {
+            tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
+        }
+    }
+    remember(AuditRecord {
+        at_ms: Clock::now().wall_ms,
+        path: action.to_owned(),
+        params,
+        caller: peer.map_or_else(
+            || caller.to_owned(),
+            |peer| format!("{caller} from {}", peer.ip()),
+        ),
+        refused: refused.map(str::to_owned),
+        warnings: Vec::new(),
+    });
 }
 
 /// An admin change in progress, which is logged when it finishes or is dropped.
@@ -110,17 +164,18 @@ impl AuditEntry {
         }
     }
 
-    /// Logs the outcome and returns its record.
-    pub(in crate::admin) fn finish(
-        mut self,
-        outcome: &Result<HttpResponse, ApiError>,
-        at_ms: u64,
-    ) -> AuditRecord {
+    /// Logs the outcome, and records it for the console.
+    pub(in crate::admin) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
         self.is_logged = true;
         let result = match outcome {
             Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
             Err(error) => Some(ChangeResult::Refused(error.to_string())),
         };
+        let warnings = outcome
+            .as_ref()
+            .ok()
+            .and_then(|it| it.extensions().get::<ChangeWarnings>());
+        let warnings = warnings.map(|it| it.0.clone()).unwrap_or_default();
         let Self {
             role,
             grant,
@@ -138,6 +193,7 @@ impl AuditEntry {
                 Some(ChangeResult::Refused(why)) => Some(why.clone()),
                 _ => None,
             },
+            warnings,
         };
         let role = role.as_str();
         match result {
@@ -151,7 +207,10 @@ impl AuditEntry {
                 tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, "admin change");
             }
         }
-        record
+        for warning in &record.warnings {
+            tracing::warn!(target: "rollcall::admin::audit", path, %peer, right = %grant, "{warning}");
+        }
+        remember(record);
     }
 }
 
@@ -246,6 +305,16 @@ mod tests {
         ] {
             assert!(!format_body(broken).contains("s3cret"));
         }
+    }
+
+    #[test]
+    fn the_oldest_change_is_dropped() {
+        (0..1_000)
+            .for_each(|number| audit_change("override", &number.to_string(), "token", None, None));
+
+        let changes = recent_changes();
+        assert_eq!(changes.len(), limits::CONSOLE_EVENTS_MAX);
+        assert_eq!(changes.back().map(|it| &*it.params), Some("999"));
     }
 
     #[test]

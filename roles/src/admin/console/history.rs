@@ -1,4 +1,4 @@
-//! A node's recent history for the console: load samples, cluster events and admin changes.
+//! A node's recent history for the console: load samples and cluster events.
 //!
 //! It is kept in memory and starts empty with the process. It serves a quick look after an
 //! incident; the log holds more.
@@ -14,7 +14,6 @@ use rollcall_core::stats::Stats;
 use rollcall_io::executor::rt;
 
 use super::figures;
-use crate::admin::auth::audit::AuditRecord;
 use crate::admin::faults;
 use crate::admin::gather::stats;
 use crate::admin::node::{AdminNode, ClusterFacts, NodePhase, label};
@@ -24,7 +23,6 @@ use crate::admin::node::{AdminNode, ClusterFacts, NodePhase, label};
 pub(crate) struct RecentHistory {
     pub(in crate::admin) samples: VecDeque<LoadSample>,
     pub(in crate::admin) events: VecDeque<ClusterEvent>,
-    pub(in crate::admin) changes: VecDeque<AuditRecord>,
     last: Option<ObservedState>,
 }
 
@@ -56,13 +54,6 @@ pub(in crate::admin) struct ClusterEvent {
 }
 
 impl RecentHistory {
-    pub(crate) fn add_change(&mut self, change: AuditRecord) {
-        if self.changes.len() >= limits::CONSOLE_EVENTS_MAX {
-            self.changes.pop_front();
-        }
-        self.changes.push_back(change);
-    }
-
     fn add_sample(&mut self, sample: LoadSample) {
         if self.samples.len() >= limits::CONSOLE_SAMPLES_MAX {
             self.samples.pop_front();
@@ -220,22 +211,5 @@ mod tests {
             (4, "Rebalancing finished"),
         ];
         assert_eq!(events, expected);
-    }
-
-    #[test]
-    fn the_oldest_change_is_dropped() {
-        let mut history = RecentHistory::default();
-        let changed = |at_ms| AuditRecord {
-            at_ms,
-            path: "/shutdown/update".into(),
-            params: String::new(),
-            caller: "token".into(),
-            refused: None,
-        };
-
-        (0..1_000).for_each(|at_ms| history.add_change(changed(at_ms)));
-
-        assert_eq!(history.changes.len(), limits::CONSOLE_EVENTS_MAX);
-        assert_eq!(history.changes.back(), Some(&changed(999)));
     }
 }

@@ -10,6 +10,7 @@ use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, link, parts};
+use crate::admin::auth::audit::recent_changes;
 use crate::admin::endpoint::ConsoleAction;
 
 /// The number of characters shown of a stored value.
@@ -187,7 +188,7 @@ fn provided(meta_state: &MetaState) -> Markup {
 }
 
 fn changes(context: &PageContext<'_>) -> Markup {
-    let changes = &context.history.borrow().changes;
+    let changes = recent_changes();
     html! { @if changes.is_empty() { p.none { "None since this node started. Each node lists and logs the changes made through it." } } @else {
         ol.events { @for change in changes.iter().rev() { li {
             span.when { (figures::ago(context.now_ms, change.at_ms)) }
