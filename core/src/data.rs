@@ -309,11 +309,16 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             Event::Revoke(change) => retention::revocation::revoke(self, now, &change),
             Event::PauseGraces(is_paused) => self.state.retention.set_paused(is_paused),
             Event::Renew(data_info_id) => {
+                let datum = self.state.datums.get(&data_info_id);
+                // A real version would make clients accept the empty list of an unknown service.
+                let exists = datum.is_some_and(|datum| !datum.was_never_published());
                 // An incomplete owner renews every list when it completes.
-                let exists = self.state.datums.get(&data_info_id).is_some();
                 if exists && self.topology.is_complete(&data_info_id) {
                     self.renew(now, &data_info_id);
                 }
+            }
+            Event::ReserveInList(data_info_id, bytes) => {
+                self.state.capacity.reserve_in_list(data_info_id, bytes);
             }
             Event::Seal => self.state.journal.seal(),
             // `Replicator` handles these, and a single node ignores them.
@@ -370,7 +375,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.topology.mark_dirty(&data_info_id, Some(register_id));
         let tombstone = self.state.tombstones.find(&data_info_id, register_id);
         let datum = self.state.datums.get_or_insert(&data_info_id);
-        if check_capacity && let Err(bound) = datum.check_capacity(&publisher, &self.state.capacity)
+        if check_capacity
+            && let Err(bound) =
+                datum.check_capacity(&data_info_id, &publisher, &self.state.capacity)
         {
             self.state.release_if_unused(now.monotonic, &data_info_id);
             return Some(Denial::NoRoom(bound));
@@ -397,7 +404,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let successor = removal.successor.as_ref()?;
         let datum = self.state.datums.get_mut(data_info_id)?;
         let bound = datum
-            .check_capacity(successor, &self.state.capacity)
+            .check_capacity(data_info_id, successor, &self.state.capacity)
             .err()?;
         removal.successor = None;
         Some(Denial::NoRoom(bound))

@@ -4,6 +4,8 @@ pub mod bolt;
 pub mod dns;
 pub mod grpc;
 pub mod http;
+pub mod instance_text;
 pub mod json;
+pub(crate) mod list_size;
 pub mod nacos;
 pub mod sofa;

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
+use crate::protocol::instance_text::InstanceAddress;
 use crate::stats::Stats;
 
 pub(crate) use page_builder::{PageBuilder, RowSize};
@@ -111,6 +112,15 @@ pub enum Query {
         /// The topics.
         #[serde(rename = "parts")]
         topics: Arc<[TopicKey]>,
+    },
+    /// The publishers in the list of a service, all at once. Returns [`QueryResult::Listed`].
+    Listed {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// If set, selects only the publishers of this instance.
+        address: Option<InstanceAddress>,
+        /// The bytes that an override is about to add to each of their values at that address.
+        metadata_bytes: usize,
     },
 }
 
@@ -275,6 +285,19 @@ pub enum QueryResult {
     /// For [`Query::Topics`]: at most `limits::QUERY_SCAN_ENTRIES_MAX` topics.
     #[serde(rename = "Parts")]
     Topics(Vec<TopicKey>),
+    /// For [`Query::Listed`].
+    Listed(ListedPublishers),
+}
+
+/// Publishers in the list of one service. The records are shared, so the core copies no data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedPublishers {
+    /// The selected publishers.
+    pub publishers: Vec<Arc<Publisher>>,
+    /// Whether the core may serve the list. If not, some publishers may be missing.
+    pub is_complete: bool,
+    /// Whether the list has room for the metadata.
+    pub has_room: bool,
 }
 
 /// The totals of one core. Their sum over all cores is the total of the node.

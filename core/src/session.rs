@@ -42,7 +42,7 @@ use connection_side::queries::TransportInfo;
 use connection_side::{ConnectionSide, HomeMessage, SubscriptionRequest};
 use context::SessionContext;
 use core_message::{CoreMessage, RequestOrigin, ToHome};
-use request::ClientRequest;
+use request::{ClientRequest, RegistrationInfo};
 use service_side::{ServiceHandler, ServiceSide};
 
 pub use connection_side::{connections, pushes, queries};
@@ -109,6 +109,14 @@ impl Session {
     /// Refreshes the degraded lists that are due. They build on the copies in this core's shard.
     pub(crate) fn serve_degraded(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
         self.services(now, out).serve_degraded(shard);
+    }
+
+    /// Handles the timers of overrides. They depend on the lists in this core's shard.
+    #[inline]
+    pub(crate) fn serve_overrides(&mut self, now: Now, shard: &Data, out: &mut Vec<Effect>) {
+        if self.service_side.has_override_timers() {
+            self.services(now, out).serve_overrides(shard);
+        }
     }
 
     /// The core of this node that holds the state of a service.
@@ -260,7 +268,8 @@ impl Session {
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };
             }
-            ClientRequest::Withdraw(info) | ClientRequest::Deregister(info) => {
+            ClientRequest::Deregister(info) => return self.on_deregister(now, origin, info, out),
+            ClientRequest::Withdraw(info) => {
                 let message = side.on_withdraw(context, origin, info);
                 return self.forward(now, message, out);
             }
@@ -302,6 +311,26 @@ impl Session {
             }
         };
         self.on_subscription(now, origin, subscription, out);
+    }
+
+    /// Withdraws a claim at its provider's request, which also ends its overrides.
+    fn on_deregister(
+        &mut self,
+        now: Now,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        out: &mut Vec<Effect>,
+    ) {
+        let notice = ToHome::Deregistering {
+            connect_id: origin.connect_id,
+            data_info_id: info.data_info_id.clone(),
+            register_id: info.register_id.clone(),
+        };
+        let withdrawal = self
+            .connection_side
+            .on_withdraw(&mut self.context, origin, info);
+        self.send_to_home(now, withdrawal.home, notice, out);
+        self.forward(now, withdrawal, out);
     }
 
     /// Subscribers and configurators belong to this core, so the response is sent at once. The

@@ -16,6 +16,7 @@ mod faults;
 mod gather;
 pub mod metrics;
 mod node;
+pub(crate) mod overrides;
 pub(crate) mod params;
 mod peer_query;
 pub(crate) mod reply;

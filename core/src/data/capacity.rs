@@ -1,16 +1,20 @@
 //! The capacity of an owner: the size limit of a list, and the node's memory budget.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::exchange::OwnerLimit;
+use crate::model::names::DataInfoId;
 use crate::support::budget::MemoryBudget;
 
 /// The limits of an owner. By default there are none. They apply only to additions, so data loaded
 /// at startup is never refused.
 #[derive(Debug)]
 pub(super) struct ShardCapacity {
-    /// The maximum size of one service's list in a push.
+    /// The maximum size of one service's list, in any encoding.
     pub(super) list_bytes_max: usize,
+    /// The part of that size that the overrides of a service take.
+    reserved_in_lists: BTreeMap<DataInfoId, usize>,
     memory: Arc<MemoryBudget>,
     /// The bytes of all publishers awaited since the restart, and of those still awaited.
     replayed_bytes: usize,
@@ -27,10 +31,25 @@ impl ShardCapacity {
     pub(super) fn new(list_bytes_max: usize, memory: Arc<MemoryBudget>) -> Self {
         Self {
             list_bytes_max,
+            reserved_in_lists: BTreeMap::new(),
             memory,
             replayed_bytes: 0,
             awaited_bytes: 0,
         }
+    }
+
+    pub(super) fn reserve_in_list(&mut self, service: DataInfoId, bytes: usize) {
+        match bytes {
+            0 => self.reserved_in_lists.remove(&service),
+            bytes => self.reserved_in_lists.insert(service, bytes),
+        };
+    }
+
+    /// The part of a list's size limit that its publishers may use.
+    #[inline]
+    pub(super) fn available_in_list(&self, service: &DataInfoId) -> usize {
+        let reserved = self.reserved_in_lists.get(service).copied();
+        self.list_bytes_max.saturating_sub(reserved.unwrap_or(0))
     }
 
     /// Reserves memory for a publisher that awaits its client.

@@ -76,11 +76,6 @@ impl Claims {
         live.map(|claim| &claim.publisher)
     }
 
-    /// The size that all claims would have in a push.
-    pub(super) fn pushed_bytes(&self) -> usize {
-        self.publishers().map(|it| it.pushed_bytes()).sum()
-    }
-
     /// All claims, for a replica.
     pub(super) fn export(&self) -> impl Iterator<Item = ReplicatedClaim> {
         self.0.iter().map(|claim| ReplicatedClaim {

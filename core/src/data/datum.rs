@@ -11,6 +11,7 @@ use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Holder, NotReplaced, Precedence, Publisher, Publishers};
 use crate::model::version::DatumVersion;
+use crate::protocol::list_size::{ListMeter, ListScale};
 
 use super::Effect;
 use super::capacity::ShardCapacity;
@@ -24,6 +25,8 @@ pub struct Datum {
     /// The version of the last notice. It advances even if no session is interested.
     notified: DatumVersion,
     publishers: Publishers,
+    /// The size of all claims, listed or hidden.
+    meter: ListMeter,
     /// `None` while no session is interested.
     interests: Option<Box<DatumInterests>>,
     /// When this empty datum may be dropped.
@@ -52,27 +55,12 @@ struct DatumInterests {
 struct DatumExtras {
     /// The claims that are not listed, for the ids that have any.
     hidden: BTreeMap<RegisterId, Claims>,
-    /// The size that all hidden claims would have in a push.
-    hidden_bytes: usize,
     /// Ids whose connection has closed, and which stay listed until the hold ends.
     held: BTreeSet<RegisterId>,
     /// When all held publishers are removed.
     held_until: Option<Instant>,
     /// An index of the awaited publishers by content.
     predecessors: Option<PredecessorIndex>,
-}
-
-impl DatumExtras {
-    fn take_hidden(&mut self, register_id: &RegisterId) -> Claims {
-        let claims = self.hidden.remove(register_id).unwrap_or_default();
-        self.hidden_bytes -= claims.pushed_bytes();
-        claims
-    }
-
-    fn insert_hidden(&mut self, register_id: RegisterId, claims: Claims) {
-        self.hidden_bytes += claims.pushed_bytes();
-        self.hidden.insert(register_id, claims);
-    }
 }
 
 /// The effect of a change of claims on the list that subscribers see.
@@ -100,6 +88,7 @@ impl Default for Datum {
             version: DatumVersion::UNKNOWN,
             notified: DatumVersion::UNKNOWN,
             publishers: Publishers::default(),
+            meter: ListMeter::default(),
             interests: None,
             expires_at: None,
             awaited_count: 0,
@@ -131,6 +120,7 @@ impl Datum {
     /// become listed without another check.
     pub(super) fn check_capacity(
         &mut self,
+        service: &DataInfoId,
         publisher: &Publisher,
         capacity: &ShardCapacity,
     ) -> Result<(), OwnerLimit> {
@@ -138,46 +128,75 @@ impl Datum {
         if zones >= limits::ZONES_PER_DATUM_MAX && self.publishers.zone(&publisher.zone).is_none() {
             return Err(OwnerLimit::Zones);
         }
-        let hidden = self.extras.as_ref().map_or(0, |extras| extras.hidden_bytes);
-        let (listed, added) = (
-            self.publishers.pushed_bytes() + hidden,
-            publisher.pushed_bytes(),
-        );
-        let (bytes_max, is_memory_reserved) =
-            (capacity.list_bytes_max, capacity.is_memory_reserved());
-        if listed + added <= bytes_max && !is_memory_reserved {
-            return Ok(());
+        if !self.meter.is_counting() {
+            self.meter = ListMeter::new(service, self.claims().map(Arc::as_ref));
         }
-        let previous = self.replaced_bytes(publisher);
-        let replaced = previous.unwrap_or(0);
-        if added > replaced && listed + added - replaced > bytes_max {
-            return Err(if added > bytes_max {
-                OwnerLimit::SinglePublisher { bytes_max }
-            } else {
-                OwnerLimit::List { bytes_max }
-            });
+        let available = capacity.available_in_list(service);
+        if !self.meter.has_ample_room(publisher, available) {
+            self.check_list_size(service, publisher, capacity)?;
         }
-        match previous {
-            None if is_memory_reserved => Err(capacity.memory_bound()),
-            _ => Ok(()),
+        if capacity.is_memory_reserved() && !self.replaces_a_claim(publisher) {
+            return Err(capacity.memory_bound());
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn check_list_size(
+        &mut self,
+        service: &DataInfoId,
+        publisher: &Publisher,
+        capacity: &ShardCapacity,
+    ) -> Result<(), OwnerLimit> {
+        let scale = ListScale::new(service);
+        let added = scale.size(publisher);
+        let replaced = self.claims_to(&publisher.register_id);
+        let replaced = match replaced.map(|claim| scale.size(claim)).max() {
+            Some(largest) => largest,
+            None if self.replaces_a_claim(publisher) => added,
+            None => 0,
+        };
+        let mut meter = self.meter;
+        let claims = || self.claims().map(Arc::as_ref);
+        let (growth, bytes_max) = (added.saturating_sub(replaced), capacity.list_bytes_max);
+        let has_room = meter.has_room(service, claims, growth, capacity.available_in_list(service));
+        self.meter = meter;
+        if has_room || growth == 0 {
+            Ok(())
+        } else if added > scale.room(bytes_max) {
+            Err(OwnerLimit::SinglePublisher { bytes_max })
+        } else {
+            Err(OwnerLimit::List { bytes_max })
         }
     }
 
-    /// The push size of the largest claim that this publisher replaces, if there is one.
-    fn replaced_bytes(&mut self, publisher: &Publisher) -> Option<usize> {
-        let register_id = &publisher.register_id;
-        let hidden = self
-            .extras
-            .as_ref()
-            .and_then(|extras| extras.hidden.get(register_id));
+    /// Whether the list stays within `bytes_max` if it grows by `growth_bytes`.
+    pub(super) fn has_room(
+        &self,
+        service: &DataInfoId,
+        growth_bytes: usize,
+        bytes_max: usize,
+    ) -> bool {
+        let mut meter = self.meter;
+        let claims = || self.claims().map(Arc::as_ref);
+        meter.has_room(service, claims, growth_bytes, bytes_max)
+    }
+
+    /// Whether the publisher replaces a claim to its id, or one of its previous process.
+    fn replaces_a_claim(&mut self, publisher: &Publisher) -> bool {
+        self.claims_to(&publisher.register_id).next().is_some()
+            || self.awaited_count > 0 && self.find_predecessor(publisher).is_some()
+    }
+
+    /// The claims to an id, listed or hidden.
+    fn claims_to(
+        &self,
+        register_id: &RegisterId,
+    ) -> impl Iterator<Item = &Arc<Publisher>> + use<'_> {
+        let extras = self.extras.as_ref();
+        let hidden = extras.and_then(|extras| extras.hidden.get(register_id));
         let hidden = hidden.into_iter().flat_map(Claims::publishers);
-        let claims = self.publishers.find(register_id).into_iter().chain(hidden);
-        let longest = claims.map(|claim| claim.pushed_bytes()).max();
-        if longest.is_some() || self.awaited_count == 0 {
-            return longest;
-        }
-        let predecessor = self.find_predecessor(publisher);
-        predecessor.map(|_| publisher.pushed_bytes())
+        self.publishers.find(register_id).into_iter().chain(hidden)
     }
 
     /// Adds a session's claim. Returns the effect on the list, and the tombstone that hides the
@@ -256,14 +275,8 @@ impl Datum {
     /// Whether exactly this claim exists and is not held.
     pub(super) fn has_claim(&self, publisher: &Publisher) -> bool {
         let extras = self.extras.as_ref();
-        let hidden = extras.and_then(|extras| extras.hidden.get(&publisher.register_id));
-        let hidden = hidden.into_iter().flat_map(Claims::publishers);
         let is_held = extras.is_some_and(|extras| extras.held.contains(&publisher.register_id));
-        let mut claims = self
-            .publishers
-            .find(&publisher.register_id)
-            .into_iter()
-            .chain(hidden);
+        let mut claims = self.claims_to(&publisher.register_id);
         !is_held && claims.any(|claim| **claim == *publisher)
     }
 
@@ -314,9 +327,11 @@ impl Datum {
         register_id: &RegisterId,
         replicated: Vec<ReplicatedClaim>,
     ) -> (Option<Arc<Publisher>>, Option<Arc<Publisher>>) {
+        // A replica checks no limit. It counts the list if it becomes the owner.
+        self.meter = ListMeter::default();
         let old = self.publishers.remove(register_id);
         if let Some(extras) = &mut self.extras {
-            extras.take_hidden(register_id);
+            extras.hidden.remove(register_id);
             extras.held.remove(register_id);
         }
         let mut claims = Claims::default();
@@ -330,7 +345,7 @@ impl Datum {
         if claims.is_empty() {
             self.drop_extras_if_empty()
         } else {
-            self.extras().insert_hidden(register_id.clone(), claims)
+            self.insert_hidden(register_id.clone(), claims)
         }
         let new: Option<Arc<Publisher>> = new.map(Arc::from);
         if let Some(new) = &new {
@@ -395,10 +410,11 @@ impl Datum {
         };
         extras.held_until = None;
         for claims in extras.hidden.values_mut() {
+            claims.publishers().for_each(|it| self.meter.remove(it));
             claims.end_holds();
+            claims.publishers().for_each(|it| self.meter.add(it));
         }
         extras.hidden.retain(|_, claims| !claims.is_empty());
-        extras.hidden_bytes = extras.hidden.values().map(Claims::pushed_bytes).sum();
         let held = extras.held.clone();
         let list_changes = held
             .iter()
@@ -463,10 +479,22 @@ impl Datum {
 
     fn hide(&mut self, publisher: Arc<Publisher>) {
         let register_id = publisher.register_id.clone();
-        let extras = self.extras();
-        let mut claims = extras.take_hidden(&register_id);
+        let mut claims = self.take_hidden(&register_id);
         claims.add(Claim::new(publisher, false));
-        extras.insert_hidden(register_id, claims);
+        self.insert_hidden(register_id, claims);
+    }
+
+    fn take_hidden(&mut self, register_id: &RegisterId) -> Claims {
+        let extras = self.extras.as_mut();
+        let claims = extras.and_then(|extras| extras.hidden.remove(register_id));
+        let claims = claims.unwrap_or_default();
+        claims.publishers().for_each(|it| self.meter.remove(it));
+        claims
+    }
+
+    fn insert_hidden(&mut self, register_id: RegisterId, claims: Claims) {
+        claims.publishers().for_each(|it| self.meter.add(it));
+        self.extras().hidden.insert(register_id, claims);
     }
 
     /// Whether this id has hidden claims, or its listed publisher is held.
@@ -483,12 +511,9 @@ impl Datum {
         change: impl FnOnce(&mut Claims),
     ) -> ListChange {
         let old = self.publishers.find(register_id).cloned();
-        let mut claims = Claims::default();
-        let mut was_held = false;
-        if let Some(extras) = &mut self.extras {
-            claims = extras.take_hidden(register_id);
-            was_held = extras.held.remove(register_id);
-        }
+        let mut claims = self.take_hidden(register_id);
+        let extras = self.extras.as_mut();
+        let was_held = extras.is_some_and(|extras| extras.held.remove(register_id));
         if let Some(old) = &old {
             claims.add(Claim::new(Arc::clone(old), was_held));
         }
@@ -500,7 +525,7 @@ impl Datum {
         if claims.is_empty() {
             self.drop_extras_if_empty()
         } else {
-            self.extras().insert_hidden(register_id.clone(), claims)
+            self.insert_hidden(register_id.clone(), claims)
         }
         match (old, new.map(Arc::from)) {
             (None, None) => ListChange::Unchanged,
@@ -517,6 +542,10 @@ impl Datum {
     }
 
     fn record_put(&mut self, old: Option<Arc<Publisher>>, new: Arc<Publisher>) -> ListChange {
+        self.meter.add(&new);
+        if let Some(old) = &old {
+            self.meter.remove(old);
+        }
         match old {
             Some(old) if old.looks_the_same_as(&new) => ListChange::HolderMoved { old, new },
             old => {
@@ -527,6 +556,7 @@ impl Datum {
     }
 
     fn record_removal(&mut self, old: Arc<Publisher>) -> ListChange {
+        self.meter.remove(&old);
         self.record_change(|| DatumChange::Removed(old.register_id.clone()));
         ListChange::Removed { old }
     }

@@ -60,6 +60,8 @@ pub enum Event {
     PauseGraces(bool),
     /// Data that is pushed along with this list has changed: push it again under a new version.
     Renew(DataInfoId),
+    /// The overrides of a service add this many bytes to its list.
+    ReserveInList(DataInfoId, usize),
     /// The node shuts down cleanly. No event follows.
     Seal,
 }

@@ -7,9 +7,10 @@ use crate::machine::Instant;
 use crate::model::memory;
 use crate::model::names::{DataInfoId, Name, RegisterId};
 use crate::model::publisher::Publisher;
+use crate::protocol::instance_text::InstanceAddress;
 use crate::query::{
-    BusyRow, CoreCounts, DatumRow, PageBuilder, PageCursor, Query, QueryResult, ResultPage,
-    Selection, SharedPublisher, contains_ignoring_case,
+    BusyRow, CoreCounts, DatumRow, ListedPublishers, PageBuilder, PageCursor, Query, QueryResult,
+    ResultPage, Selection, SharedPublisher, contains_ignoring_case,
 };
 use crate::stats::Stats;
 
@@ -35,8 +36,41 @@ impl Data {
                     }
                 })
             }
+            Query::Listed {
+                data_info_id,
+                address,
+                metadata_bytes,
+            } => QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes)),
             _ => return None,
         })
+    }
+
+    fn listed(
+        &self,
+        service: &DataInfoId,
+        address: Option<&InstanceAddress>,
+        metadata_bytes: usize,
+    ) -> ListedPublishers {
+        let mut listed = ListedPublishers {
+            publishers: Vec::new(),
+            is_complete: self.is_complete(service),
+            has_room: true,
+        };
+        let Some(datum) = self.datum(service) else {
+            return listed;
+        };
+        let mut values = 0;
+        for publisher in datum.publishers().iter() {
+            let count = address.map(|address| address.count_in(publisher));
+            if count != Some(0) {
+                values += count.unwrap_or(0);
+                listed.publishers.push(Arc::clone(publisher));
+            }
+        }
+        let growth = values.saturating_mul(metadata_bytes);
+        let available = self.state.capacity.available_in_list(service);
+        listed.has_room = growth == 0 || datum.has_room(service, growth, available);
+        listed
     }
 
     /// The services with the most recent changes, among those whose dataId contains the given text.

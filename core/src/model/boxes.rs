@@ -27,6 +27,14 @@ pub struct Boxes {
     bytes: Box<[u8]>,
 }
 
+/// What becomes of one string.
+pub(crate) enum BoxEdit {
+    Keep,
+    Remove,
+    /// The UTF-16 units that replace it.
+    Replace(Vec<u16>),
+}
+
 /// The serialized form.
 #[derive(Serialize, Deserialize)]
 struct StoredBoxes<'a> {
@@ -112,6 +120,29 @@ impl Boxes {
         (0..self.count).map_while(move |_| split_box(&mut rest))
     }
 
+    /// Returns a copy with each string edited, or `None` if all are kept.
+    pub(crate) fn edited(&self, mut edit: impl FnMut(Text<'_>) -> BoxEdit) -> Option<Self> {
+        let (mut rest, mut count) = (&*self.bytes, self.count);
+        let mut edited: Option<Vec<u8>> = None;
+        for _ in 0..self.count {
+            let start = self.bytes.len() - rest.len();
+            let edit = split_box(&mut rest)?.map_or(BoxEdit::Keep, &mut edit);
+            if edited.is_none() && matches!(edit, BoxEdit::Keep) {
+                continue;
+            }
+            let bytes = edited.get_or_insert_with(|| self.bytes[..start].to_vec());
+            match edit {
+                BoxEdit::Keep => bytes.extend(&self.bytes[start..self.bytes.len() - rest.len()]),
+                BoxEdit::Remove => count -= 1,
+                BoxEdit::Replace(units) => {
+                    bytes.extend(OBJECT);
+                    Writer::new(bytes).utf16(&units);
+                }
+            }
+        }
+        edited.map(|bytes| Self::new(count, &bytes))
+    }
+
     /// Creates boxes from strings of arbitrary UTF-16 units, including lone surrogates.
     pub fn from_utf16<'a>(texts: impl IntoIterator<Item = &'a [u16]>) -> Self {
         Self::encode_all(texts, |writer, text| writer.utf16(text))
@@ -158,6 +189,21 @@ mod tests {
         let broken = Boxes::new(3, b"o\x91\x05ab");
 
         assert_eq!(broken.texts().count(), 0);
+    }
+
+    #[test]
+    fn an_edit_leaves_the_other_boxes_as_they_were_encoded() {
+        let boxes = Boxes::new(5, b"o\x91S\0\x01ao\x91\x01bo\x91No\x91\x01co\x91S\0\x01d");
+
+        let edited = boxes.edited(|text| match text.payload() {
+            b"b" => BoxEdit::Remove,
+            b"c" => BoxEdit::Replace(vec![u16::from(b'x')]),
+            _ => BoxEdit::Keep,
+        });
+
+        let expected = b"o\x91S\0\x01ao\x91No\x91\x01xo\x91S\0\x01d";
+        assert_eq!(edited, Some(Boxes::new(4, expected)));
+        assert_eq!(boxes.edited(|_| BoxEdit::Keep), None);
     }
 
     #[test]

@@ -153,6 +153,17 @@ impl Publisher {
         }
     }
 
+    /// Returns a clone with other strings.
+    pub(crate) fn with_boxes(&self, boxes: Boxes) -> Self {
+        Self {
+            register_id: self.register_id.clone(),
+            boxes,
+            zone: Name::clone(&self.zone),
+            app: Name::clone(&self.app),
+            ..*self
+        }
+    }
+
     /// Sets the holder's incarnation, cloning the record if it is shared.
     pub fn set_incarnation(self: &mut Arc<Self>, incarnation: u64) {
         if self.holder.incarnation != incarnation {
@@ -457,7 +468,29 @@ impl FromIterator<Arc<Publisher>> for Publishers {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use super::*;
+
+    impl Publisher {
+        /// A keyless publisher of these strings.
+        pub(crate) fn sample(texts: &[&str]) -> Self {
+            Self {
+                register_id: RegisterId::new("sample"),
+                holder: Holder::UNKNOWN,
+                precedence: Precedence {
+                    version: 1,
+                    timestamp: 1,
+                    stamp: 1,
+                },
+                address: SocketAddr::from(([10, 0, 0, 1], 4_000)).into(),
+                registered_ms: 1,
+                boxes: texts.iter().copied().collect(),
+                zone: Name::from("zone"),
+                app: Name::from("app"),
+            }
+        }
+    }
 
     #[test]
     fn a_publisher_fills_its_allocator_size_class() {

@@ -57,7 +57,7 @@ pub fn encode<'a>(
     let providers = publishers.flat_map(|publisher| {
         let texts = publisher.boxes.texts().flatten();
         texts.map(|text| JsonProvider {
-            value: text.to_string_lossy().into_owned().into(),
+            value: text.to_string_lossy(),
             zone: Cow::Borrowed(&publisher.zone),
             app: Cow::Borrowed(&publisher.app),
         })

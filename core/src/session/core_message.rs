@@ -88,6 +88,15 @@ pub enum ToHome {
         /// The registration id of the publisher.
         register_id: RegisterId,
     },
+    /// The provider has asked for the withdrawal that follows, so its overrides end.
+    Deregistering {
+        /// The connection.
+        connect_id: ConnectId,
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The registration id of the publisher.
+        register_id: RegisterId,
+    },
     /// The sender has subscribers of a topic, and wants its body at once and after every change.
     Watch {
         /// The service.

@@ -8,6 +8,7 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::gateway::{KeyChange, Revocation};
+use crate::meta::overrides::Ending;
 use crate::meta::{MetaCommand, MetaState};
 use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
@@ -171,6 +172,17 @@ pub enum Effect {
     Revoke(KeyChange),
     /// Notify this core's shard whether operators want missing publishers to stay listed.
     HoldGraces(bool),
+    /// Make this core's shard push the list of a service again, with a higher version.
+    Renew(DataInfoId),
+    /// Notify this core's shard how much the overrides of a service add to its list.
+    ReserveInList {
+        /// The service.
+        data_info_id: DataInfoId,
+        /// The added size.
+        bytes: usize,
+    },
+    /// Remove an override from the operator settings. It is repeated until they change.
+    EndOverride(Box<Ending>),
     /// Send a message to this core's shard, which owns the service.
     ToData {
         /// The message.

@@ -28,6 +28,7 @@ impl Session {
         self.connection_side
             .set_push_stopped(meta.is_push_stopped());
         self.context.meta = meta;
+        self.service_side.load_settings(&self.context);
         self.reload_centers();
         self
     }
@@ -191,6 +192,8 @@ impl Session {
     }
 
     fn on_config_changed(&mut self, now: Now, data_info_id: DataInfoId, out: &mut Vec<Effect>) {
+        self.service_side
+            .on_stored_change(&self.context, &data_info_id);
         if Center::is_center_id(&data_info_id) {
             self.reload_centers();
             self.connection_side.subscriptions().follow_centers();

@@ -19,6 +19,10 @@ pub struct SessionOptions {
     pub memory: Arc<MemoryBudget>,
     /// The size of each core's cache of encoded lists, which serves late subscribers.
     pub body_cache_bytes_max: usize,
+    /// The size limit of a list, in any encoding.
+    pub list_bytes_max: usize,
+    /// Whether the session joins a cluster. Until it has, its shard owns no service.
+    pub is_cluster_node: bool,
     /// The name of the local data center, as it appears in pushes.
     pub data_center: Name,
     /// Whether Nacos and SOFARegistry clients see each other's publishers.
@@ -32,6 +36,8 @@ impl Default for SessionOptions {
             push_interval_min: Duration::ZERO,
             memory: MemoryBudget::new(usize::MAX),
             body_cache_bytes_max: limits::BODY_CACHE_BYTES_MAX,
+            list_bytes_max: limits::LIST_BYTES_DEFAULT,
+            is_cluster_node: false,
             data_center: Name::from(DEFAULT_DATA_CENTER),
             visibility: Visibility::default(),
         }

@@ -9,8 +9,10 @@ mod centers;
 mod cluster;
 mod degraded;
 mod interests;
+mod overrides;
 mod prefetch;
 mod queries;
+mod refreshes;
 mod registrations;
 mod service_index;
 mod state;
@@ -37,7 +39,8 @@ use super::core_message::{ClosedBy, CoreMessage, RequestOrigin, ToHome, ToSocket
 use super::event::{CenterList, Effect};
 use cluster::{SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
-use interests::Interests;
+use interests::{Interests, ListRules};
+use refreshes::RefreshHandler;
 use registrations::PendingResponse;
 pub(super) use state::ServiceSide;
 
@@ -74,13 +77,15 @@ impl ServiceHandler<'_> {
                 data_info_id,
                 register_id,
             } => {
-                registrations.withdraw(
-                    PendingResponse::new(origin, register_id, 0),
-                    data_info_id,
-                    actions,
-                );
+                let pending = PendingResponse::new(origin, register_id, 0);
+                registrations.withdraw(pending, data_info_id, actions);
                 self.perform_registration_actions();
             }
+            ToHome::Deregistering {
+                connect_id,
+                data_info_id,
+                register_id,
+            } => self.on_deregistering(connect_id, &data_info_id, &register_id),
             ToHome::DropPublishers {
                 connect_id,
                 clients,
@@ -151,8 +156,16 @@ impl ServiceHandler<'_> {
                 if let Some(mut cluster) = self.cluster() {
                     cluster.record_missing(&data_info_id, version, &publishers);
                 }
-                let (interests, actions) = self.interests_in(None);
-                interests.on_snapshot(data_info_id, version, publishers, actions);
+                let side = &mut *self.side;
+                let actions = &mut side.interest_actions;
+                side.interests
+                    .on_snapshot(data_info_id.clone(), version, publishers, actions);
+                // The owner may not have applied a recent change yet.
+                if side.refreshes.contains(&data_info_id)
+                    || side.overrides.of(&data_info_id).is_some()
+                {
+                    side.interests.mark_outdated(&data_info_id);
+                }
             }
             ToSession::Unchanged { data_info_id, .. } => {
                 side.interests
@@ -188,6 +201,9 @@ impl ServiceHandler<'_> {
 
     pub(super) fn join(&mut self, seed: Seed, table: Arc<SlotTable>) {
         self.context.identity.set_slot_count(table.count());
+        // The slot count decides which services have their home here. Their owners renew the lists.
+        self.side.load_settings(self.context);
+        self.side.refreshes = refreshes::Refreshes::default();
         self.side.degraded.slots.table = Some(Arc::clone(&table));
         self.update_degraded_slots();
         self.side.cluster = Some(Box::new(SessionCluster::new(seed, table)));
@@ -220,6 +236,24 @@ impl ServiceHandler<'_> {
             .set_isolated(self.now.monotonic, !nodes.is_empty());
         let healed = self.update_degraded_slots();
         self.resume_streams(&healed);
+    }
+
+    /// Ends the overrides that are due, and has the lists renewed whose overrides have changed.
+    pub(super) fn serve_overrides(&mut self, shard: &Data) {
+        let (now, side) = (self.now.monotonic, &mut *self.side);
+        let has_joined = side.cluster.is_some() || !self.context.options.is_cluster_node;
+        let shard = has_joined.then_some(shard);
+        side.overrides
+            .handle_timeout(now, self.context, shard, self.out);
+        side.refreshes.handle_timeout(RefreshHandler {
+            now,
+            shard,
+            interests: &side.interests,
+            degraded: &mut side.degraded,
+            actions: &mut side.interest_actions,
+            out: self.out,
+        });
+        self.perform_interest_actions(None);
     }
 
     /// Refreshes the degraded lists that are due.
@@ -268,9 +302,19 @@ impl ServiceHandler<'_> {
         self.perform_registration_actions();
         let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
-        let SessionContext { meta, stats, .. } = &mut *self.context;
-        side.interests
-            .handle_timeout(now, is_degraded, meta, stats, &mut side.interest_actions);
+        let (context, overrides) = (&mut *self.context, Some(&side.overrides));
+        let rules = ListRules {
+            options: &context.options,
+            meta: &context.meta,
+            overrides,
+        };
+        side.interests.handle_timeout(
+            now,
+            is_degraded,
+            rules,
+            &mut context.stats,
+            &mut side.interest_actions,
+        );
         let (degraded, actions) = (&mut side.degraded, &mut side.interest_actions);
         side.arrivals
             .renew_due(now.monotonic, &side.interests, degraded, actions);
@@ -283,7 +327,18 @@ impl ServiceHandler<'_> {
                 ..
             } = &mut *self.context;
             let interests = self.side.centers.interests(&center, options);
-            interests.handle_timeout(now, |_| false, meta, stats, &mut self.side.interest_actions);
+            let rules = ListRules {
+                options,
+                meta,
+                overrides: None,
+            };
+            interests.handle_timeout(
+                now,
+                |_| false,
+                rules,
+                stats,
+                &mut self.side.interest_actions,
+            );
             self.perform_interest_actions(Some(&center));
         }
     }
@@ -356,6 +411,10 @@ impl ServiceHandler<'_> {
         let holder = self.context.holder(origin.connect_id);
         let registrations = &mut self.side.registrations;
         let actions = &mut self.side.registration_actions;
+        let overridden = self.side.overrides.of(&data_info_id).map(|_| {
+            let publisher = registrations.find(&data_info_id, &register_id).cloned();
+            (data_info_id.clone(), register_id.clone(), publisher)
+        });
         registrations.unregister(
             pending,
             data_info_id,
@@ -364,6 +423,12 @@ impl ServiceHandler<'_> {
             precedence,
             actions,
         );
+        if let Some((service, id, publisher)) = overridden
+            && registrations.find(&service, &id).is_none()
+        {
+            let overrides = &mut self.side.overrides;
+            overrides.on_deregistered(&service, &id, publisher.as_deref());
+        }
         self.perform_registration_actions();
     }
 
@@ -383,6 +448,14 @@ impl ServiceHandler<'_> {
         self.perform_registration_actions();
         for message in messages {
             self.send_to_socket(core, message);
+        }
+    }
+
+    /// Ends the overrides of a registration, unless another connection has taken it over.
+    fn on_deregistering(&mut self, connect_id: ConnectId, service: &DataInfoId, id: &RegisterId) {
+        let publisher = self.side.registrations.find(service, id).map(Arc::as_ref);
+        if publisher.is_none_or(|it| it.holder.connect_id == connect_id) {
+            self.side.overrides.on_deregistered(service, id, publisher);
         }
     }
 

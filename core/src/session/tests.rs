@@ -11,6 +11,7 @@ mod groups;
 mod interests;
 mod node;
 mod operators;
+mod overrides;
 mod owners;
 mod pushes;
 mod queries;

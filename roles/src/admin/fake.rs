@@ -242,6 +242,11 @@ impl FakeNode {
         let core = &cores[core.index()];
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
+            Query::Listed { .. } => QueryResult::Listed(rollcall_core::query::ListedPublishers {
+                publishers: Vec::new(),
+                is_complete: true,
+                has_room: true,
+            }),
             Query::Publishers {
                 selection: services,
                 after,

@@ -161,6 +161,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Stats(_) => "stats",
         QueryResult::Busiest(_) => "the busiest services",
         QueryResult::Topics(_) => "parts",
+        QueryResult::Listed(_) => "a list",
     };
     QueryError {
         core: Some(core),

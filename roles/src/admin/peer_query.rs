@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
+use rollcall_core::protocol::instance_text::InstanceAddress;
 use serde::{Deserialize, Serialize};
 
 /// A query that a node sends to a peer on behalf of a caller.
@@ -23,6 +24,30 @@ pub enum AdminPeerQuery {
     Console(Survey),
     /// The peer's services that match these DNS names.
     Named(Vec<NameSearch>),
+    /// A query for an instance override. Its answer is bincode.
+    Overrides(OverrideQuery),
+}
+
+impl AdminPeerQuery {
+    /// The lowest link protocol that has this query.
+    pub(crate) fn protocol(&self) -> u8 {
+        match self {
+            Self::Overrides(_) => 3,
+            _ => 1,
+        }
+    }
+}
+
+/// What a node asks before it changes an override, or to show instances.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum OverrideQuery {
+    /// To the owner of a service: who has registered an address, and whether this many bytes of
+    /// metadata can be added to its instances.
+    Occupancy(DataInfoId, InstanceAddress, usize),
+    /// To the owner of a service: its publishers, or those of one address.
+    Publishers(DataInfoId, Option<InstanceAddress>),
+    /// To the leader: the version of a stored value.
+    Version(DataInfoId),
 }
 
 /// The kinds of registrations to include.

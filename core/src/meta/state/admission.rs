@@ -9,6 +9,7 @@ use super::MetaState;
 use crate::limits;
 use crate::meta::{Blacklist, MetaCommand};
 use crate::model::names::DataInfoId;
+use crate::protocol::list_size::json_bytes;
 
 /// The request that restores one value from a backup, without the value and its id.
 const RESTORE_REQUEST: &str = r#"{"values":[{"dataId":"","instanceId":"","group":"","data":""}]}"#;
@@ -63,16 +64,6 @@ fn check_restorable(id: &DataInfoId, value: &str) -> Result<(), OversizedSetting
     let bytes = texts.into_iter().map(json_bytes).sum();
     let limit = limits::HTTP_BODY_BYTES_MAX - RESTORE_REQUEST.len();
     check("JSON-encoded value and id", bytes, limit)
-}
-
-/// The length of a text as a JSON string, without the quotes.
-fn json_bytes(text: &str) -> usize {
-    let escaped = |byte| match byte {
-        b'"' | b'\\' | b'\x08' | b'\x0c' | b'\n' | b'\r' | b'\t' => 2,
-        0..b' ' => 6,
-        _ => 1,
-    };
-    text.bytes().map(escaped).sum()
 }
 
 fn check(what: &'static str, bytes: usize, limit: usize) -> Result<(), OversizedSetting> {

@@ -2,16 +2,18 @@
 //! filter, and shared by all subscribers.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeSeq;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::model::names::{DataInfoId, Name};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
-use super::{GROUP_SEPARATOR, Instance, ServiceSettings, Visibility};
+use super::instance::InstanceText;
+use super::{GROUP_SEPARATOR, Instance, Visibility};
 
 /// How long clients may cache a list, in milliseconds.
 const CACHE_MS: u32 = 10_000;
@@ -34,20 +36,26 @@ pub struct InstanceFilter {
 }
 
 impl InstanceFilter {
-    fn matches(&self, instance: &Instance) -> bool {
-        let is_in_cluster = |cluster: &str| cluster.trim() == instance.cluster;
-        let is_selected =
-            self.clusters.trim().is_empty() || self.clusters.split(',').any(is_in_cluster);
-        is_selected && instance.enabled
+    /// The selected clusters. An empty set selects all.
+    fn cluster_set(&self) -> BTreeSet<&str> {
+        let names = self.clusters.split(',').map(str::trim);
+        names.filter(|_| !self.clusters.trim().is_empty()).collect()
     }
 }
 
-/// Whether the healthy share is at or below the protection threshold, so that all instances are
-/// reported as healthy.
-fn are_protected(instances: &[Instance], settings: &ServiceSettings) -> bool {
-    let healthy = instances.iter().filter(|instance| instance.healthy).count();
-    let least = settings.protect_threshold * instances.len() as f64;
-    healthy < instances.len() && healthy as f64 <= least && least > 0.0
+/// Whether the healthy share of the enabled instances is at or below the protect threshold, so that
+/// all of them are reported as healthy.
+pub(crate) fn is_protected(healthy: usize, enabled: usize, threshold: f64) -> bool {
+    let least = threshold * enabled as f64;
+    healthy < enabled && healthy as f64 <= least && least > 0.0
+}
+
+/// A published value that may appear in a list. Its metadata is parsed only while it is written.
+struct Candidate<'a> {
+    text: Cow<'a, str>,
+    cluster: String,
+    is_enabled: bool,
+    is_healthy: bool,
 }
 
 /// The Nacos `ServiceInfo` object. No field may be null or missing, because some clients fail on
@@ -67,7 +75,29 @@ struct ServiceInfo<'a> {
     reach_protection_threshold: bool,
     valid: bool,
     /// Must stay the last field: see [`hosts`].
-    hosts: Vec<NacosHost<'a>>,
+    hosts: Hosts<'a>,
+}
+
+/// The instances of a service, which are serialized one at a time.
+struct Hosts<'a> {
+    candidates: &'a [Candidate<'a>],
+    /// `group@@service`.
+    service: &'a str,
+    are_protected: bool,
+}
+
+impl Serialize for Hosts<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut list = serializer.serialize_seq(None)?;
+        for candidate in self.candidates {
+            if let Some(mut instance) = Instance::parse(&candidate.text) {
+                instance.cluster.clone_from(&candidate.cluster);
+                instance.healthy |= self.are_protected;
+                list.serialize_element(&host(&instance, self.service))?;
+            }
+        }
+        list.end()
+    }
 }
 
 /// An instance in the list of a service.
@@ -98,41 +128,56 @@ pub struct NacosHost<'a> {
     instance_id_generator: Cow<'a, str>,
 }
 
-/// Encodes a service, followed by the closing brace of the object whose last field it is. If
-/// several connections publish one address, the newest registration wins.
+/// The instances of a list, ordered by address. If one owner registers an address several times,
+/// its newest registration wins. It never replaces that of another owner.
+fn candidates<'a>(
+    visibility: Visibility,
+    publishers: impl Iterator<Item = &'a Publisher>,
+) -> Vec<Candidate<'a>> {
+    let mut by_address = BTreeMap::new();
+    for publisher in publishers.filter(|it| visibility.is_visible(&it.register_id, true)) {
+        let recency = (publisher.precedence.stamp, publisher.precedence.timestamp);
+        let owner = publisher.register_id.owner_tag();
+        for text in publisher.boxes.texts().flatten() {
+            let text = text.to_string_lossy();
+            let Some(parsed) = InstanceText::parse(&text) else {
+                continue;
+            };
+            let cluster = visibility.cluster_of(&publisher.register_id, &publisher.zone);
+            let cluster = cluster.unwrap_or_else(|| parsed.cluster());
+            let address = (parsed.host.to_owned(), parsed.port, cluster.clone(), owner);
+            let (is_enabled, is_healthy) = (parsed.is_enabled(), parsed.is_healthy());
+            let newest = by_address.entry(address).or_insert((recency, None));
+            if recency >= newest.0 {
+                let candidate = Candidate {
+                    text,
+                    cluster,
+                    is_enabled,
+                    is_healthy,
+                };
+                *newest = (recency, Some(candidate));
+            }
+        }
+    }
+    by_address.into_values().filter_map(|(_, it)| it).collect()
+}
+
+/// Encodes a service, followed by the closing brace of the object whose last field it is.
 pub(crate) fn encode<'a>(
     service: &DataInfoId,
     filter: &InstanceFilter,
-    settings: &ServiceSettings,
+    protect_threshold: f64,
     visibility: Visibility,
     version: DatumVersion,
     publishers: impl Iterator<Item = &'a Publisher>,
 ) -> Vec<u8> {
-    let mut instances = BTreeMap::new();
-    for publisher in publishers.filter(|it| visibility.is_visible(&it.register_id, true)) {
-        let recency = (publisher.precedence.stamp, publisher.precedence.timestamp);
-        for text in publisher.boxes.texts().flatten() {
-            let Some(mut instance) = Instance::parse(&text.to_string_lossy()) else {
-                continue;
-            };
-            if let Some(cluster) = visibility.cluster_of(&publisher.register_id, &publisher.zone) {
-                instance.cluster = cluster;
-            }
-            let address = (instance.ip.clone(), instance.port, instance.cluster.clone());
-            let newest = instances.entry(address).or_insert((recency, None));
-            if recency >= newest.0 {
-                *newest = (recency, Some(instance));
-            }
-        }
-    }
-    let instances = instances.into_values().filter_map(|(_, it)| it);
-    let mut instances: Vec<_> = instances.filter(|it| filter.matches(it)).collect();
-    let are_protected = are_protected(&instances, settings);
-    if are_protected {
-        instances.iter_mut().for_each(|it| it.healthy = true);
-    } else {
-        instances.retain(|it| it.healthy || !filter.only_healthy);
-    }
+    let mut candidates = candidates(visibility, publishers);
+    let clusters = filter.cluster_set();
+    candidates
+        .retain(|it| it.is_enabled && (clusters.is_empty() || clusters.contains(&*it.cluster)));
+    let healthy = candidates.iter().filter(|it| it.is_healthy).count();
+    let are_protected = is_protected(healthy, candidates.len(), protect_threshold);
+    candidates.retain(|it| it.is_healthy || are_protected || !filter.only_healthy);
     let grouped = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
     let info = ServiceInfo {
         name: if filter.is_grouped {
@@ -149,7 +194,11 @@ pub(crate) fn encode<'a>(
         all_ips: false,
         reach_protection_threshold: are_protected,
         valid: true,
-        hosts: instances.iter().map(|it| host(it, &grouped)).collect(),
+        hosts: Hosts {
+            candidates: &candidates,
+            service: &grouped,
+            are_protected,
+        },
     };
     let mut json = serde_json::to_vec(&info).expect("strings and numbers always serialize to JSON");
     json.push(b'}');
@@ -192,11 +241,10 @@ pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
         only_healthy: false,
         is_grouped: false,
     };
-    let settings = ServiceSettings::default();
     encode(
         service,
         &filter,
-        &settings,
+        0.0,
         Visibility::default(),
         version,
         std::iter::empty(),
@@ -227,38 +275,25 @@ fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
-
     use serde_json::Value;
 
     use super::*;
-    use crate::model::names::RegisterId;
-    use crate::model::publisher::{Holder, Precedence};
+    use crate::model::names::{Owner, RegisterId};
 
     fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
         Publisher {
             register_id: RegisterId::new(&stamp.to_string()),
-            holder: Holder::UNKNOWN,
-            precedence: Precedence {
-                version: 1,
-                timestamp: 1,
-                stamp,
-            },
-            address: SocketAddr::from(([10, 0, 0, 1], 4_000)).into(),
-            registered_ms: 1,
-            boxes: texts.iter().copied().collect(),
-            zone: Name::from("zone"),
-            app: Name::from("app"),
+            ..Publisher::sample(texts).restamped(stamp)
         }
     }
 
     fn visible(clusters: &str, only_healthy: bool, publishers: &[Publisher]) -> Vec<String> {
-        let defaults = (&ServiceSettings::default(), Visibility::default());
+        let defaults = (0.0, Visibility::default());
         visible_with(defaults, clusters, only_healthy, publishers)
     }
 
     fn visible_with(
-        set: (&ServiceSettings, Visibility),
+        set: (f64, Visibility),
         clusters: &str,
         only_healthy: bool,
         publishers: &[Publisher],
@@ -270,11 +305,11 @@ mod tests {
         };
         let service = DataInfoId::new("shop", "", "G");
         let version = DatumVersion::new(80);
-        let (settings, visibility) = set;
+        let (threshold, visibility) = set;
         let mut json = encode(
             &service,
             &filter,
-            settings,
+            threshold,
             visibility,
             version,
             publishers.iter(),
@@ -305,6 +340,23 @@ mod tests {
     }
 
     #[test]
+    fn a_newer_registration_does_not_hide_that_of_another_key() {
+        let of_key = |key, stamp, text| {
+            let mut publisher = publisher(stamp, &[text]);
+            publisher.register_id = publisher.register_id.scoped_to(Some(Owner::new(key, None)));
+            publisher
+        };
+        let publishers = [
+            of_key("one", 1, "a:1"),
+            of_key("one", 2, "a:1"),
+            of_key("other", 3, "a:1?nacos.enabled=false"),
+            publisher(4, &["a:1?nacos.enabled=false"]),
+        ];
+
+        assert_eq!(visible("", false, &publishers), ["a#1#DEFAULT#G@@shop"]);
+    }
+
+    #[test]
     fn below_the_threshold_all_instances_are_reported_healthy() {
         let unhealthy = "?nacos.healthy=false";
         let publishers = [
@@ -312,11 +364,13 @@ mod tests {
             publisher(2, &[&format!("c:1{unhealthy}"), "d:1?nacos.enabled=false"]),
         ];
         let count = |protect_threshold| {
-            let settings = ServiceSettings {
-                protect_threshold,
-                ..ServiceSettings::default()
-            };
-            visible_with((&settings, Visibility::default()), "", true, &publishers).len()
+            visible_with(
+                (protect_threshold, Visibility::default()),
+                "",
+                true,
+                &publishers,
+            )
+            .len()
         };
 
         // One of three is healthy.
@@ -333,12 +387,7 @@ mod tests {
                 is_isolated,
                 clusters_are_zones,
             };
-            visible_with(
-                (&ServiceSettings::default(), visibility),
-                "",
-                false,
-                &publishers,
-            )
+            visible_with((0.0, visibility), "", false, &publishers)
         };
 
         assert_eq!(seen(true, false), ["a#1#DEFAULT#G@@shop"]);
@@ -364,12 +413,12 @@ mod tests {
             is_grouped: true,
         };
         let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
-        let (settings, visibility) = (&ServiceSettings::default(), Visibility::default());
+        let visibility = Visibility::default();
         let full = standalone(
             &encode(
                 &service,
                 &filter,
-                settings,
+                0.0,
                 visibility,
                 version,
                 publishers.iter(),

@@ -170,8 +170,13 @@ impl DegradedMode {
     /// subscriber holds from another node is at least as good.
     pub(super) fn renew(&mut self, id: &DataInfoId) {
         if self.services.get(id).is_some_and(|it| it.is_edited) {
-            self.schedule(id).needs_renewal = true;
+            self.refresh(id);
         }
+    }
+
+    /// Gives the list of a service a new version, even if its publishers are the same.
+    pub(super) fn refresh(&mut self, id: &DataInfoId) {
+        self.schedule(id).needs_renewal = true;
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -251,7 +256,7 @@ impl DegradedHandler<'_> {
         let claims: Vec<_> = self.registrations.listable(id).cloned().collect();
         let merged = service
             .list
-            .merge(claims, self.identity, self.shard.list_bytes_max());
+            .merge(claims, self.identity, id, self.shard.list_bytes_max());
         for token in std::mem::take(&mut service.waiting) {
             self.registrations
                 .answer_unless(token, &merged.omitted, self.registration_actions);

@@ -5,6 +5,7 @@
 //! the view's version, the session requests a snapshot. A body is encoded once per version and
 //! projection, however many subscribers and cores wait for it.
 
+mod encoder;
 mod view;
 mod watched;
 
@@ -19,18 +20,18 @@ use crate::cluster::exchange::{DatumChange, ToData};
 use crate::cluster::resync::VisibleList;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::meta::MetaState;
 use crate::model::memory::PublisherTotals;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::Visibility;
 use crate::stats::Stats;
 use crate::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
 use crate::session::options::SessionOptions;
+use encoder::ListEncoder;
+pub(super) use encoder::ListRules;
 use view::DatumView;
 use watched::{CachedBody, WatchedService, merge_delay};
 
@@ -73,7 +74,6 @@ pub(super) struct Interests {
     push_interval_min: Duration,
     /// The services that changed again too soon, by the time at which their bodies may be sent.
     postponed: BTreeSet<(Instant, DataInfoId)>,
-    visibility: Visibility,
 }
 
 impl Interests {
@@ -91,7 +91,6 @@ impl Interests {
             congested: BTreeMap::new(),
             push_interval_min: options.push_interval_min,
             postponed: BTreeSet::new(),
-            visibility: options.visibility,
         }
     }
 
@@ -175,6 +174,14 @@ impl Interests {
 
     pub(super) fn overlay(&self, data_info_id: &DataInfoId) -> Option<&DatumView> {
         self.watched.get(data_info_id)?.overlay.as_deref()
+    }
+
+    /// Makes the next version of the view apply to every zone.
+    pub(super) fn mark_outdated(&mut self, data_info_id: &DataInfoId) {
+        let watched = self.watched.get_mut(data_info_id);
+        if let Some(view) = watched.and_then(|watched| watched.view.as_mut()) {
+            view.is_outdated = true;
+        }
     }
 
     /// Gives subscribers this list instead of the view.
@@ -404,7 +411,7 @@ impl Interests {
         &mut self,
         now: Now,
         is_degraded: impl Fn(&DataInfoId) -> bool,
-        meta: &MetaState,
+        rules: ListRules<'_>,
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
     ) {
@@ -420,7 +427,7 @@ impl Interests {
         }
         while let Some(data_info_id) = self.changed.pop_front() {
             if !self.postpone(now.monotonic, &data_info_id) {
-                self.send_bodies(now.monotonic, data_info_id, meta, stats, actions);
+                self.send_bodies(now.monotonic, data_info_id, rules, stats, actions);
             }
         }
         self.evict();
@@ -493,7 +500,7 @@ impl Interests {
         &mut self,
         now: Instant,
         data_info_id: DataInfoId,
-        meta: &MetaState,
+        rules: ListRules<'_>,
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
     ) {
@@ -521,7 +528,7 @@ impl Interests {
             }
             let encode = || {
                 stats.bodies_encoded += 1;
-                view.encode(&data_info_id, projection, self.visibility, meta)
+                Bytes::from(ListEncoder::new(rules, &data_info_id).encode(view, projection))
             };
             let cached = previous.filter(|body| body.version == version);
             let body = match cached.and_then(|body| body.bytes.clone()) {

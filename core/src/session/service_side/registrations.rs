@@ -117,6 +117,15 @@ impl SessionRegistrations {
         })
     }
 
+    /// The active claim to an id.
+    pub(super) fn find(
+        &self,
+        data_info_id: &DataInfoId,
+        register_id: &RegisterId,
+    ) -> Option<&Arc<Publisher>> {
+        Some(&self.ledger.find(data_info_id, register_id)?.publisher)
+    }
+
     /// The number of publishers of a service on this node.
     pub(super) fn count_of(&self, data_info_id: &DataInfoId) -> usize {
         self.ledger

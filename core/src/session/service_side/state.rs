@@ -1,9 +1,12 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
+use crate::auth::AccessKey;
 use crate::machine::{Instant, Now};
+use crate::meta::overrides;
 use crate::model::memory;
-use crate::model::names::{CoreId, NodeId};
+use crate::model::names::{CoreId, DataInfoId, NodeId};
 use crate::model::version::DatumVersion;
+use crate::protocol::nacos::ServiceSettings;
 use crate::session::connection_side::ConnectionSide;
 use crate::session::context::SessionContext;
 use crate::session::core_message::{CoreMessage, ToSocket};
@@ -17,7 +20,9 @@ use super::centers::RemoteCenters;
 use super::cluster::SessionCluster;
 use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
+use super::overrides::HomeOverrides;
 use super::queries::ServiceQueries;
+use super::refreshes::Refreshes;
 use super::registrations::{RegistrationAction, SessionRegistrations};
 use super::{ServiceHandler, prefetch};
 
@@ -31,6 +36,8 @@ pub(in crate::session) struct ServiceSide {
     pub(super) cluster: Option<Box<SessionCluster>>,
     pub(super) degraded: DegradedMode,
     pub(super) arrivals: Arrivals,
+    pub(super) overrides: HomeOverrides,
+    pub(super) refreshes: Refreshes,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
     pub(super) credit_owed: Vec<u32>,
@@ -50,6 +57,8 @@ impl ServiceSide {
             cluster: None,
             degraded: DegradedMode::default(),
             arrivals: Arrivals::default(),
+            overrides: HomeOverrides::default(),
+            refreshes: Refreshes::default(),
             credit_owed: vec![0; usize::from(cores)],
             empty_version: DatumVersion::UNKNOWN,
             registration_actions: Vec::new(),
@@ -133,7 +142,55 @@ impl ServiceSide {
             self.arrivals.next_timeout(),
             owes_credit.then(Instant::default),
         ];
+        let next = parts.into_iter().flatten().min();
+        if !self.has_override_timers() {
+            return next;
+        }
+        let parts = [
+            next,
+            self.overrides.next_timeout(),
+            self.refreshes.next_timeout(),
+        ];
         parts.into_iter().flatten().min()
+    }
+
+    /// Whether any override exists, or any list waits for a version after such a change.
+    #[inline]
+    pub(in crate::session) fn has_override_timers(&self) -> bool {
+        self.overrides.next_timeout().is_some() || !self.refreshes.is_empty()
+    }
+
+    /// Reads all overrides, and refreshes the lists that may have missed a change before a restart.
+    pub(in crate::session) fn load_settings(&mut self, context: &SessionContext) {
+        self.overrides = HomeOverrides::default();
+        for (id, _) in context.meta.all_provided() {
+            self.on_stored_change(context, id);
+        }
+    }
+
+    /// Applies the change of a stored value, if it affects the lists of this core.
+    pub(in crate::session) fn on_stored_change(
+        &mut self,
+        context: &SessionContext,
+        id: &DataInfoId,
+    ) {
+        if AccessKey::is_key_id(id) {
+            return self.overrides.on_keys_changed();
+        }
+        let (service, address) = match (overrides::target(id), ServiceSettings::service(id)) {
+            (Some((service, address)), _) => (service, Some(address)),
+            (None, Some(service)) => (service, None),
+            (None, None) => return,
+        };
+        if !context.is_local(context.identity.home(&service)) {
+            return;
+        }
+        if let Some(address) = address {
+            self.overrides.reload(context, &service, address);
+        }
+        self.interests.mark_outdated(&service);
+        let shown = self.interests.shown(&service).map(|it| it.version);
+        self.refreshes.on_change(&service, shown);
     }
 
     /// Sets this side's gauges, and adds its share to those that the connection side has set.

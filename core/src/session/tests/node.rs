@@ -12,6 +12,7 @@ use crate::data::{self, Data};
 use crate::engine::{ClientEffect, Engine, EngineOptions, FederationEffect, Observer};
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::meta::overrides::Ending;
 use crate::model::names::{
     ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
 };
@@ -46,6 +47,7 @@ pub(super) struct TestSessionNode {
     /// The clients whose registrations operators dropped.
     pub(super) dropped_clients: Vec<SocketAddr>,
     pub(super) resumed: Vec<ConnectId>,
+    pub(super) ended_overrides: Vec<Ending>,
     /// The subscriptions in other data centers.
     pub(super) followed: BTreeSet<(Name, DataInfoId)>,
     pub(super) to_owners: Vec<ToData>,
@@ -160,6 +162,7 @@ impl TestSessionNode {
             closed: Vec::new(),
             dropped_clients: Vec::new(),
             resumed: Vec::new(),
+            ended_overrides: Vec::new(),
             followed: BTreeSet::new(),
             to_owners: Vec::new(),
             bodies_sent: 0,
@@ -547,6 +550,7 @@ impl TestSessionNode {
         let output = std::mem::take(&mut engine.output);
         assert!(output.peers.is_empty(), "this node is standalone");
         self.dropped_clients.extend(output.taken_offline.concat());
+        self.ended_overrides.extend(output.ended_overrides);
         for (to, message) in output.cores {
             self.bodies_sent += usize::from(matches!(
                 message,

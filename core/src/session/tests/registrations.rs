@@ -10,6 +10,8 @@ use crate::session::response::{ClientResponse, RegistrationKind};
 use crate::session::{ClosedBy, RefusalReason, SessionOptions};
 use crate::support::budget::MemoryBudget;
 
+const LIST_BYTES_MAX: usize = 10_000;
+
 fn refusal(answer: &ClientResponse) -> &RefusalReason {
     match answer {
         ClientResponse::Refused(refused) => &refused.refusal,
@@ -96,10 +98,10 @@ fn the_claims_on_one_id_are_limited() {
 
 #[test]
 fn a_full_list_accepts_changes_that_do_not_grow_it() {
-    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), LIST_BYTES_MAX);
     let client = node.open(0);
-    let publish = |node: &mut TestSessionNode, id: &str, version, len| {
-        node.publish_as(id, ZONE, client, "s", version, &"x".repeat(len));
+    let publish = |node: &mut TestSessionNode, id: &str, version, len: usize| {
+        node.publish_as(id, ZONE, client, "s", version, &"x".repeat(100 * len));
         matches!(node.last_response(), ClientResponse::Registered { .. })
     };
 
@@ -117,32 +119,33 @@ fn a_full_list_accepts_changes_that_do_not_grow_it() {
 #[test]
 fn an_inactive_claim_cannot_grow_a_list_beyond_its_limit() {
     for cores in [1, 2] {
-        let mut node = TestSessionNode::with_list_limit(cores, &SessionOptions::default(), 100);
+        let mut node =
+            TestSessionNode::with_list_limit(cores, &SessionOptions::default(), LIST_BYTES_MAX);
         let (long, short) = (node.open(0), node.open(cores - 1));
         for id in ["a", "b", "c"] {
-            node.publish_as(id, ZONE, long, "s", 1, &id.repeat(60));
+            node.publish_as(id, ZONE, long, "s", 1, &id.repeat(6_000));
             node.publish_as(id, ZONE, short, "s", 1, "short");
         }
 
         node.close(short, ClosedBy::Client);
 
-        assert_eq!(node.stored("s"), ["a".repeat(60)]);
+        assert_eq!(node.stored("s"), ["a".repeat(6_000)]);
         node.publish_as("a", ZONE, long, "s", 2, "short");
         node.advance(Duration::from_secs(1));
-        assert_eq!(node.stored("s"), ["short".to_owned(), "b".repeat(60)]);
+        assert_eq!(node.stored("s"), ["short".to_owned(), "b".repeat(6_000)]);
     }
 }
 
 #[test]
 fn a_refusal_by_a_full_list_is_rolled_back() {
-    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), LIST_BYTES_MAX);
     let client = node.open(0);
-    node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(60));
+    node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(6_000));
     node.publish(client, "s", 1, "here");
     let held = node.stats().published_bytes;
 
     for (id, version) in [("pub", 2), ("another", 1)] {
-        node.publish_as(id, ZONE, client, "s", version, &"x".repeat(60));
+        node.publish_as(id, ZONE, client, "s", version, &"x".repeat(6_000));
         let refusal = refusal(node.last_response());
         assert!(
             matches!(refusal, RefusalReason::ListTooLong { .. }),
@@ -150,7 +153,7 @@ fn a_refusal_by_a_full_list_is_rolled_back() {
         );
     }
 
-    assert_eq!(node.stored("s"), ["x".repeat(60), "here".to_owned()]);
+    assert_eq!(node.stored("s"), ["x".repeat(6_000), "here".to_owned()]);
     assert_eq!(node.stats().published_bytes, held);
     node.close(client, ClosedBy::Client);
     assert!(node.stored("s").is_empty());
@@ -160,19 +163,20 @@ fn a_refusal_by_a_full_list_is_rolled_back() {
 #[test]
 fn of_several_changes_in_flight_the_last_accepted_stays_active() {
     for (lens, stands) in [
-        ([60, 60, 60], None),
+        ([60_usize, 60, 60], None),
         ([60, 5, 60], Some(5)),
         ([6, 60, 60], Some(6)),
     ] {
-        let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
+        let mut node =
+            TestSessionNode::with_list_limit(1, &SessionOptions::default(), LIST_BYTES_MAX);
         let client = node.open(0);
-        node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(60));
+        node.publish_as("other", ZONE, client, "s", 1, &"x".repeat(6_000));
         let held = node.stats().published_bytes;
         node.to_owners.clear();
 
         node.drops_owner_requests = true;
         for (version, len) in (1..).zip(lens) {
-            node.publish(client, "s", version, &"x".repeat(len));
+            node.publish(client, "s", version, &"x".repeat(100 * len));
         }
         node.drops_owner_requests = false;
         for message in std::mem::take(&mut node.to_owners) {
@@ -183,7 +187,7 @@ fn of_several_changes_in_flight_the_last_accepted_stays_active() {
         assert_eq!(publishers, 1 + u64::from(stands.is_some()), "{lens:?}");
         let costs = node.stats().published_bytes > held;
         assert_eq!(costs, stands.is_some(), "{lens:?}");
-        let stored = node.stored("s").into_iter().map(|text| text.len());
+        let stored = node.stored("s").into_iter().map(|text| text.len() / 100);
         assert!(stored.eq([60].into_iter().chain(stands)), "{lens:?}");
     }
 }
@@ -235,10 +239,10 @@ fn the_subscriber_zones_of_a_connection_are_limited() {
 
 #[test]
 fn a_publisher_larger_than_the_list_limit_is_refused_permanently() {
-    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), 100);
+    let mut node = TestSessionNode::with_list_limit(1, &SessionOptions::default(), LIST_BYTES_MAX);
     let client = node.open(0);
 
-    node.publish(client, "s", 1, &"x".repeat(200));
+    node.publish(client, "s", 1, &"x".repeat(20_000));
 
     assert!(refusal(node.last_response()).is_permanent());
 }
@@ -249,8 +253,8 @@ fn recovered_publishers_return_despite_lower_limits() {
         memory: MemoryBudget::new(1_000),
         ..SessionOptions::default()
     };
-    let mut node = TestSessionNode::with_list_limit(1, &options, 100);
-    let texts = ["a", "b", "c"].map(|id| id.repeat(60));
+    let mut node = TestSessionNode::with_list_limit(1, &options, LIST_BYTES_MAX);
+    let texts = ["a", "b", "c"].map(|id| id.repeat(6_000));
     node.recover("s", &texts);
     let other_client = node.open(0);
     let try_publish = |node: &mut TestSessionNode, service| {
@@ -260,7 +264,9 @@ fn recovered_publishers_return_despite_lower_limits() {
 
     assert_eq!(
         try_publish(&mut node, "s"),
-        RefusalReason::ListTooLong { bytes_max: 100 }
+        RefusalReason::ListTooLong {
+            bytes_max: LIST_BYTES_MAX
+        }
     );
     let no_memory = RefusalReason::TooManyBytes { limit: 1_000 };
     assert_eq!(try_publish(&mut node, "other"), no_memory);

@@ -10,7 +10,7 @@ use rollcall_core::limits;
 use super::{data, services, session};
 use crate::admin::node::AdminNode;
 use crate::admin::peer_query::AdminPeerQuery;
-use crate::admin::survey;
+use crate::admin::{overrides, survey};
 
 /// How long to wait for another node's answer.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,6 +24,7 @@ pub(crate) async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Op
         }
         AdminPeerQuery::Datum(id) => data::local_datum(&node, &id, true).await,
         AdminPeerQuery::Console(survey) => return survey::answer(&*node, &survey).await,
+        AdminPeerQuery::Overrides(query) => return Some(overrides::answer(&*node, query).await),
         AdminPeerQuery::Services(of) => {
             let names = services::local_names(&*node, &of).await.ok()?;
             let json = serde_json::to_vec(&names).ok()?;

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crate::cluster::exchange::Removal;
 use crate::limits;
-use crate::model::names::RegisterId;
+use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher, Publishers};
 use crate::model::version::DatumVersion;
+use crate::protocol::list_size::{ListMeter, ListScale};
 use crate::session::identity::SessionIdentity;
 
 /// Where a last known list comes from.
@@ -141,6 +142,7 @@ impl DegradedList {
         &mut self,
         claims: Vec<Arc<Publisher>>,
         identity: &SessionIdentity,
+        service: &DataInfoId,
         bytes_max: usize,
     ) -> MergedList {
         let base = self.base.as_ref();
@@ -149,6 +151,7 @@ impl DegradedList {
         self.registered.retain(is_known);
         let mut claims = self.with_redirected(claims);
         let mut publishers = self.remaining(&claims, identity);
+        let mut meter = ListMeter::new(service, publishers.iter().map(Arc::as_ref));
         let mut omitted = BTreeSet::new();
         // If the list is full, the earlier registrations stay in it.
         claims.sort_unstable_by(|one, other| {
@@ -159,8 +162,11 @@ impl DegradedList {
             if listed.is_some_and(|listed| outranks(listed, &claim)) {
                 continue;
             }
-            if has_room(&publishers, &claim, bytes_max) {
-                publishers.put(claim);
+            if has_room(service, &publishers, &mut meter, &claim, bytes_max) {
+                meter.add(&claim);
+                if let Some(replaced) = publishers.put(claim) {
+                    meter.remove(&replaced);
+                }
             } else {
                 omitted.insert(claim.register_id.clone());
             }
@@ -241,13 +247,27 @@ fn outranks(listed: &Publisher, claim: &Publisher) -> bool {
 }
 
 /// Whether a claim fits within the limits that an owner applies to a list.
-fn has_room(publishers: &Publishers, claim: &Publisher, bytes_max: usize) -> bool {
+fn has_room(
+    service: &DataInfoId,
+    publishers: &Publishers,
+    meter: &mut ListMeter,
+    claim: &Publisher,
+    bytes_max: usize,
+) -> bool {
+    let zones = publishers.zones().len();
+    if zones >= limits::ZONES_PER_DATUM_MAX && publishers.zone(&claim.zone).is_none() {
+        return false;
+    }
+    if meter.has_ample_room(claim, bytes_max) {
+        return true;
+    }
+    let scale = ListScale::new(service);
     let replaced = publishers.find(&claim.register_id);
-    let replaced = replaced.map_or(0, |it| it.pushed_bytes());
-    let growth = claim.pushed_bytes().saturating_sub(replaced);
-    let has_zone = publishers.zones().len() < limits::ZONES_PER_DATUM_MAX
-        || publishers.zone(&claim.zone).is_some();
-    has_zone && (growth == 0 || publishers.pushed_bytes() + growth <= bytes_max)
+    let growth = scale
+        .size(claim)
+        .saturating_sub(replaced.map_or(0, |it| scale.size(it)));
+    let listed = || publishers.iter().map(Arc::as_ref);
+    meter.has_room(service, listed, growth, bytes_max) || growth == 0
 }
 
 /// Whether two lists are the same to a subscriber.

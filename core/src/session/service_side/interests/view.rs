@@ -4,17 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use crate::cluster::exchange::DatumChange;
 use crate::limits;
-use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, Name};
-use crate::model::publisher::{Publisher, Publishers, Zone};
+use crate::model::names::Name;
+use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
-use crate::protocol::json;
-use crate::protocol::nacos::{ServiceSettings, Visibility, service_info};
-use crate::protocol::sofa::received_data;
+use crate::protocol::instance_text::has_unavailable;
 use crate::query::topic::Projection;
 
 /// The session's replica of a datum.
@@ -27,6 +22,10 @@ pub(in crate::session) struct DatumView {
     /// The version of the zones that are not in `zone_versions`.
     base: DatumVersion,
     zone_versions: BTreeMap<Name, DatumVersion>,
+    /// The overrides or settings have changed, so the next version applies to every zone.
+    pub(super) is_outdated: bool,
+    /// The number of publishers that have a disabled or unhealthy instance.
+    unavailable: usize,
 }
 
 impl DatumView {
@@ -39,8 +38,10 @@ impl DatumView {
     pub(super) fn of_list(version: DatumVersion, publishers: Publishers, is_partial: bool) -> Self {
         Self {
             version,
+            unavailable: publishers.iter().filter(|it| has_unavailable(it)).count(),
             publishers,
             is_partial,
+            is_outdated: false,
             base: version,
             zone_versions: BTreeMap::new(),
         }
@@ -50,6 +51,11 @@ impl DatumView {
     pub(super) fn renew_zones(&mut self) {
         self.zone_versions.clear();
         self.base = self.version;
+    }
+
+    /// Whether any instance was registered as disabled or unhealthy.
+    pub(super) fn has_unavailable(&self) -> bool {
+        self.unavailable > 0
     }
 
     /// All publishers.
@@ -63,17 +69,22 @@ impl DatumView {
             let previous = match change {
                 DatumChange::Put(publisher) => {
                     self.zone_versions.insert(Name::clone(&publisher.zone), to);
+                    self.unavailable += usize::from(has_unavailable(publisher));
                     self.publishers.put(Arc::clone(publisher))
                 }
                 DatumChange::Removed(register_id) => self.publishers.remove(register_id),
             };
             if let Some(previous) = previous {
                 self.zone_versions.insert(Name::clone(&previous.zone), to);
+                if self.unavailable > 0 && has_unavailable(&previous) {
+                    self.unavailable -= 1;
+                }
             }
         }
         self.version = to;
-        if self.zone_versions.len() > 2 * limits::ZONES_PER_DATUM_MAX {
-            // Forget the zones that came and went, at the cost of one extra push per zone.
+        // The zones that came and went are forgotten, at the cost of one extra push per zone.
+        let has_too_many = self.zone_versions.len() > 2 * limits::ZONES_PER_DATUM_MAX;
+        if std::mem::take(&mut self.is_outdated) || has_too_many {
             self.renew_zones();
         }
     }
@@ -93,56 +104,6 @@ impl DatumView {
             | Projection::Config => self.version,
         }
     }
-
-    /// Encodes the uncompressed body of a projection, using the operator settings of the service.
-    pub(super) fn encode(
-        &self,
-        service: &DataInfoId,
-        projection: &Projection,
-        visibility: Visibility,
-        meta: &MetaState,
-    ) -> Bytes {
-        Bytes::from(match projection {
-            Projection::Zone(zone) | Projection::Compressed(Some(zone)) => {
-                encode_zones(self.publishers.zone(zone).into_iter(), visibility)
-            }
-            Projection::All | Projection::Compressed(None) | Projection::Center(_) => {
-                encode_zones(self.publishers.zones().iter(), visibility)
-            }
-            Projection::Instances(filter) => {
-                let publishers = self.publishers.iter().map(Arc::as_ref);
-                let settings = ServiceSettings::load(service, meta);
-                service_info::encode(
-                    service,
-                    filter,
-                    &settings,
-                    visibility,
-                    self.version,
-                    publishers,
-                )
-            }
-            Projection::Json => {
-                let publishers = self.publishers.iter().map(Arc::as_ref);
-                let visible = publishers.filter(|it| visibility.is_visible(&it.register_id, false));
-                json::encode(service, self.version, visible)
-            }
-            Projection::Empty | Projection::Config => encode_zones(std::iter::empty(), visibility),
-        })
-    }
-}
-
-/// The `data` map of a push.
-fn encode_zones<'a>(
-    zones: impl Iterator<Item = &'a Zone> + Clone,
-    visibility: Visibility,
-) -> Vec<u8> {
-    let zones = zones.map(|zone| {
-        let visible = zone.iter();
-        let visible =
-            visible.filter(move |publisher| visibility.is_visible(&publisher.register_id, false));
-        (&**zone.name(), visible.map(|publisher| &publisher.boxes))
-    });
-    received_data::encode_body(zones)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use crate::data::journal::Journal;
 use crate::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::meta::MetaCommand;
 use crate::model::boxes::Boxes;
 use crate::model::names::{ConnectId, CoreId, Incarnation, NodeCore, NodeId, Scope};
 use crate::model::version::DatumVersion;
@@ -46,6 +47,8 @@ pub(super) struct TestCluster {
     lists: BTreeMap<Client, Vec<(DatumVersion, Vec<String>)>>,
     /// The number of requests to owners that a cut link has dropped.
     pub(super) lost_requests: usize,
+    /// The sender of each request to end an override.
+    pub(super) ending_nodes: Vec<NodeId>,
 }
 
 pub(super) fn replicated(owner: NodeId, replica: NodeId) -> SlotRow {
@@ -69,6 +72,10 @@ fn member(id: NodeId, incarnation: u64) -> SlotTableNode {
 impl TestCluster {
     /// A cluster in which every slot has this row.
     pub(super) fn new(row: SlotRow) -> Self {
+        Self::with_list_limit(row, LIST_BYTES_MAX)
+    }
+
+    pub(super) fn with_list_limit(row: SlotRow, list_bytes_max: usize) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
@@ -78,7 +85,7 @@ impl TestCluster {
             let (me, cores, seed) = (NodeCore { node, core }, 1, Seed(1));
             let session = Session::new(SessionIdentity::new(me, 7, cores), seed);
             let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-            let data = data.with_limits(LIST_BYTES_MAX, MemoryBudget::new(usize::MAX));
+            let data = data.with_limits(list_bytes_max, MemoryBudget::new(usize::MAX));
             let options = EngineOptions { me, cores, seed };
             (node, Engine::new(options, now, session, data, NoObserver))
         };
@@ -93,6 +100,7 @@ impl TestCluster {
             responses: Vec::new(),
             lists: BTreeMap::new(),
             lost_requests: 0,
+            ending_nodes: Vec::new(),
         };
         cluster.commit_table();
         cluster
@@ -143,6 +151,11 @@ impl TestCluster {
         };
         self.send(node, request_event(client.1, request));
         client
+    }
+
+    /// Has one node apply a change of the settings.
+    pub(super) fn apply(&mut self, node: NodeId, command: MetaCommand) {
+        self.send(node, Event::Meta(command));
     }
 
     pub(super) fn responses(&self, client: Client) -> Vec<&ClientResponse> {
@@ -288,6 +301,8 @@ impl TestCluster {
         let was_due = engine.handle_due();
         let output = std::mem::take(&mut engine.output);
         let has_worked = was_due || !output.peers.is_empty() || !output.clients.is_empty();
+        self.ending_nodes
+            .extend(output.ended_overrides.iter().map(|_| node));
         for (to, message) in output.peers {
             if self.cut.contains(&node) || self.cut.contains(&to) {
                 self.lost_requests +=

@@ -1,0 +1,127 @@
+//! Leaves disabled and unhealthy instances out of a list of texts.
+
+use std::sync::{Arc, LazyLock};
+
+use memchr::memmem::Finder;
+
+use crate::encoding::hessian::Text;
+use crate::model::boxes::BoxEdit;
+use crate::model::publisher::Publisher;
+use crate::protocol::nacos::instance::InstanceText;
+use crate::protocol::nacos::service_info::is_protected;
+
+use super::edits::without_health;
+
+/// Finds the prefix of the fields that make an instance unavailable.
+static FIELD_PREFIX: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"nacos."));
+/// Hessian splits longer strings into chunks, and a chunk may end within the prefix.
+const UNSPLIT_BYTES_MAX: usize = 0x8000;
+
+/// The state of a value that has an address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Available,
+    Unhealthy,
+    Disabled,
+}
+
+impl State {
+    fn of(text: Text<'_>) -> Option<Self> {
+        let text = text.to_string_lossy();
+        let text = InstanceText::parse(&text)?;
+        Some(if !text.is_enabled() {
+            Self::Disabled
+        } else if !text.is_healthy() {
+            Self::Unhealthy
+        } else {
+            Self::Available
+        })
+    }
+
+    fn all_of(publisher: &Publisher) -> impl Iterator<Item = Self> {
+        publisher.boxes.texts().flatten().filter_map(Self::of)
+    }
+}
+
+/// Whether a publisher has a disabled or unhealthy instance. For most, one byte search decides.
+pub(crate) fn has_unavailable(publisher: &Publisher) -> bool {
+    let bytes = publisher.boxes.bytes();
+    (bytes.len() > UNSPLIT_BYTES_MAX || FIELD_PREFIX.find(bytes).is_some())
+        && State::all_of(publisher).any(|state| state != State::Available)
+}
+
+/// Removes the disabled instances, and the unhealthy ones unless the protect threshold is reached.
+/// In that case they appear as healthy.
+pub(crate) fn available(publishers: Vec<Arc<Publisher>>, threshold: f64) -> Vec<Arc<Publisher>> {
+    let is_protected = threshold > 0.0 && {
+        let states = publishers.iter().flat_map(|it| State::all_of(it));
+        let enabled = states.filter(|&state| state != State::Disabled);
+        let (healthy, total) = enabled.fold((0, 0), |(healthy, total), state| {
+            (healthy + usize::from(state == State::Available), total + 1)
+        });
+        is_protected(healthy, total, threshold)
+    };
+    let edit = |text: Text<'_>| match State::of(text) {
+        None | Some(State::Available) => BoxEdit::Keep,
+        Some(State::Unhealthy) if is_protected => {
+            let units: Vec<_> = text.utf16().collect();
+            without_health(&units).map_or(BoxEdit::Keep, BoxEdit::Replace)
+        }
+        Some(State::Unhealthy | State::Disabled) => BoxEdit::Remove,
+    };
+    let remaining = publishers.into_iter().filter_map(|publisher| {
+        if !has_unavailable(&publisher) {
+            return Some(publisher);
+        }
+        let boxes = publisher.boxes.edited(edit).filter(|it| !it.is_empty())?;
+        Some(Arc::new(publisher.with_boxes(boxes)))
+    });
+    remaining.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remaining(texts: &[&str], threshold: f64) -> Vec<String> {
+        let publishers = texts.chunks(2).map(|it| Arc::new(Publisher::sample(it)));
+        let publishers = available(publishers.collect(), threshold);
+        let texts = publishers.iter().flat_map(|it| it.boxes.texts().flatten());
+        texts.map(|it| it.to_string_lossy().into_owned()).collect()
+    }
+
+    #[test]
+    fn unhealthy_instances_return_at_the_threshold_and_disabled_ones_never() {
+        let texts = [
+            "a:1",
+            "b:1?nacos.healthy=false&v=1",
+            "c:1?nacos.enabled=false",
+            "d:1?nacos.healthy=false&nacos.enabled=f%61lse",
+        ];
+
+        assert_eq!(remaining(&texts, 0.0), ["a:1"]);
+        assert_eq!(remaining(&texts, 0.4), ["a:1"]);
+        assert_eq!(remaining(&texts, 0.5), ["a:1", "b:1?v=1"]);
+    }
+
+    #[test]
+    fn only_a_field_of_an_instance_counts() {
+        let texts = [
+            "no address?nacos.enabled=false",
+            "a:1?note=nacos.enabled=false",
+            "a:1?%6Eacos.enabled=false",
+            "a:1?nacos.enabled=false&nacos.enabled=true",
+        ];
+
+        assert_eq!(remaining(&texts, 0.0), texts);
+    }
+
+    #[test]
+    fn a_field_is_found_across_the_chunks_of_a_long_value() {
+        for padding in 0x8000 - 16..0x8000 {
+            let text = format!("a:1?{}&nacos.enabled=false", "x".repeat(padding));
+
+            assert!(has_unavailable(&Publisher::sample(&[&text])), "{padding}");
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Overrides in a cluster whose nodes apply them at different times, or are cut off.
+
+use crate::limits;
+use crate::session::ClosedBy;
+use crate::session::tests::overrides::offline;
+
+use super::cluster::{A, B, C, Client, TestCluster, replicated};
+
+/// A cluster in which `B` owns the service, with a publisher on it and a subscriber on each node.
+fn watching() -> (TestCluster, Client, [Client; 3]) {
+    let mut cluster = TestCluster::with_list_limit(replicated(B, C), limits::LIST_BYTES_DEFAULT);
+    let publisher = cluster.open(B);
+    for id in ["a:1", "b:1"] {
+        cluster.publish(publisher, id, 1);
+    }
+    let subscribers = [A, B, C].map(|node| cluster.subscribe(node));
+    (cluster, publisher, subscribers)
+}
+
+#[test]
+fn subscribers_get_an_override_in_whichever_order_the_nodes_apply_it() {
+    for order in [
+        [A, B, C],
+        [A, C, B],
+        [B, A, C],
+        [B, C, A],
+        [C, A, B],
+        [C, B, A],
+    ] {
+        let (mut cluster, _, subscribers) = watching();
+
+        for node in order {
+            cluster.apply(node, offline("a:1"));
+
+            let local = subscribers.into_iter().find(|it| it.0 == node).unwrap();
+            assert_eq!(cluster.list(local), ["b:1"], "{order:?}");
+        }
+
+        let version = cluster.owner_version();
+        cluster.advance(4 * limits::RESEND_AFTER);
+        assert_eq!(cluster.owner_version(), version);
+        assert!(subscribers.iter().all(|&it| cluster.list(it) == ["b:1"]));
+    }
+}
+
+#[test]
+fn a_lost_request_for_a_new_version_is_repeated() {
+    let (mut cluster, _, [subscriber, ..]) = watching();
+    cluster.cut(A);
+    cluster.apply(A, offline("a:1"));
+
+    cluster.reconnect(A);
+    cluster.advance(limits::RESEND_AFTER);
+
+    assert_eq!(cluster.list(subscriber), ["b:1"]);
+}
+
+#[test]
+fn a_degraded_list_obeys_overrides_from_before_and_during_the_isolation() {
+    let (mut cluster, _, [subscriber, ..]) = watching();
+    cluster.apply(A, offline("c:1"));
+    cluster.isolate(A);
+
+    cluster.apply(A, offline("a:1"));
+    assert_eq!(cluster.list(subscriber), ["b:1"]);
+
+    let local = cluster.open(A);
+    for id in ["c:1", "d:1"] {
+        cluster.publish(local, id, 1);
+    }
+    assert_eq!(cluster.list(subscriber), ["b:1", "d:1"]);
+
+    cluster.heal(A);
+    assert_eq!(cluster.list(subscriber), ["b:1", "d:1"]);
+    assert!(!cluster.version(subscriber).is_degraded());
+}
+
+#[test]
+fn only_an_owner_that_is_not_isolated_ends_an_override() {
+    for (is_isolated, expected) in [(false, &[B][..]), (true, &[])] {
+        let (mut cluster, publisher, _) = watching();
+        for node in [A, B, C] {
+            cluster.apply(node, offline("a:1"));
+        }
+        cluster.close(publisher, ClosedBy::Client);
+        if is_isolated {
+            cluster.isolate(B);
+        }
+
+        cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
+
+        assert_eq!(cluster.ending_nodes, expected);
+    }
+}

@@ -1,0 +1,221 @@
+//! Changes instance overrides, for the admin API and for the client protocols alike.
+//!
+//! Any node can do it. It asks the owner of the service who has registered the address, decides
+//! with [`Override::changed`], and stores the result unless another change came first.
+
+mod listing;
+
+use std::net::IpAddr;
+
+use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::overrides::{
+    self, Author, Edits, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
+};
+use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState, RegistrationSide};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_io::executor::rt;
+
+use super::audit_change;
+use super::node::{AdminNode, ProposalError};
+use listing::Occupancy;
+
+pub(super) use listing::answer;
+
+/// The action under which changes outside the admin API appear in the audit log.
+const AUDIT_ACTION: &str = "instance override";
+
+/// Changes an override, and returns whether that changed anything. A caller that is no operator
+/// must be allowed to publish the service.
+pub(crate) async fn change(
+    node: &dyn AdminNode,
+    caller: &Caller,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+    change: &OverrideChange,
+) -> Result<bool, Refusal> {
+    change.validate().map_err(refusal)?;
+    let added = Edits {
+        metadata: change.metadata.clone(),
+        ..Edits::default()
+    };
+    let occupancy = listing::occupancy(node, service, address, added.metadata_bytes()).await?;
+    let id = overrides::id(service, address);
+    let decide = |settings: &MetaState| decide(settings, caller, &id, change, &occupancy);
+    // Only a write proves that this node has seen the latest change through another node.
+    let writes = matches!(decide(&node.meta()), Ok(Some(_)));
+    if !writes {
+        catch_up(node, &id).await;
+    }
+    commit(node, decide).await
+}
+
+/// Changes an override for a client of the Nacos or `/v1` API, and audits that.
+pub(crate) async fn change_for_client(
+    node: &dyn AdminNode,
+    caller: &Caller,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+    requested: &OverrideChange,
+) -> Result<(), Refusal> {
+    check_client(&node.meta(), caller.peer.ip())?;
+    let result = change(node, caller, service, address, requested).await;
+    // The gateway logs other refusals, with a rate limit. After this one the outcome is unknown.
+    let failure = result.as_ref().err();
+    let unknown = failure.filter(|it| it.kind == RefusalKind::Unavailable);
+    if matches!(result, Ok(true)) || unknown.is_some() {
+        let params = format!("{}&{requested}", describe(service, address));
+        let who = match &caller.principal {
+            Some(principal) => format!("key {}", principal.name),
+            None => author(caller).to_string(),
+        };
+        let who = format!("{who} over {}", caller.protocol.as_str());
+        let why = unknown.map(|it| it.message.as_str());
+        audit_change(AUDIT_ACTION, &params, &who, Some(caller.peer), why);
+    }
+    result.map(drop)
+}
+
+/// Removes what is left of an override that has ended, and audits that.
+pub(crate) async fn end(node: &dyn AdminNode, ending: &Ending) {
+    let id = overrides::id(&ending.service, &ending.address);
+    let decide = |settings: &MetaState| {
+        let next = Override::load(settings, &id).ended(ending);
+        Ok(overrides::store_command(settings, &id, &next))
+    };
+    // After a failure, the core requests it again.
+    if matches!(commit(node, decide).await, Ok(true)) {
+        let target = describe(&ending.service, &ending.address);
+        let params = format!("{target}&lift=true&reason={}", ending.reason);
+        audit_change(AUDIT_ACTION, &params, "automatic", None, None);
+    }
+}
+
+/// The instances of a service, or those at one address, including the disabled ones.
+pub(crate) async fn instances_of(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: Option<&InstanceAddress>,
+) -> Result<Vec<EffectiveInstance>, Refusal> {
+    let publishers = listing::publishers(node, service, address).await?;
+    let settings = node.meta();
+    let instances = publishers.iter();
+    let instances = instances.flat_map(|it| overrides::effective_instances(&settings, service, it));
+    let (mut selected, mut bytes) = (Vec::new(), 0);
+    for instance in instances.filter(|it| address.is_none_or(|address| it.address == *address)) {
+        bytes += size_of::<EffectiveInstance>() + instance.value.len();
+        if bytes > limits::INSTANCE_LISTING_BYTES_MAX {
+            let limit = limits::INSTANCE_LISTING_BYTES_MAX;
+            let message = format!("the instances exceed the limit of {limit} bytes for a listing");
+            return Err(Refusal::new(RefusalKind::TooLarge, message));
+        }
+        selected.push(instance);
+    }
+    Ok(selected)
+}
+
+/// The command that carries out a change, or `None` if the override is as requested.
+fn decide(
+    settings: &MetaState,
+    caller: &Caller,
+    id: &DataInfoId,
+    change: &OverrideChange,
+    occupancy: &Occupancy,
+) -> Result<Option<MetaCommand>, Refusal> {
+    let stored = Override::load(settings, id);
+    let next = stored.changed(&author(caller), change, &occupancy.registrations);
+    let next = next.map_err(refusal)?;
+    if !occupancy.has_room && next.metadata_bytes() > stored.metadata_bytes() {
+        let message = "with this metadata, the list of the service would exceed its size limit; \
+                       see [session] list_bytes_max";
+        return Err(Refusal::new(RefusalKind::TooLarge, message));
+    }
+    let command = overrides::store_command(settings, id, &next);
+    // Clients that have filled their share must not keep an operator from taking one offline.
+    let is_exempt = caller.is_operator && caller.protocol == Protocol::Admin || change.lift;
+    if let Some(MetaCommand::Put { value, .. }) = command.as_ref().filter(|_| !is_exempt) {
+        let room = settings.check_client_room(id, value.len());
+        room.map_err(|full| Refusal::new(RefusalKind::TooLarge, full.to_string()))?;
+    }
+    Ok(command)
+}
+
+/// Proposes what `decide` returns, and decides again while other changes get ahead of it. Returns
+/// whether a command was committed.
+async fn commit(
+    node: &dyn AdminNode,
+    decide: impl Fn(&MetaState) -> Result<Option<MetaCommand>, Refusal>,
+) -> Result<bool, Refusal> {
+    let until = deadline(node);
+    loop {
+        let Some(command) = decide(&node.meta())? else {
+            return Ok(false);
+        };
+        match node.propose(command).await {
+            Ok(_) => return Ok(true),
+            Err(ProposalError::Refused(MetaRefusal::NotNewer { .. })) => {}
+            Err(error) if error.is_over_limit() => {
+                return Err(Refusal::new(RefusalKind::TooLarge, error.to_string()));
+            }
+            Err(error) => return Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
+        }
+        if node.monotonic() >= until {
+            let message = "too many concurrent changes of this instance; retry";
+            return Err(Refusal::new(RefusalKind::Busy, message));
+        }
+    }
+}
+
+/// Waits until this node has the leader's version of a stored value.
+async fn catch_up(node: &dyn AdminNode, id: &DataInfoId) {
+    let Some(version) = listing::version_at_leader(node, id).await else {
+        return;
+    };
+    let until = deadline(node);
+    while listing::stored_version(node, id) < Some(version) && node.monotonic() < until {
+        rt::sleep(limits::OVERRIDE_CATCH_UP_INTERVAL).await;
+    }
+}
+
+fn deadline(node: &dyn AdminNode) -> Instant {
+    node.monotonic() + limits::OVERRIDE_CONFLICT_TIMEOUT
+}
+
+fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {
+    let side = RegistrationSide::Publisher;
+    if settings.is_blacklisted(side, client) || settings.is_client_off(side, client, "") {
+        let message = format!("an operator has disabled publishing from {client}");
+        return Err(Refusal::new(RefusalKind::Denied, message));
+    }
+    Ok(())
+}
+
+fn author(caller: &Caller) -> Author {
+    match &caller.principal {
+        _ if caller.is_operator => Author::Operator,
+        Some(principal) => Author::Key {
+            name: principal.name.clone(),
+            generation: principal.generation,
+        },
+        None => Author::Anonymous,
+    }
+}
+
+fn describe(service: &DataInfoId, address: &InstanceAddress) -> String {
+    let (name, group, tenant) = (service.data_id(), service.group(), service.instance_id());
+    format!("address={address}&service={name}&group={group}&instanceId={tenant}")
+}
+
+fn refusal(why: OverrideRefusal) -> Refusal {
+    let kind = match why {
+        OverrideRefusal::InvalidWeight | OverrideRefusal::NothingToPin => RefusalKind::Malformed,
+        OverrideRefusal::NoInstance => RefusalKind::NotFound,
+        OverrideRefusal::OtherOwner | OverrideRefusal::Pinned => RefusalKind::Denied,
+        OverrideRefusal::MetadataTooLarge(_) | OverrideRefusal::TooManyOwners => {
+            RefusalKind::TooLarge
+        }
+    };
+    Refusal::new(kind, why.to_string())
+}

@@ -1,0 +1,210 @@
+//! Reads the publishers of a service from its owner, which may be another node.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::overrides::Registration;
+use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::query::{ListedPublishers, Query, QueryResult};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::admin::gather::cores;
+use crate::admin::node::AdminNode;
+use crate::admin::peer_query::{AdminPeerQuery, OverrideQuery};
+use crate::meta::database::{decode, encode};
+
+/// What the owner of a service knows about one address.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Occupancy {
+    pub(super) registrations: Vec<Registration>,
+    /// Whether the list has room for the metadata that the query named.
+    pub(super) has_room: bool,
+}
+
+/// Who has registered an address, and whether `metadata_bytes` can be added to its instances.
+pub(super) async fn occupancy(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+    metadata_bytes: usize,
+) -> Result<Occupancy, Refusal> {
+    let Some(owner) = remote_owner(node, service) else {
+        return local_occupancy(node, service, address, metadata_bytes).await;
+    };
+    let query = OverrideQuery::Occupancy(service.clone(), address.clone(), metadata_bytes);
+    if let Some(answer) = ask(node, owner, query).await {
+        return answer;
+    }
+    let publishers = from_digest(node, owner, service).await?;
+    Ok(Occupancy {
+        registrations: Registration::all_at(address, publishers.iter().map(Arc::as_ref)),
+        has_room: true,
+    })
+}
+
+/// The publishers of a service. With an address, the result has at least those of that instance.
+pub(super) async fn publishers(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: Option<&InstanceAddress>,
+) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let Some(owner) = remote_owner(node, service) else {
+        return Ok(local(node, service, address, 0).await?.publishers);
+    };
+    let query = OverrideQuery::Publishers(service.clone(), address.cloned());
+    match ask(node, owner, query).await {
+        Some(answer) => answer,
+        None => from_digest(node, owner, service).await,
+    }
+}
+
+/// The version of a stored value on the Raft leader, if that is another node and has one.
+pub(super) async fn version_at_leader(node: &dyn AdminNode, id: &DataInfoId) -> Option<i64> {
+    let cluster = node.cluster()?;
+    let leader = cluster.leader.filter(|&leader| leader != cluster.node)?;
+    ask(node, leader, OverrideQuery::Version(id.clone())).await?
+}
+
+pub(super) fn stored_version(node: &dyn AdminNode, id: &DataInfoId) -> Option<i64> {
+    node.meta().provided(id).map(|stored| stored.version)
+}
+
+/// Answers another node's query.
+pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8> {
+    match query {
+        OverrideQuery::Occupancy(service, address, metadata_bytes) => {
+            encode(&local_occupancy(node, &service, &address, metadata_bytes).await)
+        }
+        OverrideQuery::Publishers(service, address) => {
+            let listed = local(node, &service, address.as_ref(), 0).await;
+            encode(&listed.and_then(|listed| within_peer_limit(listed.publishers)))
+        }
+        OverrideQuery::Version(id) => encode(&stored_version(node, &id)),
+    }
+}
+
+fn within_peer_limit(publishers: Vec<Arc<Publisher>>) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let limit = limits::HTTP_DIGEST_BYTES_MAX;
+    if publishers.iter().map(|it| it.weight()).sum::<usize>() > limit {
+        let message = format!("the instances exceed the limit of {limit} bytes between nodes");
+        return Err(Refusal::new(RefusalKind::TooLarge, message));
+    }
+    Ok(publishers)
+}
+
+fn remote_owner(node: &dyn AdminNode, service: &DataInfoId) -> Option<NodeId> {
+    let (_, row) = node.slot_of(service)?;
+    Some(row.owner).filter(|&owner| node.cluster().is_some_and(|it| it.node != owner))
+}
+
+/// Returns `None` if the node does not respond, or runs a release without overrides.
+async fn ask<T: DeserializeOwned>(
+    node: &dyn AdminNode,
+    peer: NodeId,
+    query: OverrideQuery,
+) -> Option<T> {
+    decode(
+        &node
+            .query_peer(peer, AdminPeerQuery::Overrides(query))
+            .await?,
+    )
+}
+
+async fn local_occupancy(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+    metadata_bytes: usize,
+) -> Result<Occupancy, Refusal> {
+    let listed = local(node, service, Some(address), metadata_bytes).await?;
+    Ok(Occupancy {
+        registrations: Registration::all_at(address, listed.publishers.iter().map(Arc::as_ref)),
+        has_room: listed.has_room,
+    })
+}
+
+/// Asks every core, of which one stores the service.
+async fn local(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: Option<&InstanceAddress>,
+    metadata_bytes: usize,
+) -> Result<ListedPublishers, Refusal> {
+    let query = Query::Listed {
+        data_info_id: service.clone(),
+        address: address.cloned(),
+        metadata_bytes,
+    };
+    let answers = cores(node).map(|core| node.query_core(core, query.clone()));
+    let mut empty = None;
+    for answer in answers.collect::<Vec<_>>() {
+        let answer = answer.await.map_err(|it| unavailable(&it.to_string()))?;
+        match answer {
+            QueryResult::Listed(listed) if !listed.publishers.is_empty() => return Ok(listed),
+            QueryResult::Listed(listed) if listed.is_complete => empty = Some(listed),
+            _ => {}
+        }
+    }
+    empty.ok_or_else(|| unavailable("the service is moving to another node"))
+}
+
+/// Reads the publishers from the digest of the admin API, which every release can answer.
+async fn from_digest(
+    node: &dyn AdminNode,
+    owner: NodeId,
+    service: &DataInfoId,
+) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let json = node
+        .query_peer(owner, AdminPeerQuery::Datum(service.clone()))
+        .await;
+    let by_center: Option<BTreeMap<String, Digest>> =
+        json.and_then(|json| serde_json::from_slice(&json).ok());
+    let by_center = by_center.ok_or_else(|| unavailable("its node did not respond"))?;
+    let entries = by_center.into_values().flat_map(|digest| digest.pub_map);
+    let publishers = entries.map(|(id, entry)| Publisher {
+        register_id: RegisterId::new(&id),
+        holder: Holder::UNKNOWN,
+        precedence: Precedence {
+            version: 1,
+            timestamp: 0,
+            stamp: 0,
+        },
+        address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)).into(),
+        registered_ms: entry.register_timestamp,
+        boxes: entry.data_list.iter().map(|it| &*it.object).collect(),
+        zone: entry.cell.unwrap_or_default().into(),
+        app: entry.app_name.unwrap_or_default().into(),
+    });
+    Ok(publishers.map(Arc::new).collect())
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Digest {
+    pub_map: BTreeMap<String, DigestPublisher>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DigestPublisher {
+    cell: Option<String>,
+    app_name: Option<String>,
+    register_timestamp: u64,
+    data_list: Vec<DigestValue>,
+}
+
+#[derive(Deserialize)]
+struct DigestValue {
+    object: String,
+}
+
+fn unavailable(why: &str) -> Refusal {
+    let message = format!("the instances of the service are not available: {why}; retry");
+    Refusal::new(RefusalKind::Unavailable, message)
+}

@@ -1,0 +1,65 @@
+//! Instance overrides for the client protocols. The control executor carries them out, because they
+//! need the owner of the service and the admin settings.
+
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
+use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+
+use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
+
+use super::Gateway;
+
+impl Gateway {
+    /// Authorizes, commits and audits a change of an instance, whichever protocol registered it.
+    pub(crate) async fn change_override(
+        &self,
+        caller: &Caller,
+        service: &DataInfoId,
+        address: InstanceAddress,
+        change: OverrideChange,
+    ) -> Result<(), Refusal> {
+        match self.authorize(caller, Permission::Publish, service) {
+            Err(refusal) if !(caller.is_operator && refusal.kind == RefusalKind::Denied) => {
+                return Err(refusal);
+            }
+            _ => {}
+        }
+        let request = ControlRequest::Override(Box::new(OverrideRequest {
+            caller: caller.clone(),
+            service: service.clone(),
+            address,
+            change,
+        }));
+        match self.control.request(request).await.ok_or_else(busy)? {
+            ControlResponse::Override(result) => result,
+            _ => Err(busy()),
+        }
+    }
+
+    /// The instances of a service, or those at one address, including the disabled ones.
+    pub(crate) async fn instances_of(
+        &self,
+        grant: &Grant,
+        address: Option<InstanceAddress>,
+    ) -> Result<Vec<EffectiveInstance>, Refusal> {
+        let request = ControlRequest::Instances(grant.service().clone(), address);
+        let response = self.control.request(request).await.ok_or_else(busy)?;
+        let ControlResponse::Instances(instances) = response else {
+            return Err(busy());
+        };
+        let is_nacos = matches!(
+            grant.caller().protocol,
+            Protocol::NacosGrpc | Protocol::NacosHttp
+        );
+        let instances = instances?.into_iter();
+        Ok(instances
+            .filter_map(|it| it.seen_by(self.visibility, is_nacos))
+            .collect())
+    }
+}
+
+fn busy() -> Refusal {
+    Refusal::new(RefusalKind::Busy, "the node is too busy; retry")
+}
