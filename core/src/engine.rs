@@ -306,6 +306,8 @@ impl<O: Observer> Engine<O> {
         self.route_data_effects();
         self.settle();
         self.session
+            .serve_overrides(self.now, &self.data, &mut self.session_effects);
+        self.session
             .serve_degraded(self.now, &self.data, &mut self.session_effects);
         self.session
             .handle_timeout(self.now, &mut self.session_effects);
@@ -353,6 +355,12 @@ fn route_session_effect(
         Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
         Effect::Revoke(change) => return Some(data::Event::Revoke(change)),
         Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),
+        Effect::Renew(data_info_id) => return Some(data::Event::Renew(data_info_id)),
+        Effect::ReserveInList {
+            data_info_id,
+            bytes,
+        } => return Some(data::Event::ReserveInList(data_info_id, bytes)),
+        Effect::EndOverride(ending) => output.ended_overrides.push(*ending),
         Effect::Response {
             connect_id,
             reply_to,

@@ -14,6 +14,7 @@ mod difference;
 pub mod drained;
 pub mod leases;
 pub mod membership;
+pub mod overrides;
 pub mod planner;
 pub mod reports;
 mod service_settings;

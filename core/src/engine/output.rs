@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use crate::cluster::peer_message::PeerMessage;
 use crate::data::journal::{self, DiskOperation};
 use crate::data::{DataReport, OwnerReport};
+use crate::meta::overrides::Ending;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
 use crate::session::core_message::CoreMessage;
 use crate::session::response::{ClientResponse, ReplyTo};
@@ -32,6 +33,8 @@ pub struct Output {
     pub reports: Vec<DataReport>,
     /// Progress of slot ownership to report to meta.
     pub owner_reports: Vec<OwnerReport>,
+    /// Overrides to remove from the operator settings.
+    pub ended_overrides: Vec<Ending>,
 }
 
 /// An effect on one client connection.

@@ -20,7 +20,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
-use crate::admin::{LargeResponsePermit, NodeFacts, NodePhase};
+use crate::admin::{LargeResponsePermit, NodeFacts, NodePhase, overrides};
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;
 use crate::node::membership::{ClusterMember, LocalNode};
@@ -154,7 +154,9 @@ impl Control {
     /// Handles the messages from the cores. Returns how many cores finished draining.
     fn receive(self: &Rc<Self>) -> u16 {
         let (mut drained, mut events, mut requests) = (0, Vec::new(), Vec::new());
+        let mut endings = Vec::new();
         self.cores.receive(|message| match message {
+            ToControl::EndOverride(ending) => endings.push(ending),
             ToControl::Drained => drained += 1,
             ToControl::Owner(report) => events.push(Event::Owner(report)),
             ToControl::Probed(core, links) => {
@@ -174,6 +176,10 @@ impl Control {
         });
         if let Some(member) = self.member.get() {
             events.into_iter().for_each(|event| member.handle(event));
+        }
+        for ending in endings {
+            let control = Rc::clone(self);
+            rt::spawn(async move { overrides::end(&*control, &ending).await });
         }
         for (core, number, request) in requests {
             let control = Rc::clone(self);

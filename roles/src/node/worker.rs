@@ -239,6 +239,9 @@ impl Worker {
                 CancelPolicy::log_taken_offline(&clients);
             }
         }
+        while let Some(ending) = self.handler.engine.output.ended_overrides.pop() {
+            self.send_to_control(ToControl::EndOverride(Box::new(ending)));
+        }
         self.send_to_peers();
         self.report_health();
     }

@@ -10,9 +10,12 @@ use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
 use rollcall_core::gateway::leases::LeaseMessage;
+use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
+use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
@@ -142,6 +145,10 @@ pub(crate) enum ControlRequest {
     Store(IpAddr, DataInfoId, Option<Arc<str>>),
     /// Report which nodes can serve clients.
     Readiness,
+    /// Change the override of an instance.
+    Override(Box<OverrideRequest>),
+    /// List the instances of a service, or those at one address, with their overrides applied.
+    Instances(DataInfoId, Option<InstanceAddress>),
 }
 
 /// The response to the [`ControlRequest`] variant of the same name.
@@ -157,6 +164,19 @@ pub(crate) enum ControlResponse {
     Store(Result<(), String>),
     /// The readiness of this node and its peers.
     Readiness(NodeReadiness),
+    /// Whether the override is as requested, or why not.
+    Override(Result<(), Refusal>),
+    /// The instances, including the disabled ones.
+    Instances(Result<Vec<EffectiveInstance>, Refusal>),
+}
+
+/// A change of an override by a caller that is an operator, or may publish the service.
+#[derive(Debug)]
+pub(crate) struct OverrideRequest {
+    pub(crate) caller: Caller,
+    pub(crate) service: DataInfoId,
+    pub(crate) address: InstanceAddress,
+    pub(crate) change: OverrideChange,
 }
 
 /// Which nodes can serve clients, as far as this node knows.
@@ -188,6 +208,8 @@ pub(crate) enum ToControl {
     Request(CoreId, u32, ControlRequest),
     /// The JSON response to a forwarded Nacos request.
     ForwardedResponse(Ticket, Vec<u8>),
+    /// Remove an override that has ended.
+    EndOverride(Box<Ending>),
     /// The core has no client connections left.
     Drained,
 }

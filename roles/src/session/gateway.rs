@@ -14,6 +14,7 @@ mod http_error;
 mod leases;
 mod list;
 mod moving;
+mod overrides;
 mod permit;
 pub(crate) mod requests;
 mod revocation;

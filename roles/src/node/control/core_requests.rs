@@ -11,7 +11,7 @@ use rollcall_io::clock::Clock;
 
 use super::Control;
 use crate::admin;
-use crate::runtime::messages::{ControlRequest, ControlResponse};
+use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
 use crate::session::nacos::persistent;
 
 impl Control {
@@ -32,6 +32,21 @@ impl Control {
             }
             ControlRequest::Store(client, id, value) => {
                 ControlResponse::Store(self.store_persistent(client, id, value).await)
+            }
+            ControlRequest::Override(request) => {
+                let OverrideRequest {
+                    caller,
+                    service,
+                    address,
+                    change,
+                } = &*request;
+                let changed =
+                    admin::overrides::change_for_client(&*self, caller, service, address, change);
+                ControlResponse::Override(changed.await)
+            }
+            ControlRequest::Instances(service, address) => {
+                let instances = admin::overrides::instances_of(&*self, &service, address.as_ref());
+                ControlResponse::Instances(instances.await)
             }
             ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
         })

@@ -166,6 +166,14 @@ impl ClusterMember {
     }
 
     async fn send_request(&self, node: NodeId, request: &NodeRequest) -> Option<Vec<u8>> {
+        if let NodeRequestKind::AdminQuery(query) = &request.kind
+            && self
+                .links
+                .protocol(node)
+                .is_some_and(|it| it < query.protocol())
+        {
+            return None;
+        }
         let (body, timeout) = (encode(request), request.kind.timeout());
         let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
         answer.ok()

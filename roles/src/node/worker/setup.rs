@@ -24,8 +24,6 @@ use crate::session::connections::MakeListeners;
 #[derive(Clone)]
 pub(crate) struct EngineSetup {
     pub(crate) session_options: SessionOptions,
-    /// The largest size of one service's list in a push.
-    pub(crate) list_bytes_max: usize,
     /// The journals of previous runs.
     pub(crate) journals: Journals,
     /// How long recovered publishers wait for their client to reconnect.
@@ -119,6 +117,6 @@ impl EngineSetup {
         data.with_protection(self.protect)
             .with_session_grace(self.session_options.grace_period)
             .with_graces_paused(self.admin_state.is_expiry_paused())
-            .with_limits(self.list_bytes_max, memory)
+            .with_limits(self.session_options.list_bytes_max, memory)
     }
 }
