@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use rollcall_tests::ClientKind;
+use rollcall_tests::{ClientKind, drivers};
 
 /// One client of each build.
 const BUILDS: [(&str, ClientKind); 6] = [
@@ -22,5 +22,8 @@ fn main() {
             client.command();
             println!("{name} driver ready after {:.0?}", started.elapsed());
         }
+    }
+    if wanted.is_empty() || wanted.iter().any(|it| it == "go") {
+        drivers::h2spec();
     }
 }

@@ -4,28 +4,29 @@
 //! Requests run as tasks. Their responses, and the messages that the service pushes, wait in the
 //! connection's [`GrpcSendQueue`] until the core flushes.
 
+mod client;
+mod closing;
 mod send_queue;
+#[cfg(test)]
+mod tests;
 
-use std::cell::Cell;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use rollcall_core::limits;
+use rollcall_core::gateway::Refusal;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::protocol::bolt::Measured;
-use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
+use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, HeldBytes, Http2Error};
 use rollcall_core::protocol::nacos::GrpcMessage;
-use rollcall_core::session::pushes::SharedBody;
 use rollcall_core::stats::Stats;
 
-use crate::executor::{WakeHandle, rt};
+use crate::executor::WakeHandle;
 use crate::http::Http2Connection;
 use crate::net::{
     self, Admission, CloseReason, Flow, FrameLen, Framing, Net, NetOptions, Outgoing,
@@ -33,8 +34,10 @@ use crate::net::{
 };
 use crate::tls::PeerCertificate;
 
+use client::GrpcClient;
+use closing::Closing;
+use send_queue::FlushList;
 pub use send_queue::GrpcSendQueue;
-use send_queue::{FlushList, PendingGrpcMessage};
 
 /// Handles the gRPC clients of a core.
 pub trait GrpcService: 'static {
@@ -58,6 +61,8 @@ pub trait GrpcService: 'static {
     ) -> impl Future<Output = GrpcMessage>;
     /// The client sent a message on its stream.
     fn on_stream_message(&self, connection: &Self::Connection, message: &[u8]);
+    /// The transport has refused a call or the whole connection, and has told the client.
+    fn on_refused(&self, _connection: &Self::Connection, _refusal: &Refusal) {}
     /// The message tagged with `number` has been sent.
     fn sent(&self, connection: &Self::Connection, number: u32);
     /// A send queue that was full has room again.
@@ -84,6 +89,9 @@ impl Framing for Http2Framing {
 pub struct GrpcServer<S: GrpcService> {
     net: Net<Http2Framing>,
     clients: GrpcClients<S>,
+    /// The core's limits. They cover the connection table's buffers and the messages together.
+    partial_bytes_max: usize,
+    unsent_bytes_max: usize,
 }
 
 struct GrpcClients<S: GrpcService> {
@@ -91,16 +99,8 @@ struct GrpcClients<S: GrpcService> {
     /// Indexed by the slot in the connection table.
     open: Vec<Option<Box<GrpcClient<S>>>>,
     flush_list: Rc<FlushList>,
-    /// The total bytes of partly received messages.
-    partial_bytes: Rc<Cell<usize>>,
+    memory: Rc<GrpcMemory>,
     now: Instant,
-}
-
-struct GrpcClient<S: GrpcService> {
-    id: ConnectId,
-    queue: Rc<GrpcSendQueue>,
-    connection: Rc<S::Connection>,
-    http2: GrpcConnection,
 }
 
 impl<S: GrpcService> GrpcServer<S> {
@@ -115,12 +115,14 @@ impl<S: GrpcService> GrpcServer<S> {
         service: Rc<S>,
     ) -> io::Result<Self> {
         Ok(Self {
+            partial_bytes_max: settings.partial_bytes_max,
+            unsent_bytes_max: settings.unsent_bytes_per_core_max,
             net: Net::new(core, kind, listeners, wake_handle, admission, settings)?,
             clients: GrpcClients {
                 service,
                 open: Vec::new(),
                 flush_list: Rc::new(FlushList::new(wake_handle.clone())),
-                partial_bytes: Rc::default(),
+                memory: Rc::default(),
                 now: Instant::default(),
             },
         })
@@ -135,38 +137,92 @@ impl<S: GrpcService> GrpcServer<S> {
     /// Handles pending input. Returns false if there was none.
     pub fn poll(&mut self, now: Now) -> bool {
         self.clients.now = now.monotonic;
-        self.net.poll(now, &mut self.clients)
+        let has_worked = self.net.poll(now, &mut self.clients);
+        self.limit_incomplete();
+        has_worked
     }
 
     /// Sends the queued messages, and closes the connections marked for closing.
     pub fn flush(&mut self) {
-        let Self { net, clients } = self;
-        let (service, now) = (Rc::clone(&clients.service), clients.now);
-        for id in clients.flush_list.take() {
-            let Some(client) = clients.find(id) else {
-                continue;
-            };
-            client.drain_queue(now);
-            if let Some(out) = net.out(id) {
-                client.write(out, &service);
-            }
-            if let Some(ended_by) = client.queue.closed_by() {
-                net.close(id, ended_by);
-            }
+        let now = self.clients.now;
+        for id in self.clients.flush_list.take() {
+            self.with_client(id, |client, out| client.flush(now, out));
         }
-        net.flush();
+        self.limit_unsent();
+        self.net.flush();
     }
 
     /// Ends calls that have timed out.
     pub fn expire_calls(&mut self, now: Instant) {
-        let Self { net, clients } = self;
-        for client in clients.open.iter_mut().flatten() {
-            let mut ends = Vec::new();
-            if client.http2.expire_calls(now, &mut ends)
-                && let Some(out) = net.out(client.id)
-            {
-                out.bytes().extend_from_slice(&ends);
+        let mut late = Vec::new();
+        for client in self.clients.open.iter_mut().flatten() {
+            client.http2.shrink();
+            if client.http2.next_timeout().is_some_and(|at| at <= now) {
+                late.push(client.id);
             }
+        }
+        for id in late {
+            self.with_client(id, |client, out| {
+                client.handle(out, |http2, out| http2.handle_timeout(now, out))
+            });
+        }
+    }
+
+    /// Runs `work` on an open connection, and closes the connection if `work` asks for that.
+    fn with_client(
+        &mut self,
+        id: ConnectId,
+        work: impl FnOnce(&mut GrpcClient<S>, &mut Outgoing) -> Result<(), Closing>,
+    ) {
+        if let (Some(client), Some(out)) = (self.clients.find(id), self.net.out(id))
+            && let Err(closing) = work(client, out)
+        {
+            let mut notice = Vec::new();
+            let ended_by = client.go_away(closing, &mut notice);
+            self.net.close_with_notice(id, ended_by, &notice);
+        }
+    }
+
+    /// Refuses incomplete requests until the received bytes fit the core's limit.
+    fn limit_incomplete(&mut self) {
+        let now = self.clients.now;
+        self.evict(
+            self.partial_bytes_max,
+            |server| server.net.partial_bytes() + server.clients.memory.received_bytes(),
+            GrpcConnection::incomplete,
+            |client, out| client.handle(out, |http2, out| http2.refuse_incomplete(now, out)),
+        );
+    }
+
+    /// Closes the slowest readers until the unsent bytes fit the core's limit.
+    fn limit_unsent(&mut self) {
+        self.evict(
+            self.unsent_bytes_max,
+            |server| server.net.unsent_bytes() + server.clients.memory.unsent_bytes(),
+            GrpcConnection::unsent,
+            |_, _| Err(Closing::Error(Http2Error::Unread)),
+        );
+    }
+
+    /// If `used` exceeds `limit`, applies `free` to one holder after another. It goes an eighth
+    /// below the limit, because finding the holders takes a pass over all connections.
+    fn evict(
+        &mut self,
+        limit: usize,
+        used: impl Fn(&Self) -> usize,
+        held: impl Fn(&GrpcConnection) -> Option<HeldBytes>,
+        free: impl Fn(&mut GrpcClient<S>, &mut Outgoing) -> Result<(), Closing>,
+    ) {
+        if used(self) <= limit {
+            return;
+        }
+        let clients = self.clients.open.iter().flatten();
+        let holders = clients.filter_map(|client| Some((held(&client.http2)?, client.id)));
+        for id in grpc::eviction_order(holders.collect()) {
+            if used(self) <= limit - limit / 8 {
+                return;
+            }
+            self.with_client(id, &free);
         }
     }
 
@@ -175,14 +231,22 @@ impl<S: GrpcService> GrpcServer<S> {
         self.net.stop_accepting();
     }
 
-    /// Resets the idle timers after a stall, during which this core could not receive.
+    /// Restarts all timers after a stall, during which this core could not receive.
     pub fn on_stall(&mut self, now: Now) {
         self.net.on_stall(now);
+        for client in self.clients.open.iter_mut().flatten() {
+            client.http2.restart_timers(now.monotonic);
+            client.queue.restart_timer();
+        }
     }
 
     /// See [`Net::report_traffic`].
     pub fn report_traffic(&self, stats: &mut Stats) {
         self.net.report_traffic(stats);
+        let memory = &self.clients.memory;
+        stats.queue_partial_bytes += memory.received_bytes() as u64;
+        stats.queue_write_bytes += memory.unsent_bytes() as u64;
+        stats.memory_buffers += (memory.received_bytes() + memory.unsent_bytes()) as u64;
     }
 
     /// See [`Net::prepare_sleep`].
@@ -206,76 +270,6 @@ impl<S: GrpcService> GrpcClients<S> {
     }
 }
 
-impl<S: GrpcService> GrpcClient<S> {
-    /// Moves the queued messages into the HTTP/2 state.
-    fn drain_queue(&mut self, now: Instant) {
-        for queued in self.queue.take() {
-            match queued {
-                PendingGrpcMessage::Stream(message, number) => {
-                    self.http2.push(now, message, number)
-                }
-                PendingGrpcMessage::Response(call, message) => {
-                    self.http2.respond(now, call, message)
-                }
-            }
-        }
-    }
-
-    fn write(&mut self, out: &mut Outgoing, service: &S) {
-        if !self.http2.has_output() {
-            return;
-        }
-        let Self {
-            queue,
-            connection,
-            http2,
-            ..
-        } = self;
-        let mut writer = GrpcWriter {
-            out,
-            queue,
-            has_room_again: false,
-        };
-        let has_written = http2.write(&mut writer);
-        if writer.has_room_again {
-            service.on_writable(connection);
-        }
-        queue.update_blocked(http2.has_output(), has_written);
-    }
-}
-
-/// Writes a client's HTTP/2 output to its connection.
-struct GrpcWriter<'a> {
-    out: &'a mut Outgoing,
-    queue: &'a GrpcSendQueue,
-    has_room_again: bool,
-}
-
-impl GrpcOutput for GrpcWriter<'_> {
-    fn has_room(&mut self) -> bool {
-        self.out.has_room()
-    }
-
-    fn own(&mut self) -> &mut Vec<u8> {
-        self.out.bytes()
-    }
-
-    fn shared(&mut self, bytes: Bytes) {
-        if bytes.len() < limits::SHARED_COPY_BELOW {
-            self.out.bytes().extend_from_slice(&bytes);
-        } else {
-            self.out.shared(&Rc::new(SharedBody::new(bytes)));
-        }
-    }
-
-    fn on_push_written(&mut self, message: &GrpcMessage, number: Option<u32>) {
-        if let Some(number) = number {
-            self.out.mark(number);
-        }
-        self.has_room_again |= self.queue.on_written(message.len());
-    }
-}
-
 impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr) {
         let queue = Rc::new(GrpcSendQueue::new(Rc::clone(&self.flush_list), id));
@@ -286,74 +280,51 @@ impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
         }
         self.open[slot] = Some(Box::new(GrpcClient {
             id,
+            service: Rc::clone(&self.service),
             queue,
             connection,
-            http2: GrpcConnection::new(Rc::clone(&self.partial_bytes)),
+            http2: GrpcConnection::new(Rc::clone(&self.memory)),
         }));
     }
 
     fn on_certificate(&mut self, id: ConnectId, certificate: &PeerCertificate) {
-        let service = Rc::clone(&self.service);
         if let Some(client) = self.find(id) {
-            service.on_certificate(&client.connection, certificate);
+            client
+                .service
+                .on_certificate(&client.connection, certificate);
         }
     }
 
     fn frame(&mut self, id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
-        let (service, now) = (Rc::clone(&self.service), self.now);
+        let now = self.now;
         let Some(client) = self.find(id) else {
             return Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame));
         };
-        let GrpcClient {
-            queue,
-            connection,
-            http2,
-            ..
-        } = client;
-        let mut is_over = false;
-        let mut on_event = |event: GrpcEvent<'_>| match event {
-            GrpcEvent::Request { call, message } => {
-                let (service, queue) = (Rc::clone(&service), Rc::clone(queue));
-                let mut answer = Box::pin(service.answer(Rc::clone(connection), message));
-                // The first poll forwards or even answers most requests, so do it in this turn
-                // instead of waiting for the task to run.
-                match answer
-                    .as_mut()
-                    .poll(&mut Context::from_waker(Waker::noop()))
-                {
-                    Poll::Ready(message) => queue.respond(call, message),
-                    Poll::Pending => {
-                        rt::spawn(async move { queue.respond(call, answer.await) });
-                    }
-                }
-            }
-            GrpcEvent::StreamOpened => queue.on_stream_opened(),
-            GrpcEvent::StreamMessage(message) => service.on_stream_message(connection, message),
-            GrpcEvent::StreamEnded => is_over = true,
-        };
-        if let Err(fault) = http2.on_frame(now, bytes, out.bytes(), &mut on_event) {
-            self.bad_frame(id, &fault, out);
-            return Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame));
+        match client.handle(out, |http2, out| http2.on_frame(now, bytes, out)) {
+            Ok(()) => Flow::Continue,
+            Err(closing) => Flow::Close(client.go_away(closing, out.bytes())),
         }
-        if is_over {
-            // The server cannot push anything without the client's stream.
-            return Flow::Close(SocketEndedBy::Peer);
-        }
-        if http2.has_output() {
-            queue.schedule_flush();
-        }
-        Flow::Continue
     }
 
-    fn bad_frame(&mut self, id: ConnectId, fault: &Http2Error, out: &mut Outgoing) {
-        tracing::debug!(target: "rollcall_io::grpc", connection = %id, %fault, "gRPC connection ended");
-        grpc::write_go_away(*fault, out.bytes());
-    }
-
-    fn sent(&mut self, id: ConnectId, number: u32) {
-        let service = Rc::clone(&self.service);
+    fn bad_frame(&mut self, id: ConnectId, error: &Http2Error, out: &mut Outgoing) {
         if let Some(client) = self.find(id) {
-            service.sent(&client.connection, number);
+            client.go_away(Closing::Error(*error), out.bytes());
+        }
+    }
+
+    fn close_notice(&mut self, id: ConnectId, ended_by: SocketEndedBy) -> Option<Vec<u8>> {
+        let mut notice = Vec::new();
+        self.find(id)?
+            .go_away(Closing::Ended(ended_by), &mut notice);
+        Some(notice)
+    }
+
+    fn sent(&mut self, id: ConnectId, _: u32) {
+        let now = self.now;
+        if let Some(client) = self.find(id)
+            && let Some(number) = client.http2.on_sent(now)
+        {
+            client.service.sent(&client.connection, number);
         }
     }
 

@@ -292,6 +292,26 @@ static NACOS_RUST_TLS: NativeDriver = NativeDriver {
     ..NACOS_RUST
 };
 
+static H2SPEC: NativeDriver = NativeDriver {
+    what: "HTTP/2 conformance",
+    tools: &["go"],
+    folder: "h2spec",
+    sources: ["go.mod", "go.sum", "tools.go"],
+    build: &[
+        "build",
+        "-o",
+        "target/h2spec",
+        "github.com/summerwind/h2spec/cmd/h2spec",
+    ],
+    output: "target/h2spec",
+    built: OnceLock::new(),
+};
+
+/// The command that runs h2spec, the conformance suite for HTTP/2.
+pub fn h2spec() -> Command {
+    program(&H2SPEC)
+}
+
 fn program(program: &'static NativeDriver) -> Command {
     let folder = clients().join(program.folder);
     program.built.get_or_init(|| {

@@ -11,16 +11,27 @@ use serde_json::{Value as Json, json};
 
 use crate::WAIT_TIMEOUT;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const WINDOW_UPDATE: u8 = 8;
-const END_STREAM: u8 = 1;
+/// What an HTTP/2 client sends first.
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// The frame type for content.
+pub const DATA: u8 = 0;
+/// The frame type for headers and trailers.
+pub const HEADERS: u8 = 1;
+/// The frame type that aborts a stream.
+pub const RST_STREAM: u8 = 3;
+/// The frame type for settings.
+pub const SETTINGS: u8 = 4;
+/// The frame type that the peer echoes.
+pub const PING: u8 = 6;
+/// The frame type that announces a close.
+pub const GO_AWAY: u8 = 7;
+/// The frame type that grants window.
+pub const WINDOW_UPDATE: u8 = 8;
+/// The flag of a sender's last frame on a stream.
+pub const END_STREAM: u8 = 1;
+/// The flag of the last frame of a header block.
+pub const END_HEADERS: u8 = 4;
 const ACK: u8 = 1;
-const END_HEADERS: u8 = 4;
 const FRAME_BYTES_MAX: usize = 16_384;
 const WINDOW_DEFAULT: u32 = 65_535;
 const WINDOW_MAX: u32 = (1 << 31) - 1;
@@ -194,7 +205,8 @@ impl Reader {
     }
 }
 
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+/// An HTTP/2 frame.
+pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = length_of(payload);
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
@@ -205,7 +217,7 @@ fn length_of(bytes: &[u8]) -> [u8; 4] {
 }
 
 /// `POST`, `http`, the path and the content type, with names from HPACK's static table.
-fn head(stream: u32, path: &str) -> Vec<u8> {
+pub fn head(stream: u32, path: &str) -> Vec<u8> {
     let literal = |text: &str| [&length_of(text.as_bytes())[3..], text.as_bytes()].concat();
     let block = [
         &[0x83, 0x86, 0x04][..],
@@ -229,7 +241,7 @@ fn field(number: u8, value: &[u8]) -> Vec<u8> {
 }
 
 /// A Nacos payload as a gRPC message.
-fn encode(kind: &str, body: &Json, token: Option<&str>) -> Vec<u8> {
+pub fn encode(kind: &str, body: &Json, token: Option<&str>) -> Vec<u8> {
     let mut metadata = field(3, kind.as_bytes());
     if let Some(token) = token {
         let header = [field(1, b"accessToken"), field(2, token.as_bytes())];

@@ -16,6 +16,7 @@ mod golden;
 mod hostile;
 mod messages;
 mod mutations;
+mod properties;
 mod values;
 
 #[path = "../fuzz/src/lib.rs"]

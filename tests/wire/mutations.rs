@@ -73,7 +73,7 @@ fn no_mutation_of_what_a_grpc_client_sends_panics_or_is_answered_with_much() {
         let head = [0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream];
         [&head[..], payload].concat()
     };
-    let to = |path: &str| [&[0x83, 0x44, path.len() as u8], path.as_bytes()].concat();
+    let to = |path: &str| [&[0x83, 0x86, 0x44, path.len() as u8], path.as_bytes()].concat();
     let question = [&[0, 0, 0, 0, 3][..], b"how"].concat();
     let said = [
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
@@ -83,7 +83,7 @@ fn no_mutation_of_what_a_grpc_client_sends_panics_or_is_answered_with_much() {
         frame(1, 4, 3, &to("/Request/request")),
         frame(0, 1, 3, &question),
         // The same path by its HPACK index, in a header block split over two frames.
-        frame(1, 0, 5, &[0x83]),
+        frame(1, 0, 5, &[0x83, 0x86]),
         frame(9, 4, 5, &[0xbe]),
         frame(0, 9, 5, &[&[2][..], &question, &[0, 0]].concat()),
         frame(8, 0, 0, &[0, 0, 1, 0]),
@@ -162,14 +162,14 @@ fn field(tag: u8, content: &[u8]) -> Vec<u8> {
     [&[tag << 3 | 2], &len[..], content].concat()
 }
 
-fn made(bytes: &[u8]) -> Recording {
+pub(crate) fn made(bytes: &[u8]) -> Recording {
     Recording {
         facts: serde_json::Value::Null,
         bytes: bytes.to_vec(),
     }
 }
 
-fn mutate(recordings: &[Recording], try_out: impl Fn(&[u8])) {
+pub(crate) fn mutate(recordings: &[Recording], try_out: impl Fn(&[u8])) {
     let mut random = Random(SEED);
     for recording in recordings {
         try_out(&recording.bytes);

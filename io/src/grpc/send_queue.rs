@@ -55,7 +55,7 @@ pub struct GrpcSendQueue {
     is_scheduled: Cell<bool>,
     has_stream: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
-    /// The bytes of stream messages not yet written.
+    /// The bytes of the messages that have not been written in full.
     pending_bytes: Cell<usize>,
     was_full: Cell<bool>,
     /// Since when the client has read nothing.
@@ -81,7 +81,7 @@ impl GrpcSendQueue {
         self.has_stream.set(true);
     }
 
-    /// Whether another message may be queued. If not, the service is notified when there is room.
+    /// Whether another list may be queued, as a push or as a response. If not, the service is notified when there is room.
     pub fn has_room(&self) -> bool {
         let has_room = self.pending_bytes.get() < limits::SEND_QUEUE_BYTES_MAX;
         self.was_full.set(self.was_full.get() || !has_room);
@@ -91,8 +91,6 @@ impl GrpcSendQueue {
     /// Queues a stream message. If it has a `number`, the service is notified when it has been
     /// sent.
     pub fn send(&self, message: GrpcMessage, number: Option<u32>) {
-        self.pending_bytes
-            .set(self.pending_bytes.get() + message.len());
         self.enqueue(PendingGrpcMessage::Stream(message, number));
     }
 
@@ -103,6 +101,9 @@ impl GrpcSendQueue {
 
     fn enqueue(&self, message: PendingGrpcMessage) {
         if self.closed_by.get().is_none() {
+            let (PendingGrpcMessage::Stream(content, _) | PendingGrpcMessage::Response(_, content)) =
+                &message;
+            self.pending_bytes.update(|bytes| bytes + content.len());
             // Bounded by the senders, which check for room first, and by the limit on calls.
             self.waiting.borrow_mut().push(message);
             self.schedule_flush();
@@ -178,9 +179,16 @@ impl GrpcSendQueue {
         }
     }
 
-    /// Records that `bytes` were written. Returns true if a sender was waiting for the room.
-    pub(super) fn on_written(&self, bytes: usize) -> bool {
-        self.pending_bytes.set(self.pending_bytes.get() - bytes);
-        self.pending_bytes.get() < limits::SEND_QUEUE_BYTES_MAX && self.was_full.replace(false)
+    /// Restarts the stall timer, if it runs.
+    pub(super) fn restart_timer(&self) {
+        self.blocked_since
+            .update(|since| since.map(|_| Instant::now()));
+    }
+
+    /// Records how much of what was taken is still unwritten. Returns true if a sender was waiting
+    /// for the room.
+    pub(super) fn on_written(&self, pending_bytes: usize) -> bool {
+        self.pending_bytes.set(pending_bytes);
+        pending_bytes < limits::SEND_QUEUE_BYTES_MAX && self.was_full.replace(false)
     }
 }

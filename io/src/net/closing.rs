@@ -4,13 +4,15 @@
 //! Open ─ end ─► Flushing ─► Lingering ─► Releasing ─► slot free
 //!   └─── abort ────────────────────────────┘
 //! ```
-//! The service is notified once: when nothing more is written, or at once if the peer closed.
+//! The service is notified once: when nothing more is written, or at once if the peer closed or
+//! is not expected to read.
 
 use std::net::Shutdown;
 use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::model::names::ConnectId;
 
 use super::tls_mode::ConnectionTls;
 use super::{
@@ -21,9 +23,28 @@ use super::{
 impl<F: Framing> Net<F> {
     /// Starts closing an open connection. Queued output is written first if `ended_by` allows it.
     pub(super) fn end(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
-        if !ended_by.flushes() {
-            return self.abort(key, ended_by);
+        if ended_by.flushes() {
+            self.flush_and_close(key, ended_by);
+        } else {
+            self.abort(key, ended_by);
         }
+    }
+
+    /// Closes a connection after sending `notice`, which tells the client why. A connection that
+    /// would be aborted without the notice gets it only if no other output waits.
+    pub fn close_with_notice(&mut self, id: ConnectId, ended_by: SocketEndedBy, notice: &[u8]) {
+        let Some(key) = self.key(id) else { return };
+        let is_blocked = self.slots.find(key).is_some_and(|it| it.has_unsent());
+        if notice.is_empty() || is_blocked && !ended_by.flushes() {
+            return self.end(key, ended_by);
+        }
+        if let Some(out) = self.out(id) {
+            out.bytes().extend_from_slice(notice);
+            self.flush_and_close(key, ended_by);
+        }
+    }
+
+    fn flush_and_close(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
         let Some(connection) = self
             .slots
             .find(key)
@@ -31,7 +52,7 @@ impl<F: Framing> Net<F> {
         else {
             return;
         };
-        let unreported = if ended_by == SocketEndedBy::Peer {
+        let unreported = if ended_by == SocketEndedBy::Peer || !ended_by.flushes() {
             // Bounded by the connections: each ends once.
             self.ended.push_back((key, ended_by));
             None
@@ -127,14 +148,14 @@ impl<F: Framing> Net<F> {
     }
 
     /// Handles all expired deadlines.
-    pub(super) fn handle_deadlines(&mut self) -> bool {
+    pub(super) fn handle_deadlines<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         let mut acted = self.retry_accepting(false);
         while let Some((key, deadline)) = self.slots.next_due(self.now) {
             let Some(key) = key else { continue };
             match self.due(key, deadline) {
                 Some(due) if due <= self.now => {
                     acted = true;
-                    self.on_timeout(key, deadline);
+                    self.on_timeout(key, deadline, service);
                 }
                 Some(_) => self.schedule(key, deadline),
                 None => {}
@@ -184,7 +205,12 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    fn on_timeout(&mut self, key: SocketKey, deadline: Deadline) {
+    fn on_timeout<S: FrameService<F>>(
+        &mut self,
+        key: SocketKey,
+        deadline: Deadline,
+        service: &mut S,
+    ) {
         let phase = self.slots.find(key).map(|connection| connection.phase);
         if phase == Some(ConnectionPhase::Releasing) {
             return self.transport.abandon(key);
@@ -192,9 +218,13 @@ impl<F: Framing> Net<F> {
         let ended_by = match deadline {
             Deadline::Idle => SocketEndedBy::Silent,
             Deadline::Frame => SocketEndedBy::Us(CloseReason::FrameDeadline),
-            Deadline::Write | Deadline::Close => SocketEndedBy::Us(CloseReason::Stalled),
+            Deadline::Write | Deadline::Close => {
+                return self.abort(key, SocketEndedBy::Us(CloseReason::Stalled));
+            }
         };
-        self.abort(key, ended_by);
+        let id = self.id(key);
+        let notice = service.close_notice(id, ended_by).unwrap_or_default();
+        self.close_with_notice(id, ended_by, &notice);
     }
 
     pub(super) fn timeout(&self, deadline: Deadline) -> Duration {

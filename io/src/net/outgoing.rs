@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::session::pushes::SharedBody;
 
@@ -29,6 +30,14 @@ impl Outgoing {
         } else {
             self.waiting.share(Rc::clone(body));
         }
+    }
+
+    /// Like [`Self::shared`], for part of a body that the caller counts against the core's limit.
+    pub fn shared_uncounted(&mut self, bytes: Bytes) {
+        let body = SharedBody::new(bytes);
+        // Only the first of the queues that hold a body counts it.
+        body.on_queued();
+        self.shared(&Rc::new(body));
     }
 
     /// Calls the service's `sent(tag)` once everything appended so far has reached the kernel.

@@ -47,7 +47,7 @@ impl<F: Framing> Net<F> {
             worked = true;
             self.on_event(event, service);
         }
-        worked |= self.handle_deadlines();
+        worked |= self.handle_deadlines(service);
         worked | self.report_closes(service)
     }
 

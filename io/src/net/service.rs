@@ -43,6 +43,12 @@ pub trait FrameService<F: Framing> {
     /// closes.
     fn bad_frame(&mut self, id: ConnectId, error: &F::Error, out: &mut Outgoing);
 
+    /// The connection has timed out. Returns the bytes with which the protocol announces a close,
+    /// if it has any. Otherwise the connection is aborted.
+    fn close_notice(&mut self, _id: ConnectId, _ended_by: SocketEndedBy) -> Option<Vec<u8>> {
+        None
+    }
+
     /// All bytes before this mark have reached the kernel.
     fn sent(&mut self, id: ConnectId, tag: u32);
 

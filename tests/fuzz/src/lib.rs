@@ -1,10 +1,10 @@
 //! The entry points shared by the fuzz targets and the mutation tests. No input may cause a panic,
 //! and anything that decodes must survive a round trip.
 
+mod choices;
 mod form;
-
-use std::cell::Cell;
-use std::rc::Rc;
+pub mod hpack;
+pub mod http2;
 
 use rollcall_core::cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
@@ -15,15 +15,13 @@ use rollcall_core::data::journal::segment::{
     ExpectedSegment, Scanned, Scanner, SegmentHeader, SegmentWriter,
 };
 use rollcall_core::encoding::hessian::Value;
-use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, Interner, NodeId};
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::protocol::bolt::{self, Decoded, Head, Measured};
+use rollcall_core::protocol::bolt::{self, Decoded, Head};
 use rollcall_core::protocol::dns::answer::write_error;
 use rollcall_core::protocol::dns::names::service_name;
 use rollcall_core::protocol::dns::question::InvalidQuestion;
 use rollcall_core::protocol::dns::{DnsAnswer, DnsAuthority, DnsQuestion, DnsTarget, Name};
-use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcEvent};
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage};
 use rollcall_core::protocol::nacos::{Instance, datagram, request};
 use rollcall_core::protocol::sofa::{
@@ -34,6 +32,7 @@ use rollcall_core::protocol::sofa::{
 use rollcall_core::support::tables::Seed;
 
 pub use form::nacos_form;
+pub use http2::grpc_frames;
 
 /// Decodes a stream of Bolt frames.
 pub fn bolt_frame(bytes: &[u8]) {
@@ -166,31 +165,6 @@ pub fn nacos_message(bytes: &[u8]) {
     }
     let _said = NacosStreamMessage::decode(bytes);
     let _taken = datagram::decode_acknowledgement(bytes);
-}
-
-/// Feeds the bytes to a gRPC connection, frame by frame.
-pub fn grpc_frames(bytes: &[u8]) {
-    let (mut rest, mut out) = (bytes, Vec::new());
-    let partial = Rc::new(Cell::new(0));
-    let mut conversation = GrpcConnection::new(Rc::clone(&partial));
-    let mut calls = Vec::new();
-    let mut tell = |heard: GrpcEvent<'_>| {
-        if let GrpcEvent::Request { call, .. } = heard {
-            calls.push(call);
-        }
-    };
-    while let Ok(Measured::Whole { len }) = grpc::measure(rest) {
-        let heard = conversation.on_frame(Instant(1), &rest[..len], &mut out, &mut tell);
-        if let Err(fault) = heard {
-            grpc::write_go_away(fault, &mut out);
-            break;
-        }
-        rest = &rest[len..];
-    }
-    assert!(out.len() <= 64 * (bytes.len() + 1), "little makes much");
-    assert!(partial.get() <= bytes.len(), "more is counted than came");
-    drop(conversation);
-    assert_eq!(partial.get(), 0, "what is over counts no more");
 }
 
 /// Asserts that the published form of an instance parses back to the same instance.

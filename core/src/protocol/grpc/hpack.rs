@@ -1,368 +1,182 @@
-//! A minimal HPACK decoder (RFC 7541) that extracts only the `:path` of a call.
+//! An HPACK decoder (RFC 7541).
 //!
-//! Clients refer to earlier fields by index. The dynamic table therefore stores each field's size,
-//! which determines eviction, and the target of each path. Everything else is skipped without
-//! decoding.
+//! The caller chooses what the dynamic table keeps of a field. The server keeps only its meaning,
+//! so a connection stores no header text, and an indexed field costs the same whatever its length.
 
+mod huffman;
+mod static_table;
+
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use httlib_huffman::{DecoderSpeed, decode};
+use super::error::Http2Error;
+use static_table::STATIC_TABLE;
 
-use super::Http2Error;
-
-/// The overhead of a table entry beyond its name and value, and the size limit of the table.
-const ENTRY_OVERHEAD_BYTES: usize = 32;
-const TABLE_BYTES: usize = 4_096;
-const PATH: &[u8] = b":path";
+/// The size of a field beyond its name and value.
+const FIELD_OVERHEAD_BYTES: usize = 32;
+/// The initial size limit of a dynamic table. The server never offers more.
+pub const TABLE_BYTES_MAX: usize = 4_096;
 /// The limit for HPACK integers. No valid header needs a longer one.
-const NUMBER_BITS_MAX: u32 = 28;
+const INTEGER_BITS_MAX: u32 = 28;
 
-/// The gRPC method that a path names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GrpcMethod {
-    /// The unary method.
-    Unary,
-    /// The bidirectional stream.
-    Stream,
-    /// An unknown method.
-    Other,
+/// What is kept of a header field.
+pub trait HpackField: Clone {
+    /// A field with this name and value.
+    fn new(name: &[u8], value: &[u8]) -> Self;
+    /// A field with the same name and another value.
+    fn with_value(&self, value: &[u8]) -> Self;
 }
 
-impl GrpcMethod {
-    fn of(path: &[u8]) -> Self {
-        match path {
-            super::UNARY_PATH => Self::Unary,
-            super::STREAM_PATH => Self::Stream,
-            _ => Self::Other,
-        }
-    }
-}
-
-/// The dynamic table of one connection, newest entry first.
+/// Decodes the header blocks of one connection.
 #[derive(Debug)]
-pub(super) struct HpackDecoder {
-    fields: VecDeque<HpackField>,
+pub struct HpackDecoder<F> {
+    /// The dynamic table, newest entry first.
+    entries: VecDeque<Entry<F>>,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// The parts of a header field that the decoder needs.
-#[derive(Clone, Copy, Debug)]
-struct HpackField {
-    name: HpackName,
+#[derive(Clone, Debug)]
+struct Entry<F> {
+    field: F,
+    name_len: usize,
     value_len: usize,
-    /// The method, if the field is a `:path`.
-    target: GrpcMethod,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct HpackName {
-    len: usize,
-    is_path: bool,
+impl<F: HpackField> Entry<F> {
+    fn new(name: &[u8], value: &[u8]) -> Self {
+        Self {
+            field: F::new(name, value),
+            name_len: name.len(),
+            value_len: value.len(),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.name_len + self.value_len + FIELD_OVERHEAD_BYTES
+    }
 }
 
-impl Default for HpackDecoder {
+impl<F> Default for HpackDecoder<F> {
     fn default() -> Self {
         Self {
-            fields: VecDeque::new(),
+            entries: VecDeque::new(),
             bytes: 0,
-            bytes_max: TABLE_BYTES,
+            bytes_max: TABLE_BYTES_MAX,
         }
     }
 }
 
-impl HpackDecoder {
-    /// Decodes a header block and returns the method that it calls.
-    pub(super) fn read(&mut self, mut block: &[u8]) -> Result<GrpcMethod, Http2Error> {
-        let mut target = GrpcMethod::Other;
+impl<F: HpackField> HpackDecoder<F> {
+    /// Decodes a complete header block and passes its fields to `on_field`. Returns their total
+    /// size, as `SETTINGS_MAX_HEADER_LIST_SIZE` counts it. After an error the decoder is unusable.
+    pub fn decode(
+        &mut self,
+        mut block: &[u8],
+        mut on_field: impl FnMut(F),
+    ) -> Result<usize, Http2Error> {
+        let mut list_bytes = 0;
         while let Some(&first) = block.first() {
-            let field = if first & 0x80 != 0 {
-                let index = read_integer(7, &mut block)?;
-                self.field(index)?
-            } else if first & 0x40 != 0 {
-                let field = self.literal(6, true, &mut block)?;
-                self.insert(field);
-                field
-            } else if first & 0x20 != 0 {
-                let bytes_max = read_integer(5, &mut block)?;
-                if bytes_max > TABLE_BYTES {
-                    return Err(Http2Error::Compression);
+            let entry = match first {
+                0x80.. => self.entry(read_integer(7, &mut block)?)?,
+                0x40.. => {
+                    let entry = self.read_literal(6, &mut block)?;
+                    self.insert(entry.clone());
+                    entry
                 }
-                self.bytes_max = bytes_max;
-                self.evict();
-                continue;
-            } else {
-                self.literal(4, false, &mut block)?
+                // A size update is allowed only before the first field.
+                0x20.. if list_bytes > 0 => return Err(Http2Error::Compression),
+                0x20.. => {
+                    self.resize(read_integer(5, &mut block)?)?;
+                    continue;
+                }
+                _ => self.read_literal(4, &mut block)?,
             };
-            if field.name.is_path {
-                target = field.target;
-            }
+            list_bytes += entry.bytes();
+            on_field(entry.field);
         }
-        Ok(target)
+        Ok(list_bytes)
+    }
+
+    /// The size of the dynamic table.
+    pub fn table_bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Decodes a field with a literal value and an indexed or literal name.
-    fn literal(
-        &self,
-        prefix: u32,
-        is_indexed: bool,
-        block: &mut &[u8],
-    ) -> Result<HpackField, Http2Error> {
-        let name = match read_integer(prefix, block)? {
-            0 => {
-                let text = HpackString::take(block)?;
-                // A name that is not indexed and is longer than `:path` need not be decoded.
-                let is_short = text.bytes.len() <= PATH.len();
-                if is_indexed || is_short {
-                    text.with(|name| HpackName {
-                        len: name.len(),
-                        is_path: name == PATH,
-                    })?
-                } else {
-                    HpackName {
-                        len: 0,
-                        is_path: false,
-                    }
-                }
-            }
-            index => self.field(index)?.name,
-        };
-        let value = HpackString::take(block)?;
-        let mut field = HpackField {
-            name,
-            value_len: 0,
-            target: GrpcMethod::Other,
-        };
-        if is_indexed || name.is_path {
-            (field.value_len, field.target) =
-                value.with(|value| (value.len(), GrpcMethod::of(value)))?;
+    fn read_literal(&self, prefix_bits: u32, block: &mut &[u8]) -> Result<Entry<F>, Http2Error> {
+        let index = read_integer(prefix_bits, block)?;
+        if index == 0 {
+            let name = read_string(block)?;
+            return Ok(Entry::new(&name, &read_string(block)?));
         }
-        Ok(field)
+        let (named, value) = (self.entry(index)?, read_string(block)?);
+        Ok(Entry {
+            field: named.field.with_value(&value),
+            name_len: named.name_len,
+            value_len: value.len(),
+        })
     }
 
-    fn field(&self, index: usize) -> Result<HpackField, Http2Error> {
+    fn entry(&self, index: usize) -> Result<Entry<F>, Http2Error> {
         let index = index.checked_sub(1).ok_or(Http2Error::Compression)?;
         if let Some((name, value)) = STATIC_TABLE.get(index) {
-            return Ok(HpackField {
-                name: HpackName {
-                    len: name.len(),
-                    is_path: name.as_bytes() == PATH,
-                },
-                value_len: value.len(),
-                target: GrpcMethod::Other,
-            });
+            return Ok(Entry::new(name.as_bytes(), value.as_bytes()));
         }
-        let field = self.fields.get(index - STATIC_TABLE.len());
-        field.copied().ok_or(Http2Error::Compression)
+        let entry = self.entries.get(index - STATIC_TABLE.len());
+        entry.cloned().ok_or(Http2Error::Compression)
     }
 
-    fn insert(&mut self, field: HpackField) {
-        self.bytes += field.bytes();
+    fn insert(&mut self, entry: Entry<F>) {
+        self.bytes += entry.bytes();
         // Bounded by `evict`: every entry has a nonzero size.
-        self.fields.push_front(field);
+        self.entries.push_front(entry);
         self.evict();
+    }
+
+    fn resize(&mut self, bytes_max: usize) -> Result<(), Http2Error> {
+        if bytes_max > TABLE_BYTES_MAX {
+            return Err(Http2Error::Compression);
+        }
+        self.bytes_max = bytes_max;
+        self.evict();
+        Ok(())
     }
 
     fn evict(&mut self) {
         while self.bytes > self.bytes_max
-            && let Some(field) = self.fields.pop_back()
+            && let Some(entry) = self.entries.pop_back()
         {
-            self.bytes -= field.bytes();
+            self.bytes -= entry.bytes();
         }
     }
 }
 
-impl HpackField {
-    fn bytes(self) -> usize {
-        self.name.len + self.value_len + ENTRY_OVERHEAD_BYTES
+fn read_string<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Http2Error> {
+    let is_huffman = block.first().is_some_and(|first| first & 0x80 != 0);
+    let len = read_integer(7, block)?;
+    let bytes = block.split_off(..len).ok_or(Http2Error::Compression)?;
+    if is_huffman {
+        huffman::decode(bytes).map(Cow::Owned)
+    } else {
+        Ok(Cow::Borrowed(bytes))
     }
 }
 
-/// A string literal, which may be Huffman-coded.
-struct HpackString<'a> {
-    bytes: &'a [u8],
-    is_huffman: bool,
-}
-
-impl<'a> HpackString<'a> {
-    fn take(block: &mut &'a [u8]) -> Result<Self, Http2Error> {
-        let is_huffman = block.first().is_some_and(|first| first & 0x80 != 0);
-        let len = read_integer(7, block)?;
-        let (bytes, rest) = block.split_at_checked(len).ok_or(Http2Error::Compression)?;
-        *block = rest;
-        Ok(Self { bytes, is_huffman })
-    }
-
-    fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Result<T, Http2Error> {
-        if !self.is_huffman {
-            return Ok(read(self.bytes));
-        }
-        let mut text = Vec::with_capacity(2 * self.bytes.len());
-        decode(self.bytes, &mut text, DecoderSpeed::FourBits)
-            .map_err(|_| Http2Error::Compression)?;
-        Ok(read(&text))
-    }
-}
-
-/// Decodes an integer that starts in the low `prefix` bits of a byte and may continue in further
-/// bytes.
-fn read_integer(prefix: u32, block: &mut &[u8]) -> Result<usize, Http2Error> {
-    let (&first, rest) = block.split_first().ok_or(Http2Error::Compression)?;
-    *block = rest;
-    let most = (1 << prefix) - 1;
-    let mut number = usize::from(first) & most;
-    if number < most {
+/// Decodes an integer that starts in the low bits of a byte and may continue in further bytes.
+fn read_integer(prefix_bits: u32, block: &mut &[u8]) -> Result<usize, Http2Error> {
+    let mut next = || block.split_off_first().ok_or(Http2Error::Compression);
+    let prefix_max = (1 << prefix_bits) - 1;
+    let mut number = usize::from(*next()?) & prefix_max;
+    if number < prefix_max {
         return Ok(number);
     }
-    let mut shift = 0;
-    while shift < NUMBER_BITS_MAX {
-        let (&next, rest) = block.split_first().ok_or(Http2Error::Compression)?;
-        *block = rest;
-        number += usize::from(next & 0x7f) << shift;
-        if next & 0x80 == 0 {
+    for shift in (0..INTEGER_BITS_MAX).step_by(7) {
+        let byte = *next()?;
+        number += usize::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
             return Ok(number);
         }
-        shift += 7;
     }
     Err(Http2Error::Compression)
-}
-
-/// The static table (RFC 7541, appendix A).
-const STATIC_TABLE: [(&str, &str); 61] = [
-    (":authority", ""),
-    (":method", "GET"),
-    (":method", "POST"),
-    (":path", "/"),
-    (":path", "/index.html"),
-    (":scheme", "http"),
-    (":scheme", "https"),
-    (":status", "200"),
-    (":status", "204"),
-    (":status", "206"),
-    (":status", "304"),
-    (":status", "400"),
-    (":status", "404"),
-    (":status", "500"),
-    ("accept-charset", ""),
-    ("accept-encoding", "gzip, deflate"),
-    ("accept-language", ""),
-    ("accept-ranges", ""),
-    ("accept", ""),
-    ("access-control-allow-origin", ""),
-    ("age", ""),
-    ("allow", ""),
-    ("authorization", ""),
-    ("cache-control", ""),
-    ("content-disposition", ""),
-    ("content-encoding", ""),
-    ("content-language", ""),
-    ("content-length", ""),
-    ("content-location", ""),
-    ("content-range", ""),
-    ("content-type", ""),
-    ("cookie", ""),
-    ("date", ""),
-    ("etag", ""),
-    ("expect", ""),
-    ("expires", ""),
-    ("from", ""),
-    ("host", ""),
-    ("if-match", ""),
-    ("if-modified-since", ""),
-    ("if-none-match", ""),
-    ("if-range", ""),
-    ("if-unmodified-since", ""),
-    ("last-modified", ""),
-    ("link", ""),
-    ("location", ""),
-    ("max-forwards", ""),
-    ("proxy-authenticate", ""),
-    ("proxy-authorization", ""),
-    ("range", ""),
-    ("referer", ""),
-    ("refresh", ""),
-    ("retry-after", ""),
-    ("server", ""),
-    ("set-cookie", ""),
-    ("strict-transport-security", ""),
-    ("transfer-encoding", ""),
-    ("user-agent", ""),
-    ("vary", ""),
-    ("via", ""),
-    ("www-authenticate", ""),
-];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A string literal with its length prefix.
-    fn text(text: &[u8]) -> Vec<u8> {
-        [&[text.len() as u8], text].concat()
-    }
-
-    fn coded(text: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        httlib_huffman::encode(text, &mut bytes).expect("any text");
-        [&[0x80 | bytes.len() as u8], &bytes[..]].concat()
-    }
-
-    #[test]
-    fn a_path_is_found_however_it_is_written() {
-        let written = [
-            [&[0x04][..], &text(super::super::UNARY_PATH)].concat(),
-            [&[0x44][..], &coded(super::super::UNARY_PATH)].concat(),
-            [&[0x10][..], &text(PATH), &text(super::super::UNARY_PATH)].concat(),
-            [&[0x00][..], &coded(PATH), &coded(super::super::UNARY_PATH)].concat(),
-        ];
-        for path in written {
-            let rest = [&[0x83, 0x86][..], &path, &[0x0f, 0x10], &text(b"a")].concat();
-            assert_eq!(
-                HpackDecoder::default().read(&rest),
-                Ok(GrpcMethod::Unary),
-                "{path:?}"
-            );
-        }
-        assert_eq!(
-            HpackDecoder::default().read(&[0x83, 0x84]),
-            Ok(GrpcMethod::Other)
-        );
-    }
-
-    #[test]
-    fn indexed_fields_resolve_until_they_are_evicted() {
-        let mut decoder = HpackDecoder::default();
-        let stream = [&[0x44][..], &text(super::super::STREAM_PATH)].concat();
-        assert_eq!(decoder.read(&stream), Ok(GrpcMethod::Stream));
-        assert_eq!(decoder.read(&[0x80 | 62]), Ok(GrpcMethod::Stream));
-
-        // A newer entry shifts its index.
-        let other = [&[0x40][..], &text(b"a"), &text(b"b")].concat();
-        assert_eq!(decoder.read(&other), Ok(GrpcMethod::Other));
-        assert_eq!(decoder.read(&[0x80 | 63]), Ok(GrpcMethod::Stream));
-        // A table of 34 bytes holds only the newest entry.
-        assert_eq!(decoder.read(&[0x3f, 34 - 31]), Ok(GrpcMethod::Other));
-        assert_eq!(decoder.read(&[0x80 | 62]), Ok(GrpcMethod::Other));
-        assert_eq!(decoder.read(&[0x80 | 63]), Err(Http2Error::Compression));
-    }
-
-    #[test]
-    fn an_invalid_header_block_is_an_error() {
-        for wrong in [
-            &[0x80][..],
-            &[0x44],
-            &[0x44, 5, b'a'],
-            &[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],
-            // A table size above the advertised limit.
-            &[0x3f, 0xe1, 0xff, 0x03],
-            // The Huffman end-of-string symbol within a string.
-            &[0x44, 0x84, 0xff, 0xff, 0xff, 0xff],
-        ] {
-            assert_eq!(
-                HpackDecoder::default().read(wrong),
-                Err(Http2Error::Compression),
-                "{wrong:?}"
-            );
-        }
-    }
 }

@@ -1,138 +1,136 @@
-//! Length-prefixed gRPC messages in the DATA frames of a call. The length is checked before memory
-//! is allocated.
+//! Reassembles the length-prefixed gRPC messages in the DATA frames of a call. Memory grows with
+//! the bytes received, never with the announced length.
 
-use std::cell::Cell;
-use std::ops::Range;
+use std::borrow::Cow;
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::limits;
-use crate::protocol::nacos::GrpcMessage;
+use crate::machine::Instant;
 
-use super::{GrpcOutput, GrpcStatus, MESSAGE_PREFIX_BYTES};
+use super::error::CallError;
+use super::memory::{GrpcMemory, HeldBytes, ReceivedCharge};
 
-/// A message and the bytes after it.
-type Split<'a> = (&'a [u8], &'a [u8]);
-
-/// Accounts for the memory of partially received messages.
-#[derive(Debug)]
-pub(super) struct PartialBudget {
-    /// The bytes on this connection.
-    connection_bytes: Cell<usize>,
-    /// The bytes on all connections of the core, less a free allowance for each. Other clients
-    /// cannot use up that allowance.
-    core_bytes: Rc<Cell<usize>>,
-}
-
-impl PartialBudget {
-    pub(super) fn new(core_bytes: Rc<Cell<usize>>) -> Rc<Self> {
-        let connection_bytes = Cell::default();
-        Rc::new(Self {
-            connection_bytes,
-            core_bytes,
-        })
-    }
-
-    /// Replaces `previous` accounted bytes with `bytes`. Returns false if that grows beyond the
-    /// limit.
-    fn replace(&self, previous: usize, bytes: usize) -> bool {
-        let connection_bytes = self.connection_bytes.get() - previous + bytes;
-        let counted = |bytes: usize| bytes.saturating_sub(limits::GRPC_RESPONSE_BYTES_MAX);
-        let others =
-            self.core_bytes.get() - counted(self.connection_bytes.replace(connection_bytes));
-        self.core_bytes.set(others + counted(connection_bytes));
-        let is_within = counted(connection_bytes) == 0
-            || self.core_bytes.get() <= limits::GRPC_PARTIAL_BYTES_MAX;
-        is_within || bytes <= previous
-    }
-}
+/// The message prefix: a compression flag and a length.
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Reassembles the messages of one call.
 #[derive(Debug)]
-pub(super) struct GrpcMessageDecoder {
+pub(super) struct MessageDecoder {
     /// The largest allowed message.
     bytes_max: usize,
+    /// Whether the request's headers announced a compression.
+    has_encoding: bool,
+    prefix: [u8; PREFIX_BYTES],
+    prefix_len: u8,
     /// The start of an incomplete message.
     buffer: Vec<u8>,
-    partial: Rc<PartialBudget>,
-    /// This call's share of the accounted bytes.
-    counted: usize,
+    charge: ReceivedCharge,
+    started_at: Instant,
+    received_at: Instant,
 }
 
-impl GrpcMessageDecoder {
-    pub(super) fn new(bytes_max: usize, partial: Rc<PartialBudget>) -> Self {
+impl MessageDecoder {
+    pub(super) fn new(
+        now: Instant,
+        bytes_max: usize,
+        has_encoding: bool,
+        memory: &Rc<GrpcMemory>,
+    ) -> Self {
         Self {
             bytes_max,
+            has_encoding,
+            prefix: [0; PREFIX_BYTES],
+            prefix_len: 0,
             buffer: Vec::new(),
-            partial,
-            counted: 0,
+            charge: ReceivedCharge::new(memory, 0),
+            started_at: now,
+            received_at: now,
         }
     }
 
-    /// Consumes data, and passes each completed message to `emit`.
-    pub(super) fn feed(
+    /// Consumes `data` up to the end of the next message. Returns `None` if that needs more data.
+    pub(super) fn read<'a>(
         &mut self,
-        data: &[u8],
-        mut emit: impl FnMut(&[u8]),
-    ) -> Result<(), GrpcStatus> {
-        let mut buffer = std::mem::take(&mut self.buffer);
-        // Most messages arrive whole and are passed on without a copy.
-        let mut rest = data;
-        if !buffer.is_empty() {
-            buffer.extend_from_slice(data);
-            rest = &buffer;
-        }
-        while let Some((message, after)) = self.first(rest)? {
-            emit(message);
-            rest = after;
-        }
-        // The buffer of a completed message is freed.
-        self.buffer = if rest.len() == buffer.len() {
-            buffer
-        } else {
-            rest.to_vec()
-        };
-        let previous = std::mem::replace(&mut self.counted, self.buffer.len());
-        let has_room = self.partial.replace(previous, self.counted);
-        has_room.then_some(()).ok_or(GrpcStatus::RESOURCE_EXHAUSTED)
-    }
-
-    fn first<'a>(&self, bytes: &'a [u8]) -> Result<Option<Split<'a>>, GrpcStatus> {
-        let Some((&[is_compressed, l0, l1, l2, l3], rest)) =
-            bytes.split_first_chunk::<MESSAGE_PREFIX_BYTES>()
-        else {
+        now: Instant,
+        data: &mut &'a [u8],
+    ) -> Result<Option<Cow<'a, [u8]>>, CallError> {
+        if data.is_empty() {
             return Ok(None);
+        }
+        if !self.is_within_message() {
+            self.started_at = now;
+        }
+        self.received_at = now;
+        let lacking = &mut self.prefix[self.prefix_len.into()..];
+        let part = take_up_to(lacking.len(), data);
+        lacking[..part.len()].copy_from_slice(part);
+        self.prefix_len += part.len() as u8;
+        if usize::from(self.prefix_len) < PREFIX_BYTES {
+            return Ok(None);
+        }
+        let len = self.checked_len()?;
+        let part = take_up_to(len - self.buffer.len(), data);
+        // Most messages arrive whole and are passed on without a copy.
+        let message = if part.len() == len {
+            Some(Cow::Borrowed(part))
+        } else {
+            self.append(part, len).map(Cow::Owned)
         };
-        let len = u32::from_be_bytes([l0, l1, l2, l3]) as usize;
-        if is_compressed != 0 {
-            return Err(GrpcStatus::UNIMPLEMENTED);
+        if message.is_some() {
+            self.prefix_len = 0;
         }
-        if len > self.bytes_max {
-            return Err(GrpcStatus::RESOURCE_EXHAUSTED);
+        Ok(message)
+    }
+
+    fn checked_len(&self) -> Result<usize, CallError> {
+        let [flag, len @ ..] = self.prefix;
+        let (bytes, limit) = (u32::from_be_bytes(len) as usize, self.bytes_max);
+        match flag {
+            0 if bytes <= limit => Ok(bytes),
+            0 => Err(CallError::TooLarge { bytes, limit }),
+            1 if self.has_encoding => Err(CallError::Compressed),
+            _ => Err(CallError::CompressionFlag),
         }
-        Ok(rest.split_at_checked(len))
+    }
+
+    /// Buffers a part of a message of `len` bytes. Returns the message if it is complete.
+    fn append(&mut self, part: &[u8], len: usize) -> Option<Vec<u8>> {
+        let needed = self.buffer.len() + part.len();
+        if needed > self.buffer.capacity() {
+            let capacity = (2 * self.buffer.capacity()).clamp(needed, len);
+            self.buffer.reserve_exact(capacity - self.buffer.len());
+        }
+        self.buffer.extend_from_slice(part);
+        let message = (needed == len).then(|| std::mem::take(&mut self.buffer));
+        self.charge.set(self.buffer.capacity());
+        message
+    }
+
+    pub(super) fn is_within_message(&self) -> bool {
+        self.prefix_len > 0
+    }
+
+    /// When the current message times out. It gets the same time as a Bolt frame.
+    pub(super) fn deadline(&self) -> Instant {
+        let extra_ms = self.buffer.len() * 1_000 / limits::FRAME_BYTES_PER_SECOND_MIN;
+        let whole = self.started_at + Duration::from_millis(extra_ms as u64);
+        whole.min(self.received_at) + limits::FRAME_DEADLINE
+    }
+
+    /// The memory of the incomplete message, if any.
+    pub(super) fn held(&self) -> Option<HeldBytes> {
+        let (bytes, deadline) = (self.buffer.capacity(), self.deadline());
+        (bytes > 0).then_some(HeldBytes { bytes, deadline })
+    }
+
+    pub(super) fn restart_timers(&mut self, now: Instant) {
+        (self.started_at, self.received_at) = (now, now);
     }
 }
 
-impl Drop for GrpcMessageDecoder {
-    fn drop(&mut self) {
-        self.partial.replace(self.counted, 0);
-    }
-}
-
-/// Appends the range `part` of a message, counted from the start of its length prefix.
-pub(super) fn write(message: &GrpcMessage, part: Range<usize>, out: &mut impl GrpcOutput) {
-    let GrpcMessage { own, shared } = message;
-    let [l0, l1, l2, l3] = (message.len() as u32).to_be_bytes();
-    let head = [0, l0, l1, l2, l3];
-    let own_end = MESSAGE_PREFIX_BYTES + own.len();
-    let within =
-        |from: usize, to: usize| part.start.clamp(from, to) - from..part.end.clamp(from, to) - from;
-    let prefix_part = &head[within(0, MESSAGE_PREFIX_BYTES)];
-    out.own().extend_from_slice(prefix_part);
-    let own_part = &own[within(MESSAGE_PREFIX_BYTES, own_end)];
-    out.own().extend_from_slice(own_part);
-    let shared_part = within(own_end, own_end + shared.len());
-    if !shared_part.is_empty() {
-        out.shared(shared.slice(shared_part));
-    }
+fn take_up_to<'a>(len: usize, data: &mut &'a [u8]) -> &'a [u8] {
+    let (part, rest) = data.split_at(len.min(data.len()));
+    *data = rest;
+    part
 }

@@ -1,38 +1,61 @@
 //! Tests of the gRPC server state, driven by a client that sends raw frames.
 
-use super::*;
+mod calls;
+mod limits;
+mod violations;
 
-const NOW: Instant = Instant(1);
-const MESSAGE: &[u8] = b"what is it";
+use std::rc::Rc;
 
-/// A frame: its type, flags, stream id and payload.
-type ClientFrame<'a> = (Http2FrameType, u8, u32, &'a [u8]);
+use bytes::Bytes;
+
+use crate::machine::Instant;
+use crate::protocol::bolt::Measured;
+use crate::protocol::nacos::GrpcMessage;
+
+use super::frame::{self, DATA, END_HEADERS, END_STREAM, HEADERS, RESET, SETTINGS};
+use super::hpack::{HpackDecoder, HpackField};
+use super::request::{STREAM_PATH, UNARY_PATH};
+use super::{CallError, GrpcConnection, GrpcEvent, GrpcMemory, GrpcOutput, Http2Error, measure};
+
+const START: Instant = Instant(1);
+const MESSAGE: &[u8] = b"request";
 
 /// A frame that the server sent.
 #[derive(Debug, PartialEq, Eq)]
-enum ServerFrame {
-    Head(u32),
+enum Sent {
+    /// Headers with this HTTP status.
+    Head(u32, u32),
     Data(u32, usize),
-    End(u32, u8),
-    Reset(u32),
+    /// The end of a response, with its gRPC status if it has one.
+    End(u32, Option<u32>),
+    Reset(u32, u32),
     Window(u32),
-    Other(Http2FrameType),
+    Other(u8),
 }
 
-struct FrameClient {
-    server: GrpcConnection,
-    /// The bytes of partial messages on the client's core.
-    partial_bytes: Rc<Cell<usize>>,
-    /// The events that the server emitted.
-    events: Vec<String>,
-    out: RecordedOutput,
+/// A header field as `name: value`.
+#[derive(Clone)]
+struct TextField(String, String);
+
+impl HpackField for TextField {
+    fn new(name: &[u8], value: &[u8]) -> Self {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        Self(text(name), text(value))
+    }
+
+    fn with_value(&self, value: &[u8]) -> Self {
+        Self::new(self.0.as_bytes(), value)
+    }
 }
 
 #[derive(Default)]
 struct RecordedOutput {
     bytes: Vec<u8>,
-    pushes: Vec<Option<u32>>,
+    marks: usize,
     is_full: bool,
+    /// The requests and stream messages.
+    messages: Vec<String>,
+    refusals: Vec<CallError>,
 }
 
 impl GrpcOutput for RecordedOutput {
@@ -48,120 +71,165 @@ impl GrpcOutput for RecordedOutput {
         self.bytes.extend_from_slice(&bytes);
     }
 
-    fn on_push_written(&mut self, _: &GrpcMessage, number: Option<u32>) {
-        self.pushes.push(number);
+    fn mark(&mut self) {
+        self.marks += 1;
+    }
+
+    fn on_event(&mut self, event: GrpcEvent<'_>) {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        match event {
+            GrpcEvent::Request { call, message } => {
+                self.messages.push(format!("{call}: {}", text(&message)));
+            }
+            GrpcEvent::StreamMessage(message) => self.messages.push(text(message)),
+            GrpcEvent::Refused(error) => self.refusals.push(error),
+            GrpcEvent::StreamOpened => {}
+        }
     }
 }
 
+struct FrameClient {
+    server: GrpcConnection,
+    memory: Rc<GrpcMemory>,
+    now: Instant,
+    out: RecordedOutput,
+    /// All response headers so far, as `name: value`.
+    headers: Vec<String>,
+}
+
 impl FrameClient {
-    /// A client whose bidirectional stream is open.
+    /// A client whose bidirectional stream is open, with the id 1.
     fn new() -> Self {
-        let mut client = Self::without_preface();
-        client.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-        client.send_frame(Http2FrameType::Settings, 0, 0, &[]);
+        Self::on_core(&Rc::default())
+    }
+
+    fn on_core(memory: &Rc<GrpcMemory>) -> Self {
+        let mut client = Self::without_preface(memory);
+        client.try_send_bytes(frame::PREFACE).expect("valid");
+        client.send(SETTINGS, 0, 0, &[]);
         client.call(1, STREAM_PATH);
         client.received();
         client
     }
 
-    fn without_preface() -> Self {
-        let partial = Rc::default();
+    fn without_preface(memory: &Rc<GrpcMemory>) -> Self {
         Self {
-            server: GrpcConnection::new(Rc::clone(&partial)),
-            partial_bytes: partial,
-            events: Vec::new(),
+            server: GrpcConnection::new(Rc::clone(memory)),
+            memory: Rc::clone(memory),
+            now: START,
             out: RecordedOutput::default(),
+            headers: Vec::new(),
         }
     }
 
-    fn send(&mut self, frame: &[u8]) {
-        self.try_send(frame).expect("no fault");
+    fn try_send_bytes(&mut self, bytes: &[u8]) -> Result<(), Http2Error> {
+        assert_eq!(measure(bytes), Ok(Measured::Whole { len: bytes.len() }));
+        self.server.on_frame(self.now, bytes, &mut self.out)
     }
 
-    fn try_send(&mut self, frame: &[u8]) -> Result<(), Http2Error> {
-        assert_eq!(
-            measure(frame),
-            Ok(crate::protocol::bolt::Measured::Whole { len: frame.len() })
-        );
-        let events = &mut self.events;
-        let mut emit = |it: GrpcEvent<'_>| {
-            events.push(match it {
-                GrpcEvent::Request { call, message } => {
-                    format!("{call}: {}", String::from_utf8_lossy(&message))
-                }
-                GrpcEvent::StreamMessage(message) => String::from_utf8_lossy(message).into_owned(),
-                GrpcEvent::StreamOpened => return,
-                GrpcEvent::StreamEnded => "over".to_owned(),
-            });
-        };
-        self.server
-            .on_frame(NOW, frame, &mut self.out.bytes, &mut emit)
-    }
-
-    fn send_frame(&mut self, kind: Http2FrameType, flags: u8, stream: u32, payload: &[u8]) {
-        self.try_send_frame(kind, flags, stream, payload)
-            .expect("no fault");
-    }
-
-    fn try_send_frame(
-        &mut self,
-        kind: Http2FrameType,
-        flags: u8,
-        stream: u32,
-        payload: &[u8],
-    ) -> Result<(), Http2Error> {
+    fn try_send(&mut self, kind: u8, flags: u8, id: u32, payload: &[u8]) -> Result<(), Http2Error> {
         let mut bytes = Vec::new();
-        frame::write(kind, flags, stream, payload, &mut bytes);
-        self.try_send(&bytes)
+        frame::write(kind, flags, id, &[payload], &mut bytes);
+        self.try_send_bytes(&bytes)
     }
 
-    fn call(&mut self, stream: u32, path: &[u8]) {
-        self.send_frame(
-            Http2FrameType::Headers,
-            frame::END_HEADERS,
-            stream,
-            &to(path),
+    #[track_caller]
+    fn send(&mut self, kind: u8, flags: u8, id: u32, payload: &[u8]) {
+        assert_eq!(self.try_send(kind, flags, id, payload), Ok(()));
+    }
+
+    fn call(&mut self, id: u32, path: &[u8]) {
+        self.send(HEADERS, END_HEADERS, id, &post(path, &[]));
+    }
+
+    fn request(&mut self, id: u32) {
+        self.call(id, UNARY_PATH);
+        self.send(DATA, END_STREAM, id, &message(MESSAGE));
+    }
+
+    fn reset(&mut self, id: u32) {
+        self.send(RESET, 0, id, &[0, 0, 0, 8]);
+    }
+
+    fn set_initial_window(&mut self, bytes: u32) {
+        self.send(
+            SETTINGS,
+            0,
+            0,
+            &[&[0, 4][..], &bytes.to_be_bytes()].concat(),
         );
+        self.received();
     }
 
-    fn request(&mut self, call: u32) {
-        self.call(call, UNARY_PATH);
-        self.send_frame(
-            Http2FrameType::Data,
-            frame::END_STREAM,
-            call,
-            &message(MESSAGE),
-        );
+    fn respond(&mut self, id: u32, message: GrpcMessage) {
+        self.server.respond(self.now, id, message, &mut self.out);
     }
 
-    fn write(&mut self) {
-        self.server.write(&mut self.out);
+    fn push(&mut self, message: GrpcMessage, number: u32) {
+        assert_eq!(self.server.push(self.now, message, Some(number)), Ok(()));
     }
 
-    fn received(&mut self) -> Vec<ServerFrame> {
+    /// Reports all output as sent, and returns the numbers of the pushes in it.
+    fn sent_pushes(&mut self) -> Vec<u32> {
+        let marks = 0..std::mem::take(&mut self.out.marks);
+        marks
+            .filter_map(|_| self.server.on_sent(self.now))
+            .collect()
+    }
+
+    /// Lets the server write, and returns its frames since the last call.
+    fn received(&mut self) -> Vec<Sent> {
+        self.server.write(self.now, &mut self.out);
         let bytes = std::mem::take(&mut self.out.bytes);
         let (mut rest, mut received) = (&bytes[..], Vec::new());
-        while let Ok(crate::protocol::bolt::Measured::Whole { len }) = measure(rest) {
-            let frame = Http2Frame::parse(&rest[..len]).expect("a frame");
-            received.push(match frame.kind {
-                Http2FrameType::Headers if frame.ends_stream() => {
-                    ServerFrame::End(frame.stream, frame.payload[frame.payload.len() - 1] - b'0')
-                }
-                Http2FrameType::Headers => ServerFrame::Head(frame.stream),
-                Http2FrameType::Data => ServerFrame::Data(frame.stream, frame.payload.len()),
-                Http2FrameType::Reset => ServerFrame::Reset(frame.stream),
-                Http2FrameType::WindowUpdate => ServerFrame::Window(frame.stream),
-                kind => ServerFrame::Other(kind),
-            });
-            rest = &rest[len..];
+        while let Ok(Measured::Whole { len }) = measure(rest) {
+            let (frame, after) = rest.split_at(len);
+            self.describe(frame, &mut received);
+            rest = after;
         }
         assert!(rest.is_empty());
         received
     }
+
+    fn describe(&mut self, bytes: &[u8], received: &mut Vec<Sent>) {
+        let number = |bytes: &[u8]| u32::from_be_bytes(*bytes.first_chunk().expect("four bytes"));
+        let (kind, id, payload) = (bytes[3], number(&bytes[5..]), &bytes[9..]);
+        let mut grpc_status = None;
+        match kind {
+            HEADERS => {
+                let on_field = |TextField(name, value)| {
+                    match &*name {
+                        ":status" => {
+                            received.push(Sent::Head(id, value.parse().expect("a status")))
+                        }
+                        "grpc-status" => grpc_status = value.parse().ok(),
+                        _ => {}
+                    }
+                    self.headers.push(format!("{name}: {value}"));
+                };
+                assert!(HpackDecoder::default().decode(payload, on_field).is_ok());
+            }
+            DATA => received.push(Sent::Data(id, payload.len())),
+            RESET => received.push(Sent::Reset(id, number(payload))),
+            frame::WINDOW_UPDATE => received.push(Sent::Window(id)),
+            _ => received.push(Sent::Other(kind)),
+        }
+        if matches!(kind, HEADERS | DATA) && bytes[4] & END_STREAM != 0 {
+            received.push(Sent::End(id, grpc_status));
+        }
+    }
 }
 
-fn to(path: &[u8]) -> Vec<u8> {
-    [&[0x83, 0x04, path.len() as u8], path].concat()
+/// A header block of short literal fields.
+fn block(fields: &[(&str, &str)]) -> Vec<u8> {
+    let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
+    let field = |&(name, value): &(&str, &str)| [vec![0], text(name), text(value)].concat();
+    fields.iter().flat_map(field).collect()
+}
+
+/// The method POST, the scheme http, the path and further fields.
+fn post(path: &[u8], fields: &[(&str, &str)]) -> Vec<u8> {
+    [&[0x83, 0x86, 0x04, path.len() as u8], path, &block(fields)].concat()
 }
 
 fn message(text: &[u8]) -> Vec<u8> {
@@ -177,323 +245,7 @@ fn answer(len: usize) -> GrpcMessage {
     }
 }
 
-#[test]
-fn a_request_is_answered_and_stream_messages_arrive_one_by_one() {
-    let mut client = FrameClient::new();
-
-    client.request(3);
-    let sent = [message(b"one"), message(b"two")].concat();
-    client.send_frame(Http2FrameType::Data, 0, 1, &sent[..11]);
-    client.send_frame(Http2FrameType::Data, 0, 1, &sent[11..]);
-
-    assert_eq!(client.events, ["3: what is it", "one", "two"]);
-    assert_eq!(client.received(), []);
-    client.server.respond(NOW, 3, answer(20));
-    client.server.push(NOW, answer(30), Some(7));
-    client.write();
-    let expected = [
-        ServerFrame::Head(3),
-        ServerFrame::Data(3, 25),
-        ServerFrame::End(3, 0),
-        ServerFrame::Data(1, 35),
-    ];
-    assert_eq!(client.received(), expected);
-    assert_eq!(client.out.pushes, [Some(7)]);
-    assert!(!client.server.has_output());
-}
-
-#[test]
-fn flow_control_limits_one_call_without_blocking_others() {
-    let mut client = FrameClient::new();
-    client.request(3);
-    // Sets the window of each call to 10 bytes.
-    client.send_frame(Http2FrameType::Settings, 0, 0, &[0, 4, 0, 0, 0, 10]);
-    client.received();
-
-    client.server.push(NOW, answer(40_000), Some(1));
-    client.server.respond(NOW, 3, answer(5));
-    client.write();
-
-    let first = [
-        ServerFrame::Data(1, 10),
-        ServerFrame::Head(3),
-        ServerFrame::Data(3, 10),
-        ServerFrame::End(3, 0),
-    ];
-    assert_eq!(client.received(), first);
-    client.send_frame(
-        Http2FrameType::WindowUpdate,
-        0,
-        1,
-        &40_000_u32.to_be_bytes(),
-    );
-    client.write();
-    let rest = [16_384, 16_384, 40_005 - 10 - 2 * 16_384].map(|len| ServerFrame::Data(1, len));
-    assert_eq!(client.received(), rest);
-    assert_eq!(client.out.pushes, [Some(1)]);
-}
-
-#[test]
-fn a_client_that_delays_its_request_gets_response_headers_early() {
-    let mut client = FrameClient::new();
-    client.call(3, UNARY_PATH);
-
-    client.write();
-
-    assert_eq!(client.received(), [ServerFrame::Head(3)]);
-    client.send_frame(
-        Http2FrameType::Data,
-        frame::END_STREAM,
-        3,
-        &message(MESSAGE),
-    );
-    client.server.respond(NOW, 3, answer(10));
-    client.write();
-    assert_eq!(
-        client.received(),
-        [ServerFrame::Data(3, 15), ServerFrame::End(3, 0)]
-    );
-}
-
-#[test]
-fn an_invalid_call_ends_with_its_status_and_affects_no_other() {
-    let mut client = FrameClient::new();
-    let long = [0, 0xff, 0, 0, 0];
-    client.call(3, b"/other");
-    client.call(5, STREAM_PATH);
-    client.call(7, UNARY_PATH);
-    client.send_frame(Http2FrameType::Data, frame::END_STREAM, 7, b"half");
-    client.call(9, UNARY_PATH);
-    client.send_frame(Http2FrameType::Data, 0, 9, &long);
-    client.call(11, UNARY_PATH);
-    client.send_frame(Http2FrameType::Data, 0, 11, &[1, 0, 0, 0, 0]);
-    // Data in flight for calls that have ended is ignored.
-    client.send_frame(Http2FrameType::Data, 0, 9, b"more");
-
-    let ends = [(3, 2), (5, 6), (7, 3), (9, 8), (11, 2)];
-    assert_eq!(
-        client.received(),
-        ends.map(|(call, status)| ServerFrame::End(call, status))
-    );
-    assert_eq!(client.events, [""; 0]);
-    client.request(13);
-    assert_eq!(client.events, ["13: what is it"]);
-}
-
-#[test]
-fn cancelled_calls_count_against_the_concurrency_limit() {
-    let mut client = FrameClient::new();
-    let most = limits::GRPC_CALLS_MAX;
-    let calls = (1..most + 10).map(|number| 1 + 2 * number);
-
-    for call in calls {
-        client.request(call);
-        client.send_frame(Http2FrameType::Reset, 0, call, &[0; 4]);
-    }
-
-    // The bidirectional stream counts as one call.
-    assert_eq!(client.events.len(), most as usize - 1);
-    assert_eq!(client.received().len(), 10);
-    for number in 1..most {
-        client.server.respond(NOW, 1 + 2 * number, answer(10));
-    }
-    client.write();
-    assert_eq!(client.received(), []);
-    client.request(2 * most + 101);
-    assert_eq!(client.events.len(), most as usize);
-}
-
-#[test]
-fn cancelling_a_call_with_a_queued_response_frees_it() {
-    let mut client = FrameClient::new();
-    client.send_frame(Http2FrameType::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
-    let most = 2 * limits::GRPC_CALLS_MAX;
-
-    for call in (1..=most).map(|number| 1 + 2 * number) {
-        client.request(call);
-        client.server.respond(NOW, call, answer(10));
-        client.send_frame(Http2FrameType::Reset, 0, call, &[0; 4]);
-    }
-
-    assert_eq!(client.events.len(), most as usize);
-}
-
-#[test]
-fn stalled_requests_and_responses_time_out() {
-    let mut client = FrameClient::new();
-    client.call(3, UNARY_PATH);
-    client.request(5);
-    client.send_frame(Http2FrameType::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
-    client.server.respond(NOW, 5, answer(10));
-    client.write();
-    client.received();
-    let out = &mut client.out.bytes;
-
-    let soon = NOW + limits::GRPC_CALL_TIMEOUT / 2;
-    assert!(!client.server.expire_calls(soon, out));
-    let late = NOW + limits::GRPC_CALL_TIMEOUT;
-    assert!(client.server.expire_calls(late, out));
-
-    assert_eq!(
-        client.received(),
-        [ServerFrame::End(3, 4), ServerFrame::Reset(5)]
-    );
-    assert!(!client.server.has_output());
-}
-
-#[test]
-fn the_end_of_its_stream_is_the_end_of_a_client() {
-    for end in [
-        (Http2FrameType::Data, frame::END_STREAM, &[][..]),
-        (Http2FrameType::Reset, 0, &[0; 4]),
-    ] {
-        let mut client = FrameClient::new();
-        let (kind, flags, payload) = end;
-        client.send_frame(kind, flags, 1, payload);
-        assert_eq!(client.events, ["over"], "{kind:?}");
-    }
-}
-
-#[test]
-fn long_requests_are_received_with_window_updates() {
-    let mut client = FrameClient::new();
-    let text = vec![b'x'; 200_000];
-    client.call(3, UNARY_PATH);
-
-    for part in message(&text).chunks(FRAME_BYTES_MAX) {
-        client.send_frame(Http2FrameType::Data, 0, 3, part);
-    }
-
-    assert_eq!(client.events[0].len(), 3 + text.len());
-    let received = client.received();
-    assert!(
-        received.contains(&ServerFrame::Window(0)) && received.contains(&ServerFrame::Window(3))
-    );
-    assert_eq!(client.partial_bytes.get(), 0);
-}
-
-#[test]
-fn many_short_partial_requests_count_against_the_budget() {
-    let mut client = FrameClient::new();
-    let partial = &message(&[0; 60_000])[..FRAME_BYTES_MAX];
-    let calls = (1..100).map(|number| 1 + 2 * number);
-
-    for call in calls.clone() {
-        client.call(call, UNARY_PATH);
-        client.send_frame(Http2FrameType::Data, 0, call, partial);
-    }
-
-    let free = limits::GRPC_RESPONSE_BYTES_MAX;
-    assert_eq!(client.partial_bytes.get(), 99 * FRAME_BYTES_MAX - free);
-    client
-        .partial_bytes
-        .set(client.partial_bytes.get() + limits::GRPC_PARTIAL_BYTES_MAX);
-    client.received();
-    client.send_frame(Http2FrameType::Data, 0, 3, b"more");
-    client.request(201);
-    assert_eq!(client.received(), [ServerFrame::End(3, 8)]);
-    assert_eq!(client.events, ["201: what is it"]);
-    for call in calls.skip(1) {
-        client.send_frame(Http2FrameType::Reset, 0, call, &[0; 4]);
-    }
-    assert_eq!(client.partial_bytes.get(), limits::GRPC_PARTIAL_BYTES_MAX);
-}
-
-#[test]
-fn each_protocol_violation_has_its_error() {
-    let whole = frame::END_HEADERS;
-    let long = vec![0; FRAME_BYTES_MAX];
-    let faults: [(Http2Error, &[ClientFrame<'_>]); 9] = [
-        (
-            Http2Error::Protocol,
-            &[(Http2FrameType::Headers, whole, 2, &[0x83])],
-        ),
-        (
-            Http2Error::Protocol,
-            &[(Http2FrameType::Continuation, whole, 3, &[0x83])],
-        ),
-        (
-            Http2Error::Protocol,
-            &[
-                (Http2FrameType::Headers, 0, 3, &[0x83]),
-                (Http2FrameType::Ping, 0, 0, &[0; 8]),
-            ],
-        ),
-        (Http2Error::Protocol, &[(Http2FrameType::Data, 0, 9, &[])]),
-        (
-            Http2Error::Protocol,
-            &[(Http2FrameType::PushPromise, 0, 1, &[])],
-        ),
-        (
-            Http2Error::Compression,
-            &[(Http2FrameType::Headers, whole, 3, &[0x80])],
-        ),
-        (
-            Http2Error::FlowControl,
-            &[(Http2FrameType::WindowUpdate, 0, 0, &[0; 4])],
-        ),
-        (
-            Http2Error::FlowControl,
-            &[(
-                Http2FrameType::WindowUpdate,
-                0,
-                0,
-                &[0x7f, 0xff, 0xff, 0xff],
-            )],
-        ),
-        // A header block that never ends.
-        (
-            Http2Error::HeadersTooLarge,
-            &[
-                (Http2FrameType::Headers, 0, 3, &long),
-                (Http2FrameType::Continuation, 0, 3, &long),
-            ],
-        ),
-    ];
-    for (fault, frames) in faults {
-        let mut client = FrameClient::new();
-        let sent = frames.iter().map(|&(kind, flags, stream, payload)| {
-            client.try_send_frame(kind, flags, stream, payload)
-        });
-        assert_eq!(sent.last(), Some(Err(fault)), "{frames:?}");
-    }
-    assert_eq!(measure(b"PRI / HTTP/1.1"), Err(Http2Error::Preface));
-    assert_eq!(measure(&[0xff; 3]), Err(Http2Error::FrameSize));
-    let mut out = Vec::new();
-    write_go_away(Http2Error::FlowControl, &mut out);
-    assert_eq!(out[9..], [0, 0, 0, 0, 0, 0, 0, 3]);
-}
-
-#[test]
-fn a_push_waits_while_the_output_is_full() {
-    let mut client = FrameClient::new();
-    client.out.is_full = true;
-
-    client.server.push(NOW, answer(10), Some(1));
-    client.write();
-
-    assert_eq!(client.received(), []);
-    assert!(client.server.has_output());
-    client.out.is_full = false;
-    client.write();
-    assert_eq!(client.received(), [ServerFrame::Data(1, 15)]);
-}
-
-#[test]
-fn data_after_the_end_of_a_request_cannot_overflow_its_byte_count() {
-    let mut client = FrameClient::new();
-    client.request(3);
-    let events = client.events.clone();
-    let call = client.server.calls.get_mut(&3).expect("an open call");
-    call.received_bytes = u32::MAX - 1;
-
-    client.send_frame(
-        Http2FrameType::Data,
-        frame::END_STREAM,
-        3,
-        &message(MESSAGE),
-    );
-
-    assert_eq!(client.server.calls[&3].received_bytes, u32::MAX);
-    assert_eq!(client.events, events);
+/// The frames of a call that fails at once with this gRPC status.
+fn trailers_only(id: u32, status: u32) -> [Sent; 2] {
+    [Sent::Head(id, 200), Sent::End(id, Some(status))]
 }

@@ -1,0 +1,157 @@
+//! One gRPC client: joins its HTTP/2 state to its socket, its send queue and the service.
+
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
+
+use crate::executor::rt;
+use crate::net::{Outgoing, SocketEndedBy};
+
+use super::GrpcService;
+use super::closing::{self, Closing};
+use super::send_queue::{GrpcSendQueue, PendingGrpcMessage};
+
+pub(super) struct GrpcClient<S: GrpcService> {
+    pub(super) id: ConnectId,
+    pub(super) service: Rc<S>,
+    pub(super) queue: Rc<GrpcSendQueue>,
+    pub(super) connection: Rc<S::Connection>,
+    pub(super) http2: GrpcConnection,
+}
+
+impl<S: GrpcService> GrpcClient<S> {
+    /// Passes input or a timeout to the HTTP/2 state, and schedules the output that follows.
+    pub(super) fn handle(
+        &mut self,
+        out: &mut Outgoing,
+        step: impl FnOnce(&mut GrpcConnection, &mut ClientOutput<'_, S>) -> Result<(), Http2Error>,
+    ) -> Result<(), Closing> {
+        let had_output = self.http2.has_output();
+        let (http2, mut out) = self.split(out);
+        step(http2, &mut out).map_err(Closing::Error)?;
+        // A reset can drop queued messages, which makes room and ends a stall.
+        if had_output || self.http2.has_output() {
+            self.queue.schedule_flush();
+        }
+        self.check_open()
+    }
+
+    /// Moves the queued messages into the HTTP/2 state, and writes what flow control allows.
+    pub(super) fn flush(&mut self, now: Instant, out: &mut Outgoing) -> Result<(), Closing> {
+        let (http2, mut out) = self.split(out);
+        for message in out.queue.take() {
+            match message {
+                PendingGrpcMessage::Stream(message, number) => {
+                    http2.push(now, message, number).map_err(Closing::Error)?;
+                }
+                PendingGrpcMessage::Response(call, message) => {
+                    http2.respond(now, call, message, &mut out);
+                }
+            }
+        }
+        let has_written = http2.write(now, &mut out);
+        self.queue
+            .update_blocked(self.http2.has_output(), has_written);
+        if self.queue.on_written(self.http2.queued_bytes()) {
+            self.service.on_writable(&self.connection);
+        }
+        match self.queue.closed_by() {
+            Some(ended_by) => Err(Closing::Ended(ended_by)),
+            None => self.check_open(),
+        }
+    }
+
+    fn check_open(&self) -> Result<(), Closing> {
+        if self.http2.is_finished() {
+            return Err(Closing::Ended(SocketEndedBy::Peer));
+        }
+        Ok(())
+    }
+
+    /// Appends GOAWAY to `out`, and reports an error to the service. The caller closes the socket.
+    pub(super) fn go_away(&mut self, closing: Closing, out: &mut Vec<u8>) -> SocketEndedBy {
+        if let Closing::Error(error) = closing {
+            tracing::debug!(target: "rollcall_io::grpc", connection = %self.id, fault = %error, "gRPC connection ended");
+            let refusal = closing::refusal(error.into());
+            self.service.on_refused(&self.connection, &refusal);
+        }
+        let (code, reason) = closing.code_and_reason();
+        self.http2.go_away(code, &reason, out);
+        self.queue.close(closing.ended_by());
+        closing.ended_by()
+    }
+
+    fn split<'a>(
+        &'a mut self,
+        out: &'a mut Outgoing,
+    ) -> (&'a mut GrpcConnection, ClientOutput<'a, S>) {
+        let output = ClientOutput {
+            out,
+            service: &self.service,
+            queue: &self.queue,
+            connection: &self.connection,
+        };
+        (&mut self.http2, output)
+    }
+}
+
+/// Passes a client's HTTP/2 output to its socket, and its events to the service.
+pub(super) struct ClientOutput<'a, S: GrpcService> {
+    out: &'a mut Outgoing,
+    service: &'a Rc<S>,
+    queue: &'a Rc<GrpcSendQueue>,
+    connection: &'a Rc<S::Connection>,
+}
+
+impl<S: GrpcService> ClientOutput<'_, S> {
+    fn start_request(&self, call: u32, message: Bytes) {
+        let (service, queue) = (Rc::clone(self.service), Rc::clone(self.queue));
+        let mut answer = Box::pin(service.answer(Rc::clone(self.connection), message));
+        // The first poll forwards or even answers most requests, so do it in this turn instead of
+        // waiting for the task to run.
+        let mut context = Context::from_waker(Waker::noop());
+        match answer.as_mut().poll(&mut context) {
+            Poll::Ready(message) => queue.respond(call, message),
+            Poll::Pending => {
+                rt::spawn(async move { queue.respond(call, answer.await) });
+            }
+        }
+    }
+}
+
+impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
+    fn has_room(&mut self) -> bool {
+        self.out.has_room()
+    }
+
+    fn own(&mut self) -> &mut Vec<u8> {
+        self.out.bytes()
+    }
+
+    fn shared(&mut self, bytes: Bytes) {
+        self.out.shared_uncounted(bytes);
+    }
+
+    fn mark(&mut self) {
+        // Marks are reported in order, so they need no tag.
+        self.out.mark(0);
+    }
+
+    fn on_event(&mut self, event: GrpcEvent<'_>) {
+        match event {
+            GrpcEvent::Request { call, message } => self.start_request(call, message),
+            GrpcEvent::StreamOpened => self.queue.on_stream_opened(),
+            GrpcEvent::StreamMessage(message) => {
+                self.service.on_stream_message(self.connection, message);
+            }
+            GrpcEvent::Refused(error) => {
+                self.service
+                    .on_refused(self.connection, &closing::refusal(error));
+            }
+        }
+    }
+}
