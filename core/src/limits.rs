@@ -39,7 +39,7 @@ pub use state_transfer::*;
 
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
-    assert!(GRPC_MESSAGE_BYTES_MAX < GRPC_PARTIAL_BYTES_MAX);
+    assert!(GRPC_MESSAGE_BYTES_MAX < PARTIAL_BYTES_PER_CORE_MAX);
     assert!(
         HTTP_HEAD_BYTES_MAX >= 8 << 10,
         "hyper needs a buffer of at least 8 KiB"

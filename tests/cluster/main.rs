@@ -17,6 +17,7 @@ mod dns;
 mod door;
 mod drain;
 mod founding;
+mod grpc;
 mod health;
 mod http;
 mod idle;

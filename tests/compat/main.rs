@@ -12,6 +12,7 @@ mod clients;
 mod closes;
 mod console;
 mod dns;
+mod grpc;
 mod idle;
 mod journal;
 mod latency;

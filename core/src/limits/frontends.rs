@@ -8,12 +8,17 @@ use super::admin::PROVIDED_BYTES_MAX;
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of a message on a client's stream, which carries only its responses.
 pub const GRPC_RESPONSE_BYTES_MAX: usize = 64 << 10;
-/// Maximum total size of the partial gRPC messages on one core. The connection that would exceed it
-/// is refused. The first [`GRPC_RESPONSE_BYTES_MAX`] bytes of each connection are not counted, so
-/// large messages cannot block other clients' small ones.
-pub const GRPC_PARTIAL_BYTES_MAX: usize = 64 << 20;
-/// Time allowed for a client to send a gRPC call, and again to read the response.
-pub const GRPC_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of messages that wait for one gRPC connection. Pushes stop far earlier, so only a
+/// client that provokes replies on its stream without reading them gets here. It is closed.
+pub const GRPC_QUEUED_MESSAGES_MAX: usize = 4_096;
+/// Maximum sustained rate of HTTP/2 frames that carry no request, and of failed calls, per
+/// connection. A connection that exceeds it is closed.
+pub const GRPC_CONTROL_FRAMES_PER_SECOND: u32 = 500;
+/// How many such frames a connection may send at once.
+pub const GRPC_CONTROL_FRAMES_BURST: u32 = 5_000;
+/// How many more it may send for each DATA frame that it receives: two window updates, a ping that
+/// measures the bandwidth, and the settings that follow from it.
+pub const GRPC_CONTROL_FRAMES_PER_DATA_FRAME: u32 = 4;
 /// Maximum number of concurrent gRPC calls per connection.
 pub const GRPC_CALLS_MAX: u32 = 128;
 /// Maximum size of the headers of a gRPC call.
