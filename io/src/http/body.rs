@@ -48,6 +48,12 @@ impl Sink {
         if piece.is_empty() {
             return;
         }
+        self.flush().await;
+        *self.0.borrow_mut() = Some(piece);
+    }
+
+    /// Waits until the connection has sent the previous piece and asks for another.
+    pub async fn flush(&mut self) {
         // No waker is kept: the body that takes a piece polls its producer right after.
         poll_fn(|_| {
             if self.0.borrow().is_none() {
@@ -57,7 +63,6 @@ impl Sink {
             }
         })
         .await;
-        *self.0.borrow_mut() = Some(piece);
     }
 }
 
@@ -101,6 +106,17 @@ impl HttpBody {
             *is_endless = true;
         }
         self
+    }
+
+    /// Takes the bytes of a complete body if they meet `condition`, and leaves it empty.
+    pub(super) fn take_whole_if(
+        &mut self,
+        condition: impl FnOnce(&mut Bytes) -> bool,
+    ) -> Option<Bytes> {
+        match &mut self.0 {
+            BodyKind::Whole(bytes) => bytes.take_if(condition),
+            BodyKind::Produced { .. } => None,
+        }
     }
 
     pub(super) fn is_endless(&self) -> bool {

@@ -5,70 +5,182 @@
 //!                    └─► the other: it gets the socket, the TLS state and the request, and keeps them
 //! ```
 //!
-//! One port can thus serve the paths of both servers, and neither proxies for the other.
+//! One port can thus serve the paths of both servers, and neither proxies for the other. The other
+//! side may have a server on every core. They take turns, and a connection that a stalled core does
+//! not take is offered to the next.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, Write};
-use std::net::{IpAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use hyper::header::{CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING};
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderName, TRANSFER_ENCODING};
 use rollcall_core::limits;
 use rustls::ServerConnection;
 
-use super::RequestHead;
-use super::connection::ConnectionOrigin;
-use super::transport::HttpStream;
+use super::transport::{ConnectionOrigin, HttpStream};
+use super::{HttpRefusal, RequestHead};
 use crate::executor::Mailbox;
+use crate::executor::rt::sleep;
 use crate::runtime;
 use crate::stream::duplicate_socket;
 
 /// One end of a handoff channel. Clones refer to the same end, and one server receives from it.
 #[derive(Clone, Debug)]
 pub struct HandoffChannel {
-    incoming: Mailbox<TransferredConnection>,
-    outgoing: Mailbox<TransferredConnection>,
+    incoming: Mailbox<Offer>,
+    /// The ends that this one sends to.
+    outgoing: Arc<[Mailbox<Offer>]>,
+    /// Selects the end that gets the next connection.
+    turn: Arc<AtomicUsize>,
 }
 
 impl HandoffChannel {
-    /// Creates both ends.
-    pub fn new() -> io::Result<[Self; 2]> {
-        let incoming = Mailbox::new(limits::HTTP_HANDOFFS_MAX)?;
-        let outgoing = Mailbox::new(limits::HTTP_HANDOFFS_MAX)?;
-        let other = Self {
-            incoming: outgoing.clone(),
-            outgoing: incoming.clone(),
+    /// Creates one end, and `count` ends opposite it.
+    pub fn new(count: usize) -> io::Result<(Self, Vec<Self>)> {
+        let mailbox = || Mailbox::new(limits::HTTP_HANDOFFS_MAX);
+        let end = |incoming, outgoing| Self {
+            incoming,
+            outgoing,
+            turn: Arc::default(),
         };
-        Ok([Self { incoming, outgoing }, other])
+        let single = mailbox()?;
+        let several: Arc<[_]> = (0..count).map(|_| mailbox()).collect::<io::Result<_>>()?;
+        let opposite = several.iter().cloned();
+        let opposite = opposite.map(|incoming| end(incoming, Arc::from([single.clone()])));
+        let opposite = opposite.collect();
+        Ok((end(single, several), opposite))
     }
 
-    /// Hands a connection and its already read bytes to the other server.
-    pub(super) fn send(
-        &self,
-        stream: HttpStream,
-        unread: Bytes,
-        origin: ConnectionOrigin,
-    ) -> io::Result<()> {
-        let (socket, tls_session) = match stream {
-            HttpStream::Plain(stream) => (duplicate_socket(&stream)?, None),
-            HttpStream::Tls(stream) => {
-                let (stream, tls_session) = stream.into_inner();
-                (duplicate_socket(&stream)?, Some(Box::new(tls_session)))
+    /// Offers a connection to one end after another. Returns it if none has taken it in time.
+    async fn send(&self, connection: TransferredConnection) -> Option<TransferredConnection> {
+        let offer = Offer(Arc::new(Mutex::new(Some(Box::new(connection)))));
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.outgoing.len().max(1);
+        let (before, after) = self.outgoing.split_at(first);
+        let mut untried = after.iter().chain(before);
+        let mut is_queued = false;
+        for _ in 0..limits::HTTP_HANDOFF_ATTEMPTS {
+            is_queued |= untried.any(|mailbox| mailbox.put(offer.clone()).is_ok());
+            if !is_queued {
+                break;
             }
+            sleep(limits::HTTP_HANDOFF_INTERVAL).await;
+            if offer.is_taken() {
+                break;
+            }
+        }
+        offer.take()
+    }
+
+    /// Waits for offers, and takes those that no other end has taken.
+    pub(super) async fn next(&self) -> impl Iterator<Item = TransferredConnection> {
+        let offers = self.incoming.next().await;
+        offers.into_iter().filter_map(|offer| offer.take())
+    }
+}
+
+/// A connection that belongs to whoever takes it first.
+#[derive(Clone)]
+struct Offer(Arc<Mutex<Option<Box<TransferredConnection>>>>);
+
+impl Offer {
+    fn take(&self) -> Option<TransferredConnection> {
+        self.lock().take().map(|connection| *connection)
+    }
+
+    fn is_taken(&self) -> bool {
+        self.lock().is_none()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Box<TransferredConnection>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A request for another server, serialized for that server to parse.
+pub(super) struct Handoff {
+    channel: HandoffChannel,
+    unread: Vec<u8>,
+    /// The body, if this server has not read it.
+    body: Option<Incoming>,
+}
+
+impl Handoff {
+    /// For a request whose body, if any, has a declared length and is unread.
+    pub(super) fn before_body(channel: HandoffChannel, head: &RequestHead, body: Incoming) -> Self {
+        let mut handoff = Self::begin(channel, head, &[]);
+        handoff.append(b"\r\n");
+        handoff.body = Some(body);
+        handoff
+    }
+
+    /// For a request whose body is complete. Its framing headers are replaced.
+    pub(super) fn after_body(channel: HandoffChannel, head: &RequestHead, body: &[u8]) -> Self {
+        let mut handoff = Self::begin(channel, head, &[CONTENT_LENGTH, TRANSFER_ENCODING, EXPECT]);
+        handoff.append(format!("content-length: {}\r\n\r\n", body.len()).as_bytes());
+        handoff.append(body);
+        handoff
+    }
+
+    fn begin(channel: HandoffChannel, head: &RequestHead, omitted: &[HeaderName]) -> Self {
+        let first = format!("{} {} {:?}\r\n", head.method, head.uri, head.version);
+        let mut unread = first.into_bytes();
+        for (name, value) in &head.headers {
+            if !omitted.contains(name) {
+                let parts: [&[u8]; 4] = [name.as_ref(), b": ", value.as_bytes(), b"\r\n"];
+                parts.iter().for_each(|it| unread.extend_from_slice(it));
+            }
+        }
+        Self {
+            channel,
+            unread,
+            body: None,
+        }
+    }
+
+    /// Appends the start of the body, which hyper decodes without being asked. Call this after the
+    /// last poll of hyper's connection.
+    pub(super) fn append_decoded_body(&mut self) {
+        let Some(mut body) = self.body.take() else {
+            return;
         };
+        let mut context = Context::from_waker(Waker::noop());
+        while let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut context) {
+            self.append(&frame.into_data().unwrap_or_default());
+        }
+    }
+
+    /// Appends bytes that this server has read from the connection.
+    pub(super) fn append(&mut self, bytes: &[u8]) {
+        self.unread.extend_from_slice(bytes);
+    }
+
+    /// Hands the connection over, or refuses its request if no server takes it.
+    pub(super) async fn send(
+        self: Box<Self>,
+        stream: HttpStream,
+        origin: ConnectionOrigin,
+    ) -> Result<(), HttpRefusal> {
+        let socket = duplicate_socket(stream.socket());
+        let socket = socket.map_err(|_| HttpRefusal::busy("too many open files"))?;
+        let tls_session = stream.into_tls_session();
         let transferred = TransferredConnection {
             socket: socket.into(),
             tls_session,
-            unread,
+            unread: self.unread.into(),
             origin,
         };
-        let given = self.outgoing.put(transferred);
-        given.map_err(|_| io::Error::other("the handoff queue is full"))
-    }
-
-    pub(super) async fn next(&self) -> VecDeque<TransferredConnection> {
-        self.incoming.next().await
+        let Some(untaken) = self.channel.send(transferred).await else {
+            return Ok(());
+        };
+        let refusal = HttpRefusal::busy("this node is too busy to take the request, retry");
+        untaken.refuse(&refusal);
+        Err(refusal)
     }
 }
 
@@ -82,8 +194,8 @@ pub(super) struct TransferredConnection {
 }
 
 impl TransferredConnection {
-    pub(super) fn peer(&self) -> IpAddr {
-        self.origin.peer.ip()
+    pub(super) fn peer(&self) -> SocketAddr {
+        self.origin.peer
     }
 
     /// Registers the connection with this executor.
@@ -108,11 +220,19 @@ impl TransferredConnection {
         Ok((stream, unread, origin))
     }
 
-    /// Sends a refusal to a plaintext client, without blocking.
-    pub(super) fn refuse(mut self, why: &[u8]) {
-        if self.tls_session.is_none() && self.socket.set_nonblocking(true).is_ok() {
-            let _ = self.socket.write_all(why);
+    /// Sends a refusal without blocking. If that fails, the client just sees the close.
+    pub(super) fn refuse(mut self, refusal: &HttpRefusal) {
+        let response = refusal.serialize();
+        if self.socket.set_nonblocking(true).is_err() {
+            return;
         }
+        let _ = match &mut self.tls_session {
+            None => self.socket.write(&response),
+            Some(session) => {
+                let queued = session.writer().write(&response);
+                queued.and_then(|_| session.write_tls(&mut self.socket))
+            }
+        };
     }
 }
 
@@ -122,21 +242,4 @@ impl fmt::Debug for TransferredConnection {
             .field("peer", &self.origin.peer)
             .finish_non_exhaustive()
     }
-}
-
-/// Serializes a complete request for the other server to parse.
-pub(super) fn serialize_request(head: &RequestHead, body: &[u8]) -> Vec<u8> {
-    let mut text = Vec::new();
-    let mut append = |parts: [&[u8]; 4]| parts.iter().for_each(|part| text.extend_from_slice(part));
-    let first = format!("{} {} {:?}", head.method, head.uri, head.version);
-    append([first.as_bytes(), b"\r\n", b"", b""]);
-    for (name, value) in &head.headers {
-        // The body is already complete, so its framing headers are replaced.
-        if ![CONTENT_LENGTH, TRANSFER_ENCODING, EXPECT].contains(name) {
-            append([name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
-        }
-    }
-    let length = format!("content-length: {}\r\n\r\n", body.len());
-    append([length.as_bytes(), body, b"", b""]);
-    text
 }

@@ -1,48 +1,34 @@
-//! The connection permits of a port, and which connection is evicted for a new one.
+//! The connections of one server, and which of them is closed when a limit is reached.
 //!
 //! A client can reopen an idle connection at no loss, so those are evicted first, the
 //! longest-waiting one first. Connections with a request in progress stay. Ordinary requests may
 //! use only some of the permits; the rest are reserved for vital requests.
+//!
+//! When memory is short, the address that holds the most loses its oldest connections, so that a
+//! slow client does not harm the others.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::task::Waker;
 use std::time::Instant;
 
 use slab::Slab;
 
+use super::buffers::{BufferTotals, ConnectionBuffers};
+use super::capacity::{AddressKey, FullLimit};
+use super::refusal::Cutoff;
 use super::transport::{HttpPhase, HttpProgress};
-use super::{HttpLimits, Urgency};
+use super::{HttpCapacity, HttpLimits, HttpRefusal};
 
-/// The connections of one port.
+/// The connections of one server.
 pub(super) struct HttpPermits {
-    pub(super) limits: HttpLimits,
+    capacity: HttpCapacity,
     stop: Cell<StopMode>,
     open: RefCell<Slab<PermitEntry>>,
-    all: Rc<ConnectionCounts>,
-    by_address: RefCell<BTreeMap<IpAddr, Rc<ConnectionCounts>>>,
-}
-
-/// Running counts, which would be slow to recompute for each request.
-#[derive(Default)]
-pub(super) struct ConnectionCounts {
-    /// Connections, excluding those being evicted.
-    open: Cell<usize>,
-    /// Connections with an ordinary request in progress.
-    busy: Cell<usize>,
-}
-
-impl ConnectionCounts {
-    pub(super) fn begin(&self) {
-        self.busy.set(self.busy.get() + 1);
-    }
-
-    pub(super) fn end(&self) {
-        self.busy.set(self.busy.get() - 1);
-    }
+    buffers: Rc<BufferTotals>,
 }
 
 /// How a server is being stopped.
@@ -58,8 +44,7 @@ pub(super) enum StopMode {
 
 /// One open connection.
 struct PermitEntry {
-    address: IpAddr,
-    address_counts: Rc<ConnectionCounts>,
+    address: AddressKey,
     progress: Rc<HttpProgress>,
     /// How to wake it when it has to end.
     waker: Option<Waker>,
@@ -83,17 +68,31 @@ impl PermitEntry {
             | HttpPhase::Finished => Some((false, progress.since())),
         }
     }
+
+    fn cut_off(&mut self, cutoff: Cutoff) {
+        self.progress.cut_off(cutoff);
+        self.wake();
+    }
+
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
 }
 
 impl HttpPermits {
-    pub(super) fn new(limits: HttpLimits) -> Rc<Self> {
+    pub(super) fn new(capacity: HttpCapacity) -> Rc<Self> {
         Rc::new(Self {
-            limits,
+            capacity,
             stop: Cell::new(StopMode::Running),
             open: RefCell::default(),
-            all: Rc::default(),
-            by_address: RefCell::default(),
+            buffers: Rc::default(),
         })
+    }
+
+    pub(super) fn limits(&self) -> &HttpLimits {
+        &self.capacity.limits
     }
 
     pub(super) fn len(&self) -> usize {
@@ -111,45 +110,37 @@ impl HttpPermits {
     pub(super) fn stop(&self, how: StopMode) {
         self.stop.set(how);
         for (_, open) in &mut *self.open.borrow_mut() {
-            if let Some(waker) = open.waker.take() {
-                waker.wake();
-            }
+            open.wake();
         }
     }
 
-    /// A permit for a connection from `peer`, possibly by evicting another. `None` if all
-    /// connections are busy.
-    pub(super) fn acquire(
-        self: &Rc<Self>,
-        peer: IpAddr,
-        progress: &Rc<HttpProgress>,
-    ) -> Option<HttpPermit> {
-        let address = address_key(peer);
-        let address_counts = Rc::clone(self.by_address.borrow_mut().entry(address).or_default());
-        // An address at its limit evicts one of its own connections, so that it does not displace
-        // other clients.
-        if address_counts.open.get() >= self.limits.connections_per_address {
-            self.evict(|open| open.address == address);
-        }
-        let is_full = self.all.open.get() >= self.limits.connections;
-        if is_full && !self.evict(|_| true) {
-            self.remove_if_unused(address);
-            return None;
-        }
-        let counters = [&self.all, &address_counts].map(Rc::clone);
-        for counts in &counters {
-            counts.open.set(counts.open.get() + 1);
-        }
-        progress.count_in(counters);
+    /// A permit for a connection from `peer`, possibly by evicting another of this server.
+    pub(super) fn acquire(self: &Rc<Self>, peer: IpAddr) -> Result<HttpPermit, HttpRefusal> {
+        let address = AddressKey::of(peer);
+        let requests = loop {
+            let full = match self.capacity.enter(address) {
+                Ok(requests) => break requests,
+                Err(full) => full,
+            };
+            // An address at its limit evicts one of its own connections, so that it does not
+            // displace other clients.
+            if !self.evict(|open| full == FullLimit::Port || open.address == address) {
+                return Err(HttpRefusal::busy("too many HTTP connections, retry"));
+            }
+        };
+        let buffers = ConnectionBuffers::new(Rc::clone(&self.buffers));
+        let progress = Rc::new(HttpProgress::new(requests, buffers));
         let key = self.open.borrow_mut().insert(PermitEntry {
             address,
-            address_counts,
-            progress: Rc::clone(progress),
+            progress: Rc::clone(&progress),
             waker: None,
             is_evicted: false,
         });
-        let permits = Rc::clone(self);
-        Some(HttpPermit { permits, key })
+        Ok(HttpPermit {
+            permits: Rc::clone(self),
+            key,
+            progress,
+        })
     }
 
     /// Evicts the first candidate that matches the filter. Returns whether there was one.
@@ -163,35 +154,51 @@ impl HttpPermits {
             return false;
         };
         first.is_evicted = true;
-        self.uncount(first);
-        if let Some(waker) = first.waker.take() {
-            waker.wake();
-        }
+        self.capacity.leave(first.address);
+        first.cut_off(Cutoff::Evicted);
         true
     }
 
-    /// Removes an address's counts with its last connection.
-    fn remove_if_unused(&self, address: IpAddr) {
-        if let Entry::Occupied(counts) = self.by_address.borrow_mut().entry(address)
-            && (counts.get().open.get(), counts.get().busy.get()) == (0, 0)
-        {
-            counts.remove();
+    /// Cuts connections off while their buffers exceed a limit. A connection calls this when it has
+    /// to wait, so a request or a response that needs no wait is never affected.
+    pub(super) fn enforce_memory_limits(&self) {
+        let (totals, limits) = (&self.buffers, self.limits());
+        let requests_exceed = |limit| totals.unfinished_bytes() > limit;
+        let responses_exceed = |limit| totals.unread_bytes() > limit && totals.unread_count() > 1;
+        // Freeing an eighth of the limit at a time keeps the scans rare.
+        let target = |limit: usize| limit - limit / 8;
+        if requests_exceed(limits.partial_bytes) {
+            let is_over = || requests_exceed(target(limits.partial_bytes));
+            let held = ConnectionBuffers::unfinished_bytes;
+            self.shed(Cutoff::RequestMemory, held, is_over);
+        }
+        if responses_exceed(limits.unsent_bytes) {
+            let is_over = || responses_exceed(target(limits.unsent_bytes));
+            let held = ConnectionBuffers::response_share;
+            self.shed(Cutoff::ResponseMemory, held, is_over);
         }
     }
 
-    fn uncount(&self, open: &PermitEntry) {
-        for counts in [&self.all, &open.address_counts] {
-            counts.open.set(counts.open.get() - 1);
+    fn shed(
+        &self,
+        cutoff: Cutoff,
+        held: fn(&ConnectionBuffers) -> usize,
+        is_over: impl Fn() -> bool,
+    ) {
+        let mut open = self.open.borrow_mut();
+        let mut by_address = BTreeMap::<AddressKey, usize>::new();
+        let mut holders = Vec::new();
+        for (_, open) in open.iter_mut() {
+            let bytes = held(&open.progress.buffers);
+            if bytes > 0 {
+                *by_address.entry(open.address).or_default() += bytes;
+                holders.push(open);
+            }
         }
-    }
-}
-
-/// The key for per-address limits. IPv6 addresses are grouped by /64, which one client usually
-/// controls.
-fn address_key(peer: IpAddr) -> IpAddr {
-    match peer.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
-        ip => ip,
+        holders.sort_by_cached_key(|it| (Reverse(by_address[&it.address]), it.progress.since()));
+        for holder in holders.into_iter().take_while(|_| is_over()) {
+            holder.cut_off(cutoff);
+        }
     }
 }
 
@@ -199,11 +206,16 @@ fn address_key(peer: IpAddr) -> IpAddr {
 pub(super) struct HttpPermit {
     permits: Rc<HttpPermits>,
     key: usize,
+    pub(super) progress: Rc<HttpProgress>,
 }
 
 impl HttpPermit {
     pub(super) fn permits(&self) -> &HttpPermits {
         &self.permits
+    }
+
+    pub(super) fn limits(&self) -> &HttpLimits {
+        self.permits.limits()
     }
 
     /// Registers the waker to call when the connection must end.
@@ -221,30 +233,69 @@ impl HttpPermit {
     pub(super) fn is_evicted(&self) -> bool {
         self.permits.open.borrow()[self.key].is_evicted
     }
-
-    /// Starts handling a request. Returns false if too many of its kind are in progress.
-    pub(super) fn begin_request(&self, urgency: Urgency) -> bool {
-        let open = self.permits.open.borrow();
-        let me = &open[self.key];
-        let limits = &self.permits.limits;
-        let has_room = urgency == Urgency::Vital
-            || self.permits.all.busy.get() < limits.ordinary
-                && me.address_counts.busy.get() < limits.ordinary_per_address;
-        if has_room {
-            me.progress.enter(HttpPhase::Answering(urgency));
-        }
-        has_room
-    }
 }
 
 impl Drop for HttpPermit {
     fn drop(&mut self) {
-        let permits = &self.permits;
-        let open = permits.open.borrow_mut().remove(self.key);
-        open.progress.enter(HttpPhase::Finished);
+        let open = self.permits.open.borrow_mut().remove(self.key);
+        self.progress.enter(HttpPhase::Finished);
         if !open.is_evicted {
-            permits.uncount(&open);
+            self.permits.capacity.leave(open.address);
         }
-        permits.remove_if_unused(open.address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn permits() -> Rc<HttpPermits> {
+        HttpPermits::new(HttpCapacity::from(HttpLimits {
+            partial_bytes: 80,
+            unsent_bytes: 80,
+            ..HttpLimits::default()
+        }))
+    }
+
+    /// One connection from each of the addresses `10.0.0.N`, the oldest first.
+    fn connect<const N: usize>(permits: &Rc<HttpPermits>, addresses: [u8; N]) -> [HttpPermit; N] {
+        addresses.map(|last| permits.acquire([10, 0, 0, last].into()).expect("room"))
+    }
+
+    fn cut_off<const N: usize>(connections: &[HttpPermit; N]) -> [bool; N] {
+        let connections = connections.each_ref();
+        connections.map(|it| it.progress.cutoff().is_some())
+    }
+
+    #[test]
+    fn the_address_that_holds_the_most_loses_its_oldest_unfinished_request() {
+        let permits = permits();
+        let connections = connect(&permits, [1, 2, 2, 2, 2]);
+        for (connection, bytes) in connections.iter().zip([30, 0, 20, 20, 20]) {
+            connection.progress.buffers.add_unfinished(bytes);
+        }
+
+        permits.enforce_memory_limits();
+
+        assert_eq!(cut_off(&connections), [false, false, true, false, false]);
+        assert_eq!(permits.buffers.unfinished_bytes(), 70);
+    }
+
+    #[test]
+    fn one_response_may_exceed_the_limit_for_any_number_of_readers() {
+        let permits = permits();
+        let connections = connect(&permits, [1, 2, 3]);
+        let list = bytes::Bytes::from(vec![0; 100]);
+        for connection in &connections[..2] {
+            connection.progress.buffers.hold_response(list.clone());
+        }
+        permits.enforce_memory_limits();
+        assert_eq!(cut_off(&connections), [false; 3]);
+
+        let copy = vec![0; 100].into();
+        connections[2].progress.buffers.hold_response(copy);
+        permits.enforce_memory_limits();
+
+        assert_eq!(cut_off(&connections), [false, false, true]);
     }
 }

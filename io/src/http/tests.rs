@@ -1,7 +1,10 @@
 //! Tests over real sockets: an executor serves, and the test sends raw bytes from its own thread.
 
+mod handoffs;
+mod heads;
+
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 
@@ -126,6 +129,7 @@ async fn echo(request: HttpRequest) -> HttpResponse {
         })
         .await
         .expect("no failure"),
+        "/long" => HttpBody::whole("abc".repeat(50_000)),
         "/huge" => HttpBody::whole(vec![b'x'; 64 << 20]),
         "/broken" => HttpBody::produced(async |mut sink: Sink| {
             sink.send(Bytes::from_static(b"begun")).await;
@@ -165,53 +169,6 @@ async fn echo(request: HttpRequest) -> HttpResponse {
     HttpResponse::new(body)
 }
 
-/// Handles its own paths, and hands all others to the other server.
-struct Half {
-    name: &'static str,
-    other: HandoffChannel,
-}
-
-impl HttpService for Half {
-    type Context = ();
-
-    fn admit(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-    ) -> Result<Admitted<()>, Box<HttpResponse>> {
-        if head.uri.path().starts_with("/there") == (self.name == "there") {
-            Echo.admit(head, peer)
-        } else {
-            Ok(Admitted::Handoff(self.other.clone()))
-        }
-    }
-
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
-        let mut response = echo(request).await;
-        let name = hyper::header::HeaderValue::from_static(self.name);
-        response.headers_mut().insert("server", name);
-        response
-    }
-}
-
-/// Two servers, of which only the first has a port.
-fn halves(port: HttpListener) -> Vec<HttpServer> {
-    let [here, there] = HandoffChannel::new().expect("descriptors");
-    let start = |name, ports, other: HandoffChannel| {
-        let half = || Half {
-            name,
-            other: other.clone(),
-        };
-        let server = HttpServer::start(ports, HttpLimits::default(), half()).expect("a server");
-        server.accept_handoffs(other.clone(), half());
-        server
-    };
-    vec![
-        start("here", vec![port], here),
-        start("there", Vec::new(), there),
-    ]
-}
-
 fn quick() -> HttpLimits {
     HttpLimits {
         receive: Duration::from_millis(150),
@@ -239,40 +196,6 @@ fn pipelined_requests_are_answered_in_order_on_one_connection() {
 }
 
 #[test]
-fn a_connection_moves_to_the_server_of_its_next_request() {
-    let server = TestHttpServer::with(halves);
-
-    let text = server.exchange(
-        b"GET /many HTTP/1.1\r\nhost: x\r\n\r\n\
-          POST /there/a HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n\
-          GET /there/b HTTP/1.1\r\nhost: x\r\n\r\n\
-          PUT /c HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\nde\
-          GET /there/d HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
-    );
-
-    let answers = [
-        "server: here",
-        "line 999",
-        "server: there",
-        "POST /there/a 3 true",
-        "server: there",
-        "GET /there/b 0 true",
-        "server: here",
-        "PUT /c 2 true",
-        "server: there",
-        "GET /there/d 0 true",
-    ];
-    let mut rest = &text[..];
-    for answer in answers {
-        let (_, behind) = rest
-            .split_once(answer)
-            .unwrap_or_else(|| panic!("{answer}: {text}"));
-        rest = behind;
-    }
-    assert_eq!(server.stop(), 0);
-}
-
-#[test]
 fn a_half_closed_client_gets_its_response() {
     let server = TestHttpServer::start(quick());
     let mut stream = server.connect();
@@ -284,6 +207,16 @@ fn a_half_closed_client_gets_its_response() {
 
     assert!(read_all(&mut stream).starts_with("HTTP/1.1 200"));
     server.stop();
+}
+
+#[test]
+fn a_body_of_many_pieces_arrives_whole_with_its_length() {
+    let server = TestHttpServer::start(HttpLimits::default());
+
+    let text = get_from(&server, [127, 0, 0, 1], "/long");
+
+    assert!(text.contains("content-length: 150000\r\n"));
+    assert!(text.ends_with(&format!("\r\n\r\n{}", "abc".repeat(50_000))));
 }
 
 #[test]
@@ -423,7 +356,10 @@ fn a_slow_client_is_cut_in_every_phase() {
 
     let answers = phases.map(|started| server.exchange(started));
 
-    assert!(answers[..3].iter().all(String::is_empty), "{answers:?}");
+    assert_eq!(answers[0], "");
+    for answer in &answers[1..3] {
+        assert!(answer.starts_with("HTTP/1.1 408 "), "{answers:?}");
+    }
     assert!(answers[3].ends_with("GET /a 0 true"), "{answers:?}");
 }
 
@@ -524,6 +460,7 @@ fn an_excess_request_gets_503_and_a_vital_one_is_served() {
 
     assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
     assert!(refused.contains("too many HTTP requests at a time, retry"));
+    assert!(refused.contains("retry-after: 1\r\n"), "{refused}");
     assert!(vital.ends_with("GET /vital 0 true"), "{vital}");
     drop(held);
 }
@@ -619,6 +556,50 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
     };
 
     assert!(read < 16 << 20, "{read} bytes in {ended:?}");
+}
+
+#[test]
+fn one_of_two_stalled_readers_is_cut_when_unread_responses_exceed_their_limit() {
+    let server = TestHttpServer::start(HttpLimits {
+        unsent_bytes: 100 << 20,
+        ..HttpLimits::default()
+    });
+    let [mut first, mut second] = [(); 2].map(|()| {
+        let mut stream = server.connect();
+        let request = b"GET /huge HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+        stream.write_all(request).expect("room in the socket");
+        stream.peek(&mut [0]).expect("the start of the response");
+        stream
+    });
+    // The server has enforced its limit by the time it answers another request.
+    get_from(&server, [127, 0, 0, 1], "/a");
+
+    let read = |stream: &mut TcpStream| {
+        let mut piece = stream.take(2 << 20);
+        io::copy(&mut piece, &mut io::sink()).expect("an orderly end")
+    };
+    let mut read = [read(&mut first), read(&mut second)];
+
+    read.sort_unstable();
+    assert!(read[0] < 1 << 20 && read[1] == 2 << 20, "{read:?}");
+}
+
+#[test]
+fn a_connection_beyond_the_configured_limit_gets_503() {
+    let admission = crate::net::Admission::new(crate::net::ConnectionLimits {
+        connections: 1,
+        ..Default::default()
+    });
+    let server = TestHttpServer::with(move |port| {
+        let ports = vec![port.with_admission(&admission)];
+        vec![HttpServer::start(ports, HttpLimits::default(), Echo).expect("a server")]
+    });
+    let _held = idle_from(&server, [127, 0, 0, 1]);
+
+    let refused = read_all(&mut server.connect());
+
+    assert!(refused.starts_with("HTTP/1.1 503 "), "{refused}");
+    assert!(refused.contains("which is the limit"), "{refused}");
 }
 
 #[test]

@@ -3,11 +3,13 @@
 //! hyper's own timers must be `Send`. These records let the connection's task detect a slow client
 //! without them.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -16,14 +18,31 @@ use futures_io::{AsyncRead, AsyncWrite};
 use futures_rustls::server::TlsStream;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use rollcall_core::limits;
+use rustls::ServerConnection;
 
-use super::Urgency;
-use super::permits::ConnectionCounts;
+use super::buffers::ConnectionBuffers;
+use super::capacity::RequestCounts;
+use super::refusal::Cutoff;
+use super::{HttpLimits, Urgency};
+use crate::net::ConnectionPermit;
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
+use crate::tls::{PeerCertificate, PortTls};
 
 /// The most bytes per read.
 const READ_BYTES: usize = 8 << 10;
+
+/// What a connection keeps when it moves to another server.
+pub(super) struct ConnectionOrigin {
+    pub(super) peer: SocketAddr,
+    pub(super) local: SocketAddr,
+    /// The port's TLS settings, if this connection uses TLS.
+    pub(super) tls: Option<PortTls>,
+    /// The client's certificate, if it presented one.
+    pub(super) certificate: Option<Arc<PeerCertificate>>,
+    /// Counts the connection toward the configured limit of its address.
+    pub(super) _admitted: Option<ConnectionPermit>,
+}
 
 /// The phase of a connection, which selects its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +63,7 @@ pub(super) enum HttpPhase {
     Finished,
 }
 
-/// The state that a connection's timeouts are checked against.
+/// The state that a connection's limits are checked against.
 pub(super) struct HttpProgress {
     phase: Cell<HttpPhase>,
     since: Cell<Instant>,
@@ -54,39 +73,77 @@ pub(super) struct HttpProgress {
     waited: Cell<Duration>,
     /// The bytes written since the client last reached the minimum progress.
     written_bytes: Cell<usize>,
-    /// The counts of ordinary requests for the port and for the address.
-    counters: OnceCell<[Rc<ConnectionCounts>; 2]>,
+    /// Whether the first line of the current head has ended.
+    has_request_line: Cell<bool>,
+    /// The limit that ends the connection.
+    cutoff: Cell<Option<Cutoff>>,
+    requests: RequestCounts,
+    pub(super) buffers: ConnectionBuffers,
 }
 
 impl HttpProgress {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(requests: RequestCounts, buffers: ConnectionBuffers) -> Self {
         Self {
             phase: Cell::new(HttpPhase::Opened),
             since: Cell::new(Instant::now()),
             stalled: Cell::new(None),
             waited: Cell::default(),
             written_bytes: Cell::default(),
-            counters: OnceCell::new(),
+            has_request_line: Cell::default(),
+            cutoff: Cell::default(),
+            requests,
+            buffers,
         }
-    }
-
-    /// Counts this connection's ordinary requests in the given counters.
-    pub(super) fn count_in(&self, counters: [Rc<ConnectionCounts>; 2]) {
-        // A connection has one permit, so this is set once.
-        let _ = self.counters.set(counters);
     }
 
     pub(super) fn enter(&self, phase: HttpPhase) {
         let ordinary = HttpPhase::Answering(Urgency::Ordinary);
-        let previous = self.phase.replace(phase);
-        for counts in self.counters.get().into_iter().flatten() {
-            match (previous == ordinary, phase == ordinary) {
-                (false, true) => counts.begin(),
-                (true, false) => counts.end(),
-                _ => {}
-            }
+        match (self.phase.replace(phase) == ordinary, phase == ordinary) {
+            (false, true) => self.requests.begin(),
+            (true, false) => self.requests.end(),
+            _ => {}
         }
         self.since.set(Instant::now());
+    }
+
+    /// Starts handling a request. Returns false if too many of its kind are in progress.
+    pub(super) fn begin_request(&self, urgency: Urgency, limits: &HttpLimits) -> bool {
+        let has_room = urgency == Urgency::Vital || self.requests.has_room(limits);
+        if has_room {
+            self.enter(HttpPhase::Answering(urgency));
+        }
+        has_room
+    }
+
+    /// Frees the buffers. The connection ends when its task runs next.
+    pub(super) fn cut_off(&self, cutoff: Cutoff) {
+        self.cutoff.set(self.cutoff.get().or(Some(cutoff)));
+        self.buffers.take_request();
+        self.buffers.release_response();
+    }
+
+    pub(super) fn cutoff(&self) -> Option<Cutoff> {
+        self.cutoff.get()
+    }
+
+    /// Counts the bytes of a head. hyper answers 431 whichever part of a head is too long, so a long
+    /// target is detected here.
+    fn on_read(&self, bytes: &[u8], head_bytes_max: usize) {
+        if !bytes.is_empty() && matches!(self.phase(), HttpPhase::Opened | HttpPhase::Idle) {
+            self.enter(HttpPhase::Head);
+            self.has_request_line.set(false);
+        }
+        if self.phase() != HttpPhase::Head {
+            return;
+        }
+        if !self.has_request_line.get() {
+            let end = bytes.iter().position(|&byte| byte == b'\n');
+            self.has_request_line.set(end.is_some());
+            if self.buffers.unfinished_bytes() + end.unwrap_or(bytes.len()) >= head_bytes_max {
+                return self.cut_off(Cutoff::LongTarget);
+            }
+        }
+        self.buffers.add_unfinished(bytes.len());
     }
 
     pub(super) fn phase(&self) -> HttpPhase {
@@ -147,6 +204,14 @@ impl HttpStream {
             Self::Tls(stream) => stream.get_ref().0,
         }
     }
+
+    /// Closes this descriptor of the socket, and returns the TLS session if there is one.
+    pub(super) fn into_tls_session(self) -> Option<Box<ServerConnection>> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Tls(stream) => Some(Box::new(stream.into_inner().1)),
+        }
+    }
 }
 
 impl AsyncRead for HttpStream {
@@ -200,6 +265,7 @@ pub(super) struct HttpTransport {
     /// Bytes that another server already read from it.
     pub(super) unread: Rc<RefCell<Bytes>>,
     pub(super) progress: Rc<HttpProgress>,
+    pub(super) head_bytes_max: usize,
 }
 
 impl HttpTransport {
@@ -207,6 +273,18 @@ impl HttpTransport {
     pub(super) fn is_flushed(&self, context: &mut Context<'_>) -> bool {
         let flushed = Pin::new(&mut *self.stream.borrow_mut()).poll_flush(context);
         self.progress.stalled_since().is_none() && flushed.is_ready()
+    }
+
+    /// Sends a short last response, as far as that needs no wait.
+    pub(super) async fn write_if_ready(&self, bytes: &[u8]) {
+        poll_fn(|context| {
+            let mut stream = self.stream.borrow_mut();
+            // If this fails, the client just sees the close.
+            let _ = Pin::new(&mut *stream).poll_write(context, bytes);
+            let _ = Pin::new(&mut *stream).poll_close(context);
+            Poll::Ready(())
+        })
+        .await;
     }
 
     /// Reads the next bytes into `scratch`, starting with `unread`.
@@ -221,6 +299,10 @@ impl HttpTransport {
         }
         let len = unread.len().min(scratch.len());
         let piece = unread.split_to(len);
+        if unread.is_empty() {
+            // An empty slice would keep the whole buffer alive.
+            *unread = Bytes::new();
+        }
         scratch[..piece.len()].copy_from_slice(&piece);
         Poll::Ready(Ok(piece.len()))
     }
@@ -236,10 +318,12 @@ impl Read for HttpTransport {
         let mut scratch = [0; READ_BYTES];
         let room = into.remaining().min(READ_BYTES);
         let read = ready!(self.poll_next(context, &mut scratch[..room]))?;
-        into.put_slice(&scratch[..read]);
-        if read > 0 && matches!(self.progress.phase(), HttpPhase::Opened | HttpPhase::Idle) {
-            self.progress.enter(HttpPhase::Head);
+        self.progress.on_read(&scratch[..read], self.head_bytes_max);
+        if self.progress.cutoff().is_some() {
+            // The connection's task sees the cutoff when hyper returns.
+            return Poll::Pending;
         }
+        into.put_slice(&scratch[..read]);
         Poll::Ready(Ok(()))
     }
 }

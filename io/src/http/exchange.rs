@@ -1,0 +1,218 @@
+//! One request and its response: checks the head, reads the body, and calls the service.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::future::pending;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::TRANSFER_ENCODING;
+use hyper::{Method, StatusCode};
+use rollcall_core::limits::{HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
+
+use super::handoff::{Handoff, HandoffChannel};
+use super::permits::HttpPermit;
+use super::refusal::Cutoff;
+use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress};
+use super::{
+    Admitted, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService, Interrupted,
+    RequestHead, head,
+};
+
+/// How a connection continues without hyper, which keeps two 8 KiB buffers per connection.
+pub(super) enum Departure {
+    /// Another server handles this request and keeps the connection.
+    Handoff(Box<Handoff>),
+    /// This response is an endless stream.
+    Endless(Box<HttpResponse>),
+}
+
+/// What the requests of one connection share.
+pub(super) struct Exchanges<'a, S> {
+    pub(super) origin: &'a ConnectionOrigin,
+    pub(super) permit: &'a HttpPermit,
+    pub(super) service: &'a S,
+    /// Set by a request that hyper must not answer.
+    pub(super) departure: Cell<Option<Departure>>,
+}
+
+impl<S: HttpService> Exchanges<'_, S> {
+    pub(super) async fn respond(
+        &self,
+        request: hyper::Request<Incoming>,
+    ) -> Result<hyper::Response<TrackedBody>, Infallible> {
+        let progress = &self.permit.progress;
+        progress.enter(HttpPhase::Body);
+        let wants_body = request.method() != Method::HEAD;
+        let mut response = self.answer(request).await.unwrap_or_else(|refusal| {
+            self.service.on_refused(self.origin.peer, &refusal);
+            refusal.response()
+        });
+        progress.buffers.release_request();
+        head::complete_response(&mut response);
+        if wants_body && response.body().is_endless() {
+            return self.depart(Departure::Endless(response.into())).await;
+        }
+        Ok(response.map(|body| TrackedBody::new(body, Rc::clone(progress))))
+    }
+
+    /// Admits on the head alone, so that a refused client sends no body and holds no memory.
+    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<HttpResponse, HttpRefusal> {
+        let (mut head, body) = request.into_parts();
+        head::check_request(&mut head)?;
+        if let Some(certificate) = self.origin.certificate.clone() {
+            head.extensions.insert(certificate);
+        }
+        let is_tls = self.origin.tls.is_some();
+        if is_tls {
+            head.extensions.insert(super::OverTls);
+        }
+        let admitted = if head::is_server_options(&head) {
+            let mut response = HttpResponse::new(HttpBody::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            Err(Box::new(response))
+        } else {
+            self.service.admit(&head, self.origin.peer)
+        };
+        let (context, urgency) = match admitted {
+            Ok(Admitted::Here { context, urgency }) => (context, urgency),
+            Ok(Admitted::Handoff(channel)) => return self.hand_off(channel, &head, body).await,
+            Err(mut response) => {
+                // An unread body could not be told apart from the next request.
+                if !body.is_end_stream() {
+                    head::close_after(&mut response);
+                }
+                return Ok(*response);
+            }
+        };
+        let body = self.receive(body).await?;
+        let progress = &self.permit.progress;
+        if !progress.begin_request(urgency, self.permit.limits()) {
+            return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));
+        }
+        let request = HttpRequest {
+            head,
+            body,
+            peer: self.origin.peer,
+            local: self.origin.local,
+            is_tls,
+        };
+        Ok(self.service.answer(context, request).await)
+    }
+
+    /// Leaves the body to the other server, which may refuse the head. A chunked body is read first,
+    /// because the state of its decoder cannot move.
+    async fn hand_off(
+        &self,
+        channel: HandoffChannel,
+        head: &RequestHead,
+        body: Incoming,
+    ) -> Result<HttpResponse, HttpRefusal> {
+        let handoff = if head.headers.contains_key(TRANSFER_ENCODING) {
+            Handoff::after_body(channel, head, &self.receive(body).await?)
+        } else {
+            Handoff::before_body(channel, head, body)
+        };
+        self.depart(Departure::Handoff(handoff.into())).await
+    }
+
+    /// Never returns: the connection drops hyper, and this future with it.
+    async fn depart<T>(&self, departure: Departure) -> T {
+        self.departure.set(Some(departure));
+        pending().await
+    }
+
+    /// Reads the whole body.
+    async fn receive(&self, mut body: Incoming) -> Result<Bytes, HttpRefusal> {
+        let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
+        let too_long = || {
+            let message = format!("the body is longer than {} bytes", limits.body_bytes);
+            HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+        };
+        let bytes_max = match body.size_hint().exact() {
+            Some(declared) if declared > limits.body_bytes as u64 => return Err(too_long()),
+            Some(declared) => declared as usize,
+            None => limits.body_bytes,
+        };
+        while let Some(frame) = body.frame().await {
+            let incomplete =
+                |_| HttpRefusal::new(StatusCode::BAD_REQUEST, "the body is incomplete");
+            let piece = frame.map_err(incomplete)?.into_data().unwrap_or_default();
+            if !buffers.append_body(&piece, bytes_max) {
+                return Err(too_long());
+            }
+        }
+        let body = buffers.take_request();
+        let is_long = body.len() > HTTP_SHORT_BODY_BYTES;
+        if is_long && !buffers.keep_body(body.len(), limits.partial_bytes) {
+            return Err(Cutoff::RequestMemory.into());
+        }
+        Ok(body)
+    }
+}
+
+/// A response body being sent. Dropping it marks the connection idle.
+///
+/// hyper copies what it is given, so it gets a long body in pieces. The readers of a list then share
+/// its memory.
+pub(super) struct TrackedBody {
+    body: HttpBody,
+    progress: Rc<HttpProgress>,
+}
+
+impl TrackedBody {
+    fn new(mut body: HttpBody, progress: Rc<HttpProgress>) -> Self {
+        // hyper does not poll the body while an earlier response is unread.
+        if let Some(whole) = body.take_whole_if(|it| it.len() > HTTP_CHUNK_BYTES) {
+            progress.buffers.hold_response(whole);
+        }
+        Self { body, progress }
+    }
+}
+
+impl Body for TrackedBody {
+    type Data = Bytes;
+    type Error = Interrupted;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Interrupted>>> {
+        let Self { body, progress } = self.get_mut();
+        let buffers = &progress.buffers;
+        if buffers.unsent_bytes() == 0 {
+            let is_long = |piece: &Bytes| piece.len() > HTTP_CHUNK_BYTES;
+            match ready!(Pin::new(body).poll_frame(context)) {
+                Some(Ok(frame)) if frame.data_ref().is_some_and(is_long) => {
+                    buffers.hold_response(frame.into_data().unwrap_or_default());
+                }
+                other => return Poll::Ready(other),
+            }
+        }
+        let mut piece = buffers.unsent();
+        piece.truncate(HTTP_CHUNK_BYTES);
+        buffers.on_sent(piece.len());
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.progress.buffers.unsent_bytes() == 0 && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let unsent = self.progress.buffers.unsent_bytes() as u64;
+        let rest = self.body.size_hint().exact();
+        rest.map_or_else(SizeHint::default, |it| SizeHint::with_exact(it + unsent))
+    }
+}
+
+impl Drop for TrackedBody {
+    fn drop(&mut self) {
+        self.progress.buffers.release_response();
+        self.progress.enter(HttpPhase::Idle);
+    }
+}
