@@ -2,15 +2,20 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::Arc;
 
-use rollcall_io::http::{HandoffChannel, HttpListener};
+use rollcall_core::limits;
+use rollcall_io::host::memory_bytes;
+use rollcall_io::http::{HandoffChannel, HttpCapacity, HttpLimits, HttpListener};
 use rollcall_io::listener::{self, BoundPort, ListenError};
+use rollcall_io::net::{Admission, ConnectionLimits};
 use rollcall_io::udp_server::UdpServerSockets;
 
 use crate::admin::Role;
 use crate::config::{Config, Listen, ListenOrOff};
+use crate::runtime::memory_shares::MemoryShares;
 use crate::runtime::tls::NodeTls;
-use crate::session::apis::ApiListeners;
+use crate::session::apis::{ApiListeners, HttpSources};
 
 /// How many system-assigned ports are tried if the port is taken on the second loopback address.
 const PORT_ATTEMPTS_MAX: usize = 16;
@@ -26,7 +31,7 @@ pub(crate) struct BoundPorts {
     pub(crate) clients: Vec<ClientListeners>,
     /// The admin HTTP listeners of each role.
     pub(crate) http: Vec<(Role, Vec<HttpListener>)>,
-    /// Hands connections from the admin port to the core that serves the `/v1` API, if the node
+    /// Hands connections from the admin port to the cores, which serve the `/v1` API, if the node
     /// serves clients.
     pub(crate) client_handoff: Option<HandoffChannel>,
     /// The listeners for peer links; `None` on a standalone node.
@@ -60,51 +65,57 @@ impl BoundPorts {
             (Role::Meta, config.meta.http),
             (Role::Data, config.data.http),
         ];
+        let admission = http_admission(config);
         let mut http = Vec::new();
         for (role, listen) in roles {
             let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port())?;
-            let bound = bound.into_iter().map(|port| port.with_tls(tls.http()));
+            let bound = bound
+                .into_iter()
+                .map(|port| port.with_tls(tls.http()).with_admission(&admission));
             http.push((role, bound.collect()));
         }
         let bind_grpc = |listen| bind_shared(listen, cores);
         let bind_nacos_http = |listen| {
-            let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port());
-            bound.map_err(BindError::from)
+            let bind = |address| HttpListener::bind_for_cores(address, cores);
+            let bound = bind_both(listen, bind, |bound| bound[0].local_addr().port());
+            bound.map_err(|error| BindError(error.to_string()))
         };
         let grpc = bind_optional("[nacos] grpc", config.nacos.grpc, bind_grpc);
-        let nacos_http =
-            bind_optional("[nacos] http", config.nacos.http, bind_nacos_http).into_iter();
-        let nacos_http = nacos_http.map(|port| port.with_tls(tls.nacos_http()));
-        let mut nacos_http: Vec<_> = nacos_http.collect();
+        let nacos_http = bind_optional("[nacos] http", config.nacos.http, bind_nacos_http);
         let bind_dns = |listen| {
             let bind = |address| DnsListeners::bind(address, cores);
             let bound = bind_both(listen, bind, |bound| bound.streams.address.port());
             bound.map_err(|error| BindError(error.to_string()))
         };
         let dns = bind_optional("[dns] listen", config.dns.listen, bind_dns);
-        let addresses = nacos_http.iter().map(HttpListener::local_addr);
+        let addresses = nacos_http.iter().map(|bound| bound[0].local_addr());
         let addresses = addresses.chain(grpc.iter().map(|bound| bound.address));
         let addresses = addresses.map(|address| ("nacos", address));
-        let handoff = HandoffChannel::new().map_err(|error| BindError(error.to_string()))?;
-        let [client_handoff, from_admin_port] = handoff;
-        let mut from_admin_port = Some(from_admin_port);
+        let handoff = HandoffChannel::new(cores).map_err(|error| BindError(error.to_string()));
+        let (client_handoff, from_admin_port) = handoff?;
+        let capacity = client_http_capacity(config, cores);
+        let prepare =
+            |port: HttpListener| port.with_tls(tls.nacos_http()).with_admission(&admission);
         let dns_addresses = dns.iter().map(|bound| ("dns", bound.streams.address));
+        let other_listeners = addresses.chain(dns_addresses).collect();
+        let nacos_http = transpose(nacos_http, cores)
+            .into_iter()
+            .zip(from_admin_port);
+        let nacos_http = nacos_http.map(|(listeners, from_admin_port)| HttpSources {
+            listeners: listeners.into_iter().map(prepare).collect(),
+            from_admin_port,
+            capacity: capacity.clone(),
+        });
         Ok(Self {
-            other_listeners: addresses.chain(dns_addresses).collect(),
+            other_listeners,
             bolt: bolt.iter().map(|bound| bound.address).collect(),
             clients: by_core(bolt, cores)
                 .into_iter()
                 .zip(by_core(grpc, cores))
                 .zip(DnsListeners::by_core(dns, cores))
-                .map(|((bolt, grpc), dns)| {
-                    // The first core serves all HTTP clients.
-                    let http = std::mem::take(&mut nacos_http);
-                    let from_admin_port = from_admin_port.take();
-                    let nacos = ApiListeners {
-                        grpc,
-                        http,
-                        from_admin_port,
-                    };
+                .zip(nacos_http.map(Some))
+                .map(|(((bolt, grpc), dns), http)| {
+                    let nacos = ApiListeners { grpc, http };
                     ClientListeners { bolt, nacos, dns }
                 })
                 .collect(),
@@ -127,6 +138,31 @@ impl BoundPorts {
         let listener = session_role.and_then(|(_, listeners)| listeners.first());
         listener.map_or(0, |listener| listener.local_addr().port())
     }
+}
+
+/// Applies the configured limits per address to the connections of all HTTP ports together. They are
+/// counted apart from leases and watchers, or a client at its limit could not renew those.
+fn http_admission(config: &Config) -> Arc<Admission> {
+    Admission::new(ConnectionLimits {
+        per_address: config.session.connections_per_ip_max as usize,
+        overrides: config.session.connections_max_of.0.clone(),
+        ..ConnectionLimits::default()
+    })
+}
+
+/// The limits of Nacos HTTP and `/v1` clients.
+fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
+    let usual = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
+    let memory = MemoryShares::new(config, memory_bytes(), cores);
+    HttpCapacity::from(HttpLimits {
+        connections: match config.session.connections_max {
+            0 => usual.connections,
+            configured => usual.connections.min(configured as usize),
+        },
+        partial_bytes: (memory.partial / cores).max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
+        unsent_bytes: memory.unsent,
+        ..usual
+    })
 }
 
 /// The UDP and TCP sockets of DNS, on the same port.
@@ -240,8 +276,13 @@ fn has_ipv6_loopback() -> bool {
 
 /// Gives each core one listener per address.
 fn by_core(bound: Vec<BoundPort>, cores: usize) -> Vec<Vec<TcpListener>> {
-    let mut by_core: Vec<Vec<TcpListener>> = (0..cores).map(|_| Vec::new()).collect();
-    for BoundPort { listeners, .. } in bound {
+    let by_address = bound.into_iter().map(|bound| bound.listeners);
+    transpose(by_address.collect(), cores)
+}
+
+fn transpose<T>(by_address: Vec<Vec<T>>, cores: usize) -> Vec<Vec<T>> {
+    let mut by_core: Vec<Vec<T>> = (0..cores).map(|_| Vec::new()).collect();
+    for listeners in by_address {
         for (core, listener) in by_core.iter_mut().zip(listeners) {
             core.push(listener);
         }

@@ -1,30 +1,28 @@
 //! The HTTP port for clients, which the Nacos HTTP API and the `/v1` API share.
 //!
-//! It authenticates each request and routes it to one of the two. Requests for the admin API or the
-//! console are redirected to the admin port. The admin port in turn hands over its connections that
-//! request `/v1` paths.
+//! Every core serves it. It checks the head of each request and routes it to one of the two. Requests
+//! for the admin API or the console are redirected to the admin port. The admin port in turn hands
+//! over its connections that request `/v1` paths.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use hyper::header::{CONNECTION, HOST, HeaderValue, LOCATION};
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
-use rollcall_core::limits;
+use rollcall_core::gateway::Protocol;
 use rollcall_core::protocol::http::ParameterError;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::{
-    self, Admitted, HandoffChannel, Http2Connection, HttpLimits, HttpListener, HttpRequest,
-    HttpResponse, HttpServer, RequestHead, Urgency,
+    Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
+    HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
 };
 
-use crate::admin::browser::is_from_browser;
 use crate::admin::is_nacos_admin_path;
-use crate::admin::params::Params;
 use crate::admin::reply;
 
 use super::gateway::{Gateway, HttpError};
-use super::http::{HttpApi, OPENAPI_JSON, OPENAPI_PATH, SERVICES_PATH, is_v1_path};
+use super::http::{self, HttpApi, V1Call, is_v1_path};
 use super::nacos::{self, Nacos};
 
 /// Paths that redirect a browser to the console.
@@ -36,6 +34,17 @@ impl From<ParameterError> for HttpError {
     }
 }
 
+/// Where the HTTP connections of one core come from.
+#[derive(Debug)]
+pub(crate) struct HttpSources {
+    /// Empty if the Nacos HTTP port is off.
+    pub(crate) listeners: Vec<HttpListener>,
+    /// Receives the connections that request `/v1` paths on the admin port.
+    pub(crate) from_admin_port: HandoffChannel,
+    /// The limits that all cores share.
+    pub(crate) capacity: HttpCapacity,
+}
+
 /// The request router of the port.
 #[derive(Clone)]
 pub(super) struct HttpPort {
@@ -45,21 +54,80 @@ pub(super) struct HttpPort {
     pub(super) admin_port: u16,
 }
 
+/// Who answers an admitted request.
+pub(super) enum Destination {
+    V1(V1Call),
+    Nacos,
+    AdminPort,
+    Console,
+}
+
 impl HttpPort {
-    /// Serves `listeners`, and the connections that the admin port hands over, on this executor.
-    pub(super) fn start(
-        self,
-        listeners: Vec<HttpListener>,
-        from_admin_port: HandoffChannel,
-    ) -> std::io::Result<HttpServer> {
-        let limits = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
-        let server = HttpServer::start(listeners, limits, self.clone())?;
+    /// Serves the connections of `sources` on this executor.
+    pub(super) fn start(self, sources: HttpSources) -> std::io::Result<HttpServer> {
+        let server = HttpServer::start(sources.listeners, sources.capacity, self.clone())?;
         let handoff = AdminPortHandoff {
             port: self,
-            to_admin_port: from_admin_port.clone(),
+            to_admin_port: sources.from_admin_port.clone(),
         };
-        server.accept_handoffs(from_admin_port, handoff);
+        server.accept_handoffs(sources.from_admin_port, handoff);
         Ok(server)
+    }
+
+    /// Applies every check that needs only the head. `allowed` are the methods of its path, if that
+    /// is known.
+    fn destination(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        allowed: Option<&str>,
+    ) -> Result<Destination, HttpError> {
+        let path = head.uri.path();
+        // The admin port checks these requests itself.
+        if is_nacos_admin_path(path) {
+            return Ok(Destination::AdminPort);
+        }
+        if [Method::GET, Method::HEAD].contains(&head.method) && CONSOLE_PATHS.contains(&path) {
+            return Ok(Destination::Console);
+        }
+        let is_tls = head.extensions.get::<OverTls>().is_some();
+        self.gateway
+            .admit_http(protocol_of(head), head, peer, is_tls)?;
+        if let Some(allowed) = allowed
+            && !allowed.split(", ").any(|it| it == head.method.as_str())
+        {
+            let reason = format!("method not allowed; use {allowed}");
+            return Err(HttpError(StatusCode::METHOD_NOT_ALLOWED, reason));
+        }
+        if is_v1_path(path) {
+            self.http.admit(head, peer).map(Destination::V1)
+        } else {
+            Ok(Destination::Nacos)
+        }
+    }
+
+    /// Nacos clients may send their credentials in a form, so the head cannot identify them.
+    async fn call_nacos(&self, request: &HttpRequest) -> Result<HttpResponse, HttpError> {
+        let head = &request.head;
+        let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+        let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
+        let form = self.gateway.authenticate(form, head);
+        Ok(self.nacos.on_http_request(form, request).await)
+    }
+
+    /// Records a refusal, and renders it in the format of the request's API.
+    fn refuse(&self, head: &RequestHead, peer: SocketAddr, error: HttpError) -> HttpResponse {
+        let protocol = protocol_of(head);
+        self.gateway.refuse_http(protocol, peer, &error);
+        match protocol {
+            Protocol::V1 => http::error_response(error),
+            _ => nacos::error_response(head, error),
+        }
+    }
+
+    fn record(&self, protocol: Protocol, peer: SocketAddr, refusal: &HttpRefusal) {
+        let error = HttpError(refusal.status, refusal.message.clone());
+        self.gateway.refuse_http(protocol, peer, &error);
     }
 
     /// Redirects to the admin port, which checks the permissions for admin requests.
@@ -83,55 +151,63 @@ impl HttpPort {
     }
 }
 
-impl http::HttpService for HttpPort {
-    type Context = ();
+impl HttpService for HttpPort {
+    type Context = Destination;
 
-    /// Refuses writes from browsers, so that a web page cannot publish on behalf of its visitor.
-    fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<HttpResponse>> {
-        if head.method != Method::GET && is_from_browser(&head.headers) {
-            self.gateway.count_refused();
-            let reason = "write requests from browsers are not allowed on this API".to_owned();
-            let refused = HttpError(StatusCode::FORBIDDEN, reason);
-            return Err(Box::new(nacos::error_response(head, refused)));
-        }
-        Ok(Admitted::Here {
-            context: (),
-            urgency: Urgency::Ordinary,
-        })
-    }
-
-    /// Hands an HTTP/2 connection to the gRPC server, so one open port is enough for clients whose
-    /// gRPC port is configurable.
-    fn take_over(&self, connection: Http2Connection) {
-        self.nacos.take_over(connection);
-    }
-
-    /// Clients put parameters in the query or in the body, whatever the method.
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
-        let head = &request.head;
-        let in_body = std::str::from_utf8(&request.body).unwrap_or_default();
-        let params = [head.uri.query(), Some(in_body)].map(Params::from_query);
-        let form = Form::new(params.iter().flat_map(Params::pairs));
-        let form = self.gateway.authenticate(form, head);
-        if is_nacos_admin_path(head.uri.path()) {
-            return self.redirect_to_admin(&request);
-        }
-        if head.method == Method::GET && CONSOLE_PATHS.contains(&head.uri.path()) {
-            return self.redirect_to_console(&request);
-        }
-        if head.uri.path() == OPENAPI_PATH {
-            return reply::typed(reply::JSON, OPENAPI_JSON);
-        }
-        let mut response = match head.uri.path().strip_prefix(SERVICES_PATH) {
-            Some(suffix) => self.http.handle(suffix, &form, &request).await,
-            None => self.nacos.on_http_request(form, &request).await,
+    fn admit(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Admitted<Destination>, Box<HttpResponse>> {
+        let allowed = allowed_methods(head.uri.path());
+        let mut response = if head.method == Method::OPTIONS && allowed.is_some() {
+            let mut response = HttpResponse::new(HttpBody::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response
+        } else {
+            match self.destination(head, peer, allowed) {
+                Ok(context) => {
+                    let urgency = Urgency::Ordinary;
+                    return Ok(Admitted::Here { context, urgency });
+                }
+                Err(error) => self.refuse(head, peer, error),
+            }
         };
+        if [StatusCode::NO_CONTENT, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status()) {
+            let allow = allowed.map(|it| (ALLOW, HeaderValue::from_static(it)));
+            response.headers_mut().extend(allow);
+        }
+        Err(Box::new(response))
+    }
+
+    async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {
+        if request.head.method == Method::HEAD {
+            // The server leaves the body out.
+            request.head.method = Method::GET;
+        }
+        let result = match destination {
+            Destination::V1(call) => self.http.handle(&call, &request).await,
+            Destination::Nacos => self.call_nacos(&request).await,
+            Destination::AdminPort => Ok(self.redirect_to_admin(&request)),
+            Destination::Console => Ok(self.redirect_to_console(&request)),
+        };
+        let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             // A load balancer can then send the retry to another node.
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
         response
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
+        self.record(Protocol::NacosHttp, peer, refusal);
+    }
+
+    /// Hands an HTTP/2 connection to the gRPC server, so one open port is enough for clients whose
+    /// gRPC port is configurable.
+    fn take_over(&self, connection: Http2Connection) {
+        self.nacos.take_over(connection);
     }
 }
 
@@ -142,14 +218,14 @@ struct AdminPortHandoff {
     to_admin_port: HandoffChannel,
 }
 
-impl http::HttpService for AdminPortHandoff {
-    type Context = ();
+impl HttpService for AdminPortHandoff {
+    type Context = Destination;
 
     fn admit(
         &self,
         head: &RequestHead,
         peer: SocketAddr,
-    ) -> Result<Admitted<()>, Box<HttpResponse>> {
+    ) -> Result<Admitted<Destination>, Box<HttpResponse>> {
         if is_v1_path(head.uri.path()) {
             self.port.admit(head, peer)
         } else {
@@ -157,8 +233,30 @@ impl http::HttpService for AdminPortHandoff {
         }
     }
 
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
-        self.port.answer((), request).await
+    async fn answer(&self, destination: Destination, request: HttpRequest) -> HttpResponse {
+        self.port.answer(destination, request).await
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
+        self.port.record(Protocol::V1, peer, refusal);
+    }
+}
+
+fn protocol_of(head: &RequestHead) -> Protocol {
+    if is_v1_path(head.uri.path()) {
+        Protocol::V1
+    } else {
+        Protocol::NacosHttp
+    }
+}
+
+fn allowed_methods(path: &str) -> Option<&'static str> {
+    if is_v1_path(path) {
+        http::allowed_methods(path)
+    } else if CONSOLE_PATHS.contains(&path) {
+        Some("GET, HEAD")
+    } else {
+        None
     }
 }
 

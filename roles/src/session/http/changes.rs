@@ -9,7 +9,7 @@ use rollcall_core::protocol::json::{JsonList, JsonProvider};
 use serde::Serialize;
 
 /// Longer lists are sent whole, because comparing them would block the core.
-const COMPARED_BYTES_MAX: usize = 256 << 10;
+pub(super) const COMPARED_BYTES_MAX: usize = 256 << 10;
 
 /// Caches the most recent result together with its inputs.
 #[derive(Default)]

@@ -9,8 +9,10 @@ use flate2::write::GzEncoder;
 use hyper::HeaderMap;
 use hyper::header::ACCEPT_ENCODING;
 use rollcall_core::limits;
+use rollcall_core::protocol::http::Preferences;
 
 use super::changes::LastResultCache;
+use super::query::header_lines;
 
 /// Shorter responses are not compressed.
 const COMPRESSED_BYTES_MIN: usize = 1 << 10;
@@ -33,30 +35,24 @@ impl ContentEncoding {
         }
     }
 
-    /// The encoding that the client prefers, or `None` if it accepts neither or prefers `identity`.
-    /// On a tie zstd wins, because it costs both sides less.
-    fn preferred(head: &HeaderMap) -> Option<Self> {
-        let lines = head.get_all(ACCEPT_ENCODING).iter();
-        let lines = lines.filter_map(|line| line.to_str().ok());
-        let accepted: Vec<_> = lines
-            .flat_map(|line| line.split(','))
-            .map(parse_weighted)
-            .collect();
-        let weight = |name: &str| {
-            let named = accepted
-                .iter()
-                .find(|(it, _)| it.eq_ignore_ascii_case(name));
-            named.map(|(_, weight)| *weight)
-        };
-        let wildcard_weight = weight("*").unwrap_or(0.0);
-        let identity_weight = weight("identity").unwrap_or(0.0);
-        let weight_of = |encoding: Self| weight(encoding.name()).unwrap_or(wildcard_weight);
-        let preferred = if weight_of(Self::Gzip) > weight_of(Self::Zstd) {
-            Self::Gzip
+    /// The encoding for a text of this length. Returns `None` if the client accepts neither or
+    /// prefers `identity`, or if the text is too short to gain or so long that it would block the
+    /// core. On a tie zstd wins, because it costs both sides less.
+    pub(super) fn select(head: &HeaderMap, text_bytes: usize) -> Option<Self> {
+        let accepted = Preferences::parse(header_lines(head, ACCEPT_ENCODING));
+        let identity = accepted.weight(&["identity", "*"]);
+        let is_worthwhile = text_bytes >= COMPRESSED_BYTES_MIN || identity == Some(0);
+        if !is_worthwhile || text_bytes > limits::LIST_COMPRESS_BYTES_MAX {
+            return None;
+        }
+        let gzip = accepted.weight(&["gzip", "x-gzip", "*"]).unwrap_or(0);
+        let zstd = accepted.weight(&["zstd", "*"]).unwrap_or(0);
+        let (preferred, weight) = if gzip > zstd {
+            (Self::Gzip, gzip)
         } else {
-            Self::Zstd
+            (Self::Zstd, zstd)
         };
-        (weight_of(preferred) > 0.0 && weight_of(preferred) >= identity_weight).then_some(preferred)
+        (weight > 0 && weight >= identity.unwrap_or(0)).then_some(preferred)
     }
 
     fn compress(self, text: &[u8]) -> io::Result<Vec<u8>> {
@@ -71,14 +67,6 @@ impl ContentEncoding {
     }
 }
 
-/// Parses an item such as `gzip;q=0.5` into its name and weight.
-fn parse_weighted(item: &str) -> (&str, f32) {
-    let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
-    let weight = parameters.trim().strip_prefix("q=");
-    let weight = weight.map_or(1.0, |weight| weight.trim().parse().unwrap_or(0.0));
-    (name.trim(), weight)
-}
-
 /// The most recent response in each encoding.
 #[derive(Default)]
 pub(super) struct CompressionCache {
@@ -87,21 +75,13 @@ pub(super) struct CompressionCache {
 }
 
 impl CompressionCache {
-    /// Compresses `text` in the client's preferred encoding. Returns `None` if the client wants
-    /// none, or if the text is too short to gain from it or so long that it would block the core.
-    pub(super) fn compress_for(
-        &self,
-        head: &HeaderMap,
-        text: &Bytes,
-    ) -> Option<(ContentEncoding, Bytes)> {
-        let range = COMPRESSED_BYTES_MIN..=limits::LIST_COMPRESS_BYTES_MAX;
-        let encoding = ContentEncoding::preferred(head).filter(|_| range.contains(&text.len()))?;
+    /// Compresses `text`. Returns `None` if the encoder fails.
+    pub(super) fn compress(&self, encoding: ContentEncoding, text: &Bytes) -> Option<Bytes> {
         let cache = match encoding {
             ContentEncoding::Zstd => &self.zstd,
             ContentEncoding::Gzip => &self.gzip,
         };
-        let compressed = cache.get_or_make(&[text], || Some(encoding.compress(text).ok()?.into()));
-        Some((encoding, compressed?))
+        cache.get_or_make(&[text], || Some(encoding.compress(text).ok()?.into()))
     }
 
     /// Drops the cached responses, so that they do not hold memory.
@@ -126,7 +106,7 @@ mod tests {
     #[test]
     fn the_preferred_encoding_is_chosen() {
         let preferred = |lines: &[&'static str]| {
-            ContentEncoding::preferred(&head(lines)).map(ContentEncoding::name)
+            ContentEncoding::select(&head(lines), COMPRESSED_BYTES_MIN).map(ContentEncoding::name)
         };
 
         assert_eq!(preferred(&["gzip, deflate, br, zstd"]), Some("zstd"));
@@ -152,15 +132,23 @@ mod tests {
             CompressionCache::default(),
             Bytes::from("10.0.0.1:80 ".repeat(1_000)),
         );
-        let made = |accepts, text| compressed.compress_for(&head(&[accepts]), text);
+        let made = |encoding| compressed.compress(encoding, &long).expect("valid");
 
-        let first = made("zstd", &long).expect("a long text");
-        made("gzip", &long).expect("a long text");
-        let again = made("zstd", &long).expect("a long text");
+        let first = made(ContentEncoding::Zstd);
+        made(ContentEncoding::Gzip);
+        let again = made(ContentEncoding::Zstd);
 
-        assert_eq!(first.1.as_ptr(), again.1.as_ptr());
-        let whole = zstd::bulk::decompress(&again.1, long.len());
+        assert_eq!(first.as_ptr(), again.as_ptr());
+        let whole = zstd::bulk::decompress(&again, long.len());
         assert_eq!(whole.expect("it is whole"), long);
-        assert_eq!(made("zstd", &Bytes::from_static(b"short")), None);
+    }
+
+    #[test]
+    fn a_short_text_is_compressed_only_if_the_client_refuses_identity() {
+        let select = |line| ContentEncoding::select(&head(&[line]), 10);
+
+        assert_eq!(select("gzip"), None);
+        assert_eq!(select("gzip, identity;q=0"), Some(ContentEncoding::Gzip));
+        assert_eq!(select("x-gzip, *;q=0"), Some(ContentEncoding::Gzip));
     }
 }

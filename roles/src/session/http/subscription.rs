@@ -1,0 +1,103 @@
+//! The subscription of one `/v1` request to one service.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+use rollcall_core::gateway::{Grant, ListFormat};
+use rollcall_core::model::names::RegisterId;
+use rollcall_io::net::SocketEndedBy;
+
+use super::unavailable;
+use crate::session::gateway::requests::accepted;
+use crate::session::gateway::{
+    Endpoints, Gateway, GatewayConnection, HttpError, ListSink, ListUpdate,
+};
+
+/// Holds the newest list until the response takes it.
+#[derive(Default)]
+struct LatestList {
+    next: RefCell<Option<ListUpdate>>,
+    is_closed: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl ListSink for LatestList {
+    fn on_list(&self, list: ListUpdate) -> bool {
+        self.next.replace(Some(list));
+        self.wake();
+        false
+    }
+
+    fn on_closed(&self) {
+        self.is_closed.set(true);
+        self.wake();
+    }
+}
+
+impl LatestList {
+    fn wake(&self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}
+
+/// A subscription that ends on drop.
+pub(super) struct RequestSubscription {
+    gateway: Rc<Gateway>,
+    connection: Rc<GatewayConnection>,
+    latest: Rc<LatestList>,
+}
+
+impl RequestSubscription {
+    pub(super) async fn open(
+        gateway: &Rc<Gateway>,
+        grant: &Grant,
+        endpoints: Endpoints,
+    ) -> Result<Self, HttpError> {
+        let connection = gateway
+            .open_connectionless(endpoints)
+            .map_err(unavailable)?;
+        // Closing it ends the response.
+        connection.notices_close.set(true);
+        let latest = Rc::new(LatestList::default());
+        connection.list_sink.replace(Some(Rc::clone(&latest) as _));
+        let id = RegisterId::new(&connection.name);
+        let response = gateway.subscribe(&connection, grant, &id, ListFormat::Json);
+        let subscription = Self {
+            gateway: Rc::clone(gateway),
+            connection,
+            latest,
+        };
+        accepted(response).await.map_err(unavailable)?;
+        Ok(subscription)
+    }
+
+    /// Waits for the next version of the list, starting with the current one. Returns `None` when
+    /// the connection has ended.
+    pub(super) async fn next(&self) -> Option<ListUpdate> {
+        let latest = &self.latest;
+        poll_fn(|context| {
+            let next = latest.next.take();
+            if next.is_some() || latest.is_closed.get() {
+                return Poll::Ready(next);
+            }
+            latest.waker.replace(Some(context.waker().clone()));
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Acknowledges the push `number`, so that the session sends the next version.
+    pub(super) fn acknowledge(&self, number: u32) {
+        self.gateway.acknowledge(&self.connection, number);
+    }
+}
+
+impl Drop for RequestSubscription {
+    fn drop(&mut self) {
+        self.connection.outbox.close(SocketEndedBy::Peer);
+    }
+}
