@@ -1,5 +1,11 @@
 //! The HTTP APIs for clients and operators.
 
+mod cores;
+mod limits;
+mod overrides;
+mod parameters;
+mod semantics;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

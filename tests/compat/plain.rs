@@ -1,10 +1,12 @@
 //! The `/v1` HTTP API, with `curl` and third-party clients.
 
+pub(crate) mod proxies;
+
 use std::net::SocketAddr;
 use std::process::Command;
 
 use rollcall_tests::events::{SseStream, values};
-use rollcall_tests::{Certificates, ClientKind, Options, Rollcall, SimClient, http};
+use rollcall_tests::{Certificates, ClientKind, Options, Rollcall, SimClient, eventually, http};
 
 const SHOP: &str = "/v1/services/shop";
 
@@ -77,4 +79,61 @@ on_one_and_two_cores! {
             assert_eq!(said.matches("10.0.0.1:80").count(), 2, "{said}");
         }
     }
+}
+
+/// Registers over both APIs, revalidates a compressed list, and changes a setting.
+const FETCH_SCRIPT: &str = r#"
+const [v1, nacos, meta] = process.argv.slice(1).map((address) => `http://${address}`);
+const shop = `${v1}/v1/services/shop`;
+const put = await fetch(`${shop}/a?ttl=600`, { method: "PUT", body: "10.0.0.1:80?" + "a".repeat(2000) });
+if (!put.ok) throw new Error(await put.text());
+const form = new URLSearchParams({ serviceName: "pay", ip: "10.0.0.2", port: "80" });
+const post = await fetch(`${nacos}/nacos/v1/ns/instance`, { method: "POST", body: form });
+let list;
+do {
+  list = await fetch(shop);
+} while ((await list.json()).providers.length === 0);
+const same = await fetch(shop, { headers: { "If-None-Match": list.headers.get("etag") } });
+const change = await fetch(`${meta}/stopPushDataSwitch/close`);
+const gone = await fetch(`${shop}/a`, { method: "DELETE" });
+console.log(put.status, post.status, list.headers.has("content-encoding"), same.status, change.status, gone.status);
+process.exit();
+"#;
+
+#[test]
+fn the_fetch_function_of_node_is_served_like_any_program() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let ports = [node.addresses.session, node.nacos(), node.addresses.meta];
+
+    let mut fetch = Command::new("node");
+    fetch.args(["--input-type=module", "--eval", FETCH_SCRIPT]);
+    let output = fetch.args(ports.map(|it| it.to_string())).output();
+
+    let output = output.expect("node runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed, "200 200 true 304 200 200\n", "{output:?}");
+}
+
+#[test]
+fn curl_sends_a_value_with_its_default_type_and_after_100_continue() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let value = "10.0.0.1:80?a=1&group=blue&ttl=0";
+    let headers = ["Expect: 100-continue", "Transfer-Encoding: chunked"];
+
+    for (port, header) in [node.addresses.session, node.nacos()]
+        .iter()
+        .flat_map(|it| headers.map(|header| (it, header)))
+    {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--expect100-timeout", "150", "--request", "PUT"]);
+        curl.args(["--header", header, "--data", value]);
+        let output = curl.arg(format!("{port}{SHOP}/a?ttl=600")).output();
+
+        let answer = output.expect("curl runs").stdout;
+        let answer = String::from_utf8_lossy(&answer);
+        assert_eq!(answer, r#"{"success":true,"ttl":600}"#, "{port} {header}");
+    }
+    eventually("the value is listed", || {
+        values(&http::get(node.nacos(), SHOP).json()["providers"]) == [value]
+    });
 }

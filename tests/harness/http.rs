@@ -81,6 +81,43 @@ pub fn request(server: SocketAddr, method: &str, path: &str, json: Option<&str>)
     )
 }
 
+/// Sends a request with extra headers and a body. Each header must end with CRLF.
+pub fn send(server: SocketAddr, method: &str, path: &str, headers: &str, body: &str) -> Reply {
+    let length = body.len();
+    exchange(
+        server,
+        &format!(
+            "{method} {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\
+             {headers}Content-Length: {length}\r\n\r\n{body}"
+        ),
+    )
+}
+
+/// Connects and sends `bytes`, as far as the server takes them.
+pub fn begin(server: SocketAddr, bytes: &[u8]) -> TcpStream {
+    let mut stream =
+        TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port takes connections");
+    stream
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a socket of ours");
+    let _ = stream.write_all(bytes);
+    stream
+}
+
+/// The status of the response that has begun to arrive, if one has. Does not wait or consume input.
+pub fn peek_status(stream: &TcpStream) -> Option<u16> {
+    let mut start = [0; 12];
+    stream.set_nonblocking(true).expect("a socket of ours");
+    let peeked = stream.peek(&mut start);
+    stream.set_nonblocking(false).expect("a socket of ours");
+    let code = start.get(9..peeked.ok()?)?;
+    str::from_utf8(code)
+        .ok()?
+        .parse()
+        .ok()
+        .filter(|&it| it >= 100)
+}
+
 /// Sends a raw request and reads the response.
 pub fn exchange(server: SocketAddr, request: &str) -> Reply {
     try_exchange(server, request).unwrap_or_else(|| panic!("no answer to {request:?}"))
@@ -88,17 +125,10 @@ pub fn exchange(server: SocketAddr, request: &str) -> Reply {
 
 /// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
-    let mut stream =
-        TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port takes connections");
-    stream
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket of ours");
     let mut bytes = Vec::new();
     // A server that rejects a partly read request resets the connection. A response received before
     // the reset still counts.
-    let _ = stream
-        .write_all(request.as_bytes())
-        .and_then(|()| stream.read_to_end(&mut bytes));
+    let _ = begin(server, request.as_bytes()).read_to_end(&mut bytes);
     bytes
         .windows(4)
         .any(|window| window == HEAD_END)

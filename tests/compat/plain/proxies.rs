@@ -1,0 +1,180 @@
+//! The HTTP APIs behind nginx and HAProxy, with their default settings.
+
+use std::io::{BufRead, BufReader};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+
+use rollcall_tests::events::values;
+use rollcall_tests::program::free_port;
+use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use tempfile::TempDir;
+
+use super::{SHOP, put};
+
+/// A child process that is killed on drop.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A proxy process and the address at which it listens.
+pub(crate) struct Proxy {
+    pub(crate) address: SocketAddr,
+    _process: Running,
+    _directory: TempDir,
+}
+
+impl Proxy {
+    /// A plain `proxy_pass`. `directives` are added to its location.
+    fn nginx(node: SocketAddr, directives: &str) -> Self {
+        let address = free_port(Ipv4Addr::LOCALHOST);
+        let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+        let paths = kinds.map(|kind| format!("{kind}_temp_path temp;")).concat();
+        let config = format!(
+            "daemon off; master_process off; pid pid; error_log stderr; events {{}}
+             http {{ access_log off; {paths}
+               server {{ listen {address}; location / {{ proxy_pass http://{node}; {directives} }} }} }}"
+        );
+        let arguments = ["-p", ".", "-e", "stderr", "-c", "config"];
+        Self::start("nginx", &arguments, &config, address)
+    }
+
+    /// A balancer that sends each request to the next node.
+    fn haproxy(nodes: &[Rollcall]) -> Self {
+        let address = free_port(Ipv4Addr::LOCALHOST);
+        let mut config = format!(
+            "listen registry\n mode http\n bind {address}\n balance roundrobin\n maxconn 100\n \
+             timeout connect 150s\n timeout client 150s\n timeout server 150s\n"
+        );
+        for (index, node) in nodes.iter().enumerate() {
+            config += &format!(" server n{index} {}\n", node.nacos());
+        }
+        Self::start(
+            "haproxy",
+            &["-db", "-n", "100", "-f", "config"],
+            &config,
+            address,
+        )
+    }
+
+    /// Runs `program` in a directory that has `config` in a file of that name.
+    pub(crate) fn start(program: &str, arguments: &[&str], config: &str, address: SocketAddr) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("config"), config).expect("a file");
+        let mut command = Command::new(program);
+        // Debian installs both where only root looks for programs.
+        let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin";
+        command.env("PATH", path).current_dir(&directory);
+        let process = command.args(arguments).spawn();
+        let process = Running(process.unwrap_or_else(|error| panic!("{program}: {error}")));
+        eventually("the proxy listens", || TcpStream::connect(address).is_ok());
+        Self {
+            address,
+            _process: process,
+            _directory: directory,
+        }
+    }
+}
+
+fn listed(server: SocketAddr) -> Vec<String> {
+    let list = http::get(server, SHOP).json();
+    values(&list["providers"])
+        .into_iter()
+        .map(Into::into)
+        .collect()
+}
+
+#[test]
+fn events_pass_nginx_as_they_happen() {
+    let node = Rollcall::with(Options::cores(2));
+    let nginx = Proxy::nginx(node.addresses.session, "");
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--no-buffer", "--max-time", "150"]);
+    curl.args(["--header", "Accept: text/event-stream"]);
+    curl.arg(format!("{}{SHOP}", nginx.address));
+    let mut curl = Running(curl.stdout(Stdio::piped()).spawn().expect("curl runs"));
+    let output = BufReader::new(curl.0.stdout.take().expect("piped"));
+    let mut lines = output.lines().map(|line| line.expect("text"));
+
+    assert!(lines.any(|line| line == "event: list"));
+    assert_eq!(put(nginx.address, "10.0.0.1:80", "ttl=600").status, 200);
+    assert!(lines.any(|line| line.contains("10.0.0.1:80")));
+}
+
+#[test]
+fn a_long_poll_waits_with_the_tag_that_nginx_made_weak() {
+    let node = Rollcall::with(Options::cores(2));
+    let compress = "proxy_set_header Accept-Encoding \"\"; gzip on; gzip_types application/json;";
+    let nginx = Proxy::nginx(node.addresses.session, compress);
+    let get = |wait: u32, headers: &str| {
+        http::request_with(
+            nginx.address,
+            "GET",
+            &format!("{SHOP}?wait={wait}"),
+            headers,
+        )
+    };
+    assert_eq!(put(nginx.address, "10.0.0.1:80", "ttl=600").status, 200);
+    eventually("it is listed", || !listed(nginx.address).is_empty());
+
+    let packed = get(0, "Accept-Encoding: gzip\r\n");
+    let tag = packed.header("etag").expect("an entity tag");
+    assert!(tag.starts_with("W/"), "{packed:?}");
+    let known = format!("If-None-Match: {tag}\r\n");
+    assert_eq!(get(1, &known).status, 304);
+
+    let next = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| get(50, &known));
+        assert_eq!(put(nginx.address, "10.0.0.2:80", "ttl=600").status, 200);
+        waiting.join().expect("a response").json()
+    });
+    assert_eq!(values(&next["providers"]), ["10.0.0.1:80", "10.0.0.2:80"]);
+}
+
+#[test]
+fn each_request_of_a_provider_may_reach_another_node_behind_haproxy() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    let haproxy = Proxy::haproxy(&nodes);
+    // A cluster that has just formed may ask a client to retry.
+    let succeed = |method: &str, path: &str, body: &str, expected: &str| {
+        eventually(path, || {
+            let reply = http::send(haproxy.address, method, path, "", body);
+            reply.status == 200 && reply.body.contains(expected)
+        });
+    };
+    let lists_only = |expected: &[&str]| nodes.iter().all(|it| listed(it.nacos()) == expected);
+    let provider = format!("{SHOP}/a?ttl=600");
+
+    for value in ["first", "second", "third"] {
+        succeed("PUT", &provider, value, "true");
+    }
+    eventually("one registration has the last value", || {
+        lists_only(&["third"])
+    });
+    assert_eq!(
+        http::request(haproxy.address, "DELETE", &provider, None).status,
+        200
+    );
+    eventually("it is gone", || lists_only(&[]));
+
+    let instance =
+        "serviceName=shop&ip=10.0.0.1&port=80&metadata=preserved.ip.delete.timeout=600000";
+    succeed("POST", "/nacos/v1/ns/instance", instance, "ok");
+    for _ in &nodes {
+        let beat = http::send(
+            haproxy.address,
+            "PUT",
+            "/nacos/v1/ns/instance/beat",
+            "",
+            instance,
+        );
+        assert_eq!(beat.json()["code"], 10_200, "{beat:?}");
+    }
+    succeed("DELETE", "/nacos/v1/ns/instance", instance, "ok");
+    eventually("it is gone", || lists_only(&[]));
+}
