@@ -152,9 +152,23 @@ pub const HTTP_CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
 pub const HTTP_ORDINARY_MAX: usize = 192;
 /// Maximum number of concurrent ordinary requests per HTTP port and address.
 pub const HTTP_ORDINARY_PER_ADDRESS_MAX: usize = 96;
-/// Maximum number of HTTP connections being handed from one server of a node to the other. A
-/// further one is closed.
+/// Maximum number of HTTP connections being handed to one server of a node. A further one is offered
+/// to the next server, or refused.
 pub const HTTP_HANDOFFS_MAX: usize = 1_024;
+/// How long a core may take to accept a handed-over connection before the next core is asked too.
+pub const HTTP_HANDOFF_INTERVAL: Duration = Duration::from_millis(100);
+/// After this many intervals, a connection that no core has accepted is refused.
+pub const HTTP_HANDOFF_ATTEMPTS: usize = 100;
+/// Request bodies up to this size count as part of their connection while they are handled.
+pub const HTTP_SHORT_BODY_BYTES: usize = 16 << 10;
+/// The least memory that a core has for unfinished HTTP requests. The cores divide one core's limit
+/// for incomplete Bolt frames among them.
+pub const HTTP_PARTIAL_BYTES_PER_CORE_MIN: usize = 4 * HTTP_BODY_BYTES_MAX;
+/// Maximum memory for the unfinished requests of an admin port. The three ports together stay within
+/// one core's limit for incomplete Bolt frames.
+pub const HTTP_ADMIN_PARTIAL_BYTES_MAX: usize = super::PARTIAL_BYTES_PER_CORE_MAX / 4;
+/// Maximum memory for the unread responses of an admin port, chosen likewise.
+pub const HTTP_ADMIN_UNSENT_BYTES_MAX: usize = super::SEND_QUEUE_BYTES_PER_CORE_MAX / 4;
 /// Time allowed to receive an HTTP request's head, and again its body, from the first byte.
 pub const HTTP_RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An HTTP connection is closed after this long without a request.

@@ -17,7 +17,7 @@ use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::Session;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{WakeHandle, rt};
-use rollcall_io::http::{HandoffChannel, HttpListener, HttpServer};
+use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::admin::AccessPolicy;
@@ -26,6 +26,8 @@ use super::gateway::{Gateway, GatewayOptions};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
+
+pub(crate) use super::http_port::HttpSources;
 
 /// The configuration of the gateway and its front ends.
 #[derive(Clone, Debug)]
@@ -46,12 +48,8 @@ pub(crate) struct ApiOptions {
 #[derive(Debug, Default)]
 pub(crate) struct ApiListeners {
     pub(crate) grpc: Vec<TcpListener>,
-    /// Only one core of a node has these: heartbeats must reach the core that tracks their
-    /// instance.
-    pub(crate) http: Vec<HttpListener>,
-    /// Receives the connections that request `/v1` paths on the admin port. It is on the same core
-    /// as `http`.
-    pub(crate) from_admin_port: Option<HandoffChannel>,
+    /// `None` if the node serves no clients.
+    pub(crate) http: Option<HttpSources>,
 }
 
 /// The gateway, the Nacos front end and the `/v1` API of one core.
@@ -59,7 +57,7 @@ pub(crate) struct ClientApis {
     pub(crate) gateway: Rc<Gateway>,
     pub(crate) nacos: Rc<Nacos>,
     http: Rc<HttpApi>,
-    /// Serves both HTTP APIs, on one core of the node.
+    /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
     admin_port: u16,
     swept_at: Cell<Instant>,
@@ -98,21 +96,16 @@ impl ClientApis {
         transport: TransportKind,
         settings: NetOptions,
     ) -> std::io::Result<()> {
-        let ApiListeners {
-            grpc,
-            http,
-            from_admin_port,
-        } = listeners;
-        let has_no_listeners = grpc.is_empty() && http.is_empty();
-        if let Some(from_admin_port) = from_admin_port {
+        let ApiListeners { grpc, http } = listeners;
+        let has_no_listeners = grpc.is_empty() && http.iter().all(|it| it.listeners.is_empty());
+        if let Some(sources) = http {
             let port = HttpPort {
                 gateway: Rc::clone(&self.gateway),
                 nacos: Rc::clone(&self.nacos),
                 http: Rc::clone(&self.http),
                 admin_port: self.admin_port,
             };
-            self.http_server
-                .replace(Some(port.start(http, from_admin_port)?));
+            self.http_server.replace(Some(port.start(sources)?));
         }
         if has_no_listeners {
             return Ok(());
@@ -187,7 +180,6 @@ impl ClientApis {
         }
         self.swept_at.set(now);
         self.nacos.sweep(now);
-        self.http.sweep(now);
         // Last, because the sweeps above mark the connections of connectionless clients as active.
         self.gateway.check_liveness(now, response::liveness_probe);
     }
