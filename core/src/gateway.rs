@@ -19,6 +19,8 @@ mod revocation;
 mod throttle;
 
 pub use grants::{GrantTable, HeldRegistration, ListFormat};
+#[cfg(test)]
+pub(crate) use guard::tests;
 pub use guard::{Credential, Grant, Guard, Verification, check_name, check_service};
 pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
 pub use refusal::{Refusal, RefusalKind};

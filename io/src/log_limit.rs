@@ -84,11 +84,6 @@ impl<K: Ord> KeyedLogLimiter<K> {
         let new = || LogLimiter::new(1, limits::REFUSAL_LOG_INTERVAL);
         self.0.entry(key).or_insert_with(new).allow_at(now)
     }
-
-    /// The tracked keys in ascending order, starting at `first`.
-    pub fn keys_from(&self, first: K) -> impl Iterator<Item = &K> {
-        self.0.range(first..).map(|(key, _)| key)
-    }
 }
 
 #[cfg(test)]

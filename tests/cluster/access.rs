@@ -1,7 +1,48 @@
 //! Access keys and the permissions that they give clients and operators.
 
-use rollcall_tests::access::add_key;
-use rollcall_tests::{Options, Rollcall, eventually, http};
+mod demands;
+mod guessing;
+mod ownership;
+mod revocation;
+
+use rollcall_tests::access::{Key, add_key};
+use rollcall_tests::events::values;
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::{Options, RawClient, Registration, Rollcall, eventually, http};
+
+/// The flags of a key that may publish and subscribe to everything.
+const ALL: &[&str] = &["--publish", "*", "--subscribe", "*"];
+
+/// Sends a request with a key to the clients' HTTP port.
+fn send(node: &Rollcall, key: &Key, method: &str, path: &str) -> http::Reply {
+    http::request_with(node.nacos(), method, path, &key.bearer())
+}
+
+/// The sorted providers of a service.
+fn listed(node: &Rollcall, key: &Key, service: &str) -> Vec<String> {
+    loop {
+        let reply = send(node, key, "GET", &format!("/v1/services/{service}"));
+        if reply.status != 503 {
+            let list = reply.json();
+            return values(&list["providers"])
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
+        }
+    }
+}
+
+/// Publishes over Bolt, with the registration id `p`.
+fn publish(client: &mut RawClient, key: &Key, service: &str, address: &str) {
+    let registration = Registration::new(service, "p").signed(key);
+    client.register_ok(&registration.publish(Some(&[address.into()])));
+}
+
+fn grpc_client(node: &Rollcall, key: &Key) -> NacosGrpcClient {
+    let mut client = NacosGrpcClient::connect(node.nacos_grpc());
+    client.token = key.log_in(node);
+    client
+}
 
 #[test]
 fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
@@ -17,15 +58,6 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
     let shown = format!("&username=orders&password={secret}");
     eventually("the key counts", || register(&shown) == 200);
     assert_eq!(register(""), 403);
-
-    // Another key with the same permission on the service may not change an instance that it does
-    // not own.
-    let secret = add_key(&node, "others", &["--publish", "orders"]);
-    let others = format!("&username=others&password={secret}");
-    eventually("it is not let", || register(&others) == 403);
-    let elsewhere = others.replace("&username", "0&username");
-    eventually("but to its own port", || register(&elsewhere) == 200);
-    assert_eq!(register(&shown), 200);
 }
 
 #[test]

@@ -1,8 +1,14 @@
 //! Clients that know the registration ids of others and try to unregister them. They use another
-//! access key, a removed one of the same name, or none, so the attempts must have no effect.
+//! access key, a removed one of the same name, or none, so the attempts must have no effect. Nor
+//! may the removal of a thief's key disturb anybody else.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern};
+use rollcall_core::gateway::{Guard, KeyChange, Revocation};
+use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{Owner, RegisterId};
 use rollcall_core::session::Event;
 use rollcall_core::session::request::ClientRequest;
@@ -16,6 +22,7 @@ use crate::world::SimWorld;
 const STOLEN: i64 = 1_000_000;
 /// The key of all regular requests.
 const HONEST: &str = "honest";
+const THIEF: &str = "thief";
 /// The length of the owner prefix that nodes put before a client's registration id.
 const OWNER_PREFIX_BYTES: usize = 16;
 
@@ -28,6 +35,36 @@ pub(crate) fn is_of_thief(version: i64) -> bool {
 pub(crate) fn client_register_id(register_id: &RegisterId) -> String {
     let prefix = register_id.owner().map_or(0, |_| OWNER_PREFIX_BYTES);
     register_id.to_string().split_off(prefix)
+}
+
+/// Keys with these names that may publish everything. Everybody may subscribe.
+fn guard(publishers: &[&str]) -> Guard {
+    let all = || vec![Pattern::from("*")];
+    let keys = publishers.iter().map(|&name| (name, all()));
+    let mut settings = MetaState::default();
+    for (name, publish) in keys.chain([(ANONYMOUS, Vec::new())]) {
+        let put = MetaCommand::Put {
+            data_info_id: AccessKey::id(name),
+            version: 1,
+            value: AccessKey::new(publish, all(), AdminRole::Nothing, 1).value(),
+        };
+        settings.apply(put).expect("there is room");
+    }
+    let mut keys = AccessKeys::new(None);
+    keys.reload(&settings);
+    Guard::new(keys)
+}
+
+fn removal_of_thief_key() -> Event {
+    let change = KeyChange {
+        before: guard(&[HONEST, THIEF]),
+        after: guard(&[HONEST]),
+    };
+    Event::KeysChanged(Arc::new(Revocation {
+        change,
+        principals: BTreeMap::new(),
+        spared: BTreeSet::new(),
+    }))
 }
 
 impl SimWorld {
@@ -65,7 +102,7 @@ impl SimWorld {
                 one.register_id.to_string(),
             ),
             _ => (
-                Some(Owner::new("thief", Some(1))),
+                Some(Owner::new(THIEF, Some(1))),
                 one.register_id.to_string(),
             ),
         };
@@ -84,6 +121,9 @@ impl SimWorld {
         let at = self.now.monotonic + Duration::from_millis(10);
         if let Some(connection) = self.connections.get_mut(&key) {
             connection.send_to_server(at, event);
+            if key_of_thief == Some(Owner::new(THIEF, Some(1))) {
+                connection.send_to_server(at, removal_of_thief_key());
+            }
         }
     }
 }

@@ -1,11 +1,12 @@
 //! The publishers and subscriptions of one gateway connection, each with the grant that allows it.
 //!
-//! The table holds only what the session holds or has yet to answer, so the session's limits bound
-//! it.
+//! A registration that the session refuses is forgotten, so the session's limits bound the table.
+//! It has a limit of its own for blocked clients, whose publishers are accepted but not stored.
 
 use std::collections::BTreeMap;
 
 use crate::auth::Permission;
+use crate::limits;
 use crate::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
 use crate::protocol::nacos::InstanceFilter;
 
@@ -82,6 +83,13 @@ pub struct GrantTable {
 }
 
 impl GrantTable {
+    /// Whether the table can take this registration.
+    pub fn has_room_for(&self, grant: &Grant, id: &RegisterId) -> bool {
+        // Publishers and subscriptions each have this limit.
+        self.entries.len() < 2 * limits::REGISTRATIONS_PER_CONNECTION_MAX
+            || self.entries.contains_key(&key_of(grant, id))
+    }
+
     /// Records request `number`, which registers `held` under the client's `id`. Returns the
     /// registration that it replaces, if the session knows that as a different one.
     pub fn insert(
@@ -190,8 +198,8 @@ impl GrantTable {
 
 #[cfg(test)]
 mod tests {
-    use super::super::guard::tests::{caller, guard, key, service};
     use super::*;
+    use crate::gateway::tests::{caller, guard, key, service};
 
     fn grant(guard: &Guard, name: &str, service_name: &str) -> Grant {
         let service = service(service_name);

@@ -65,7 +65,7 @@ struct GrantedRight {
     permission: Permission,
     service: DataInfoId,
     /// No change of the keys ends it.
-    is_unconditional: bool,
+    is_unowned: bool,
 }
 
 impl Grant {
@@ -73,14 +73,14 @@ impl Grant {
         caller: &Caller,
         permission: Permission,
         service: &DataInfoId,
-        is_unconditional: bool,
+        is_unowned: bool,
     ) -> Self {
         Self(Arc::new(GrantedRight {
             caller: caller.clone(),
             owner: caller.principal.as_ref().map(Principal::owner),
             permission,
             service: service.clone(),
-            is_unconditional,
+            is_unowned,
         }))
     }
 
@@ -102,6 +102,11 @@ impl Grant {
     /// The tag of the caller's registrations, or `None` if it has no credentials.
     pub fn owner_tag(&self) -> Option<OwnerTag> {
         self.0.owner.map(Owner::tag)
+    }
+
+    /// Whether it is for a stored instance that an earlier release has accepted.
+    pub fn is_unowned(&self) -> bool {
+        self.0.is_unowned
     }
 
     /// The id under which nodes store the publisher that the caller names `id`.
@@ -241,7 +246,7 @@ impl Guard {
     /// Whether a grant is still valid.
     pub fn still_allows(&self, grant: &Grant) -> bool {
         let principal = grant.caller().principal.as_ref();
-        grant.0.is_unconditional || self.allows(principal, grant.permission(), grant.service())
+        grant.0.is_unowned || self.allows(principal, grant.permission(), grant.service())
     }
 
     /// Checks that a grant is still valid, and is for this permission.
@@ -303,4 +308,4 @@ pub fn check_service(service: &DataInfoId) -> Result<(), Refusal> {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

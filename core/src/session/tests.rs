@@ -17,4 +17,5 @@ mod pushes;
 mod queries;
 mod registrations;
 mod retries;
+mod revocation;
 mod run_queue;

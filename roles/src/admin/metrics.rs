@@ -17,6 +17,7 @@ use rollcall_io::host;
 
 use super::Role;
 use super::node::{ClusterFacts, NodeFacts, NodePhase};
+use crate::runtime::node_guard::NodeGuard;
 
 /// The number of HTTP responses, by role and status.
 pub(crate) type ResponseCounts = BTreeMap<(Role, u16), u64>;
@@ -32,11 +33,13 @@ pub(crate) fn exposition(
     member: Option<&ClusterFacts>,
     push_stopped: bool,
     responses: &ResponseCounts,
+    guard: &NodeGuard,
 ) -> String {
     let mut text = Exposition::default();
     node_metrics(&mut text, facts, push_stopped, responses);
     health_metrics(&mut text, facts);
     settings_metrics(&mut text, facts);
+    refusal_metrics(&mut text, guard);
     if let Some(cluster) = &facts.cluster {
         links::write(&mut text, cluster.link_table());
     }
@@ -158,6 +161,16 @@ fn node_metrics(
     for ((role, status), count) in responses {
         let labels = format!("role=\"{}\",status=\"{status}\"", role.as_str());
         text.sample("http_requests_total", &labels, count);
+    }
+}
+
+fn refusal_metrics(text: &mut Exposition, guard: &NodeGuard) {
+    let help = "Requests that were refused, by protocol and kind of refusal.";
+    text.family("requests_refused_total", help, "counter");
+    for (protocol, kind, count) in guard.counts() {
+        let (protocol, kind) = (protocol.as_str(), kind.as_str());
+        let labels = format!("protocol=\"{protocol}\",kind=\"{kind}\"");
+        text.sample("requests_refused_total", &labels, count);
     }
 }
 
@@ -290,7 +303,14 @@ mod tests {
         };
         other.push_total.record(10);
         let responses = BTreeMap::from([((Role::Session, 200), 7)]);
-        exposition(Some(&[one, other]), &facts(), None, false, &responses)
+        exposition(
+            Some(&[one, other]),
+            &facts(),
+            None,
+            false,
+            &responses,
+            &NodeGuard::default(),
+        )
     }
 
     #[test]

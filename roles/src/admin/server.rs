@@ -368,6 +368,7 @@ impl AdminServer {
             self.node.cluster().as_ref(),
             stopped,
             &self.responses.borrow(),
+            &self.access.node_guard,
         );
         Ok(reply::typed(metrics::CONTENT_TYPE, text))
     }

@@ -19,7 +19,6 @@ use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{self, Event, RefusedRegistration};
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
-use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::net::{
     CloseReason, Flow, FrameLen, FrameService, Framing, Net, Outgoing, SocketEndedBy,
 };
@@ -55,7 +54,6 @@ pub(crate) struct ClientHandler {
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
     cancel_policy: CancelPolicy,
-    refused_cancels: LogLimiter,
     pub(crate) permissions: BoltPermissions,
 }
 
@@ -169,7 +167,6 @@ impl ClientHandler {
             zone,
             listeners,
             cancel_policy,
-            refused_cancels: CancelPolicy::refusal_limiter(),
             permissions: BoltPermissions::default(),
         }
     }
@@ -215,7 +212,8 @@ impl ClientHandler {
         if let ClientRequest::CancelAddresses(connections) = &request {
             let peer = self.peer_ip(connect_id);
             let is_allowed = peer.is_some_and(|peer| self.cancel_policy.allows(peer));
-            CancelPolicy::log_request(peer, connections, is_allowed, &self.refused_cancels);
+            let should_log = || self.should_log(peer?, "", "cancel");
+            CancelPolicy::log_request(peer, connections, is_allowed, should_log);
             if !is_allowed {
                 let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
                 self.stats.responses_refused += 1;

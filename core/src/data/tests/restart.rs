@@ -9,6 +9,7 @@ use crate::data::journal::Durability;
 use crate::data::{DataReport, Event};
 use crate::limits;
 use crate::model::clients::ClientSelector;
+use crate::model::names::{Owner, RegisterId};
 
 #[test]
 fn a_killed_node_serves_the_same_lists_under_the_same_versions() {
@@ -306,6 +307,30 @@ fn a_client_that_returns_under_another_id_replaces_its_predecessor() {
         [2]
     );
     assert_eq!((node.stored("s"), node.data.awaited_count()), (2, 1));
+}
+
+#[test]
+fn a_predecessor_is_replaced_only_by_its_owner_unless_its_id_reveals_none() {
+    let owned = |id: &str, owner: Option<&str>| {
+        let owner = owner.map(|name| Owner::new(name, Some(1)));
+        let id = RegisterId::new(id).scoped_to(owner).to_string();
+        publisher(&id, 1, 1, "same")
+    };
+    for (before, after, stored) in [
+        (None, Some("a"), 1),
+        (Some("a"), Some("a"), 1),
+        (Some("a"), Some("b"), 2),
+        (Some("a"), None, 2),
+    ] {
+        let mut node = JournaledShard::new();
+        node.put("s", owned("old", before));
+        node.settle();
+        let mut node = node.kill();
+
+        node.put("s", owned("new", after));
+
+        assert_eq!(node.stored("s"), stored, "{before:?} {after:?}");
+    }
 }
 
 #[test]

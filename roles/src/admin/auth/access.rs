@@ -19,7 +19,7 @@ use rollcall_core::cluster::link::Secret;
 use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::Owner;
-use rollcall_io::http::{RequestHead, Urgency};
+use rollcall_io::http::{OverTls, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use crate::admin::browser::is_from_browser;
@@ -223,8 +223,11 @@ impl AccessPolicy {
         if !matches!(credentials, CredentialCheck::Valid(_)) && route.urgency != Urgency::Vital {
             self.check_host(head)?;
         }
-        // If clients need a key to read a list, reading it here needs credentials too.
-        let free = if self.needs_key(meta_state) {
+        // What clients need to read a list, a key or TLS, is needed here too.
+        let lacks_tls = (self.requires_tls_for_http || self.requires_tls_for_bolt)
+            && head.extensions.get::<OverTls>().is_none()
+            && !self.is_local(&head.headers, peer);
+        let free = if lacks_tls || self.needs_key(meta_state) {
             AdminRole::Nothing
         } else {
             AdminRole::Read
@@ -380,7 +383,7 @@ impl AccessPolicy {
     }
 
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
-    fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+    pub(crate) fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
             .iter()
             .any(|name| headers.contains_key(name));

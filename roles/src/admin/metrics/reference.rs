@@ -10,6 +10,7 @@ use rollcall_io::links::LinkTable;
 use super::{Exposition, exposition, links, tests};
 use crate::admin::{ClusterFacts, NodeFacts, Role, SlotFacts, fake};
 use crate::meta::raft::RaftStatus;
+use crate::runtime::node_guard::NodeGuard;
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -79,6 +80,7 @@ fn scrape(member: Option<&ClusterFacts>) -> MetricsByName {
         member,
         false,
         &responses.into(),
+        &NodeGuard::default(),
     );
     let mut text = Exposition(text);
     if member.is_some() {

@@ -2,16 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
-
-use rollcall_io::log_limit::LogLimiter;
 
 /// The most connections that one log line names.
 const NAMED_MAX: usize = 16;
-/// The most refusals that one core logs per window.
-const REFUSALS_LOGGED_MAX: u32 = 10;
-/// The length of that window.
-const REFUSAL_LOG_WINDOW: Duration = Duration::from_secs(60);
 
 /// The addresses that may send a `CancelAddressRequest`.
 #[derive(Clone, Debug)]
@@ -32,11 +25,6 @@ impl Default for CancelPolicy {
 }
 
 impl CancelPolicy {
-    /// Creates the rate limiter for logged refusals.
-    pub(crate) fn refusal_limiter() -> LogLimiter {
-        LogLimiter::new(REFUSALS_LOGGED_MAX, REFUSAL_LOG_WINDOW)
-    }
-
     /// Whether `peer`, in canonical form, is allowed.
     pub(crate) fn allows(&self, peer: IpAddr) -> bool {
         self.loopback && peer.is_loopback() || self.others.contains(&peer)
@@ -59,13 +47,13 @@ impl CancelPolicy {
         peer: Option<IpAddr>,
         connections: &[String],
         is_allowed: bool,
-        refusals: &LogLimiter,
+        should_log: impl FnOnce() -> Option<u64>,
     ) {
         let requested = || connections[..connections.len().min(NAMED_MAX)].join(", ");
         let peer = peer.map(tracing::field::display);
         let named = connections.len();
         if !is_allowed {
-            if let Some(suppressed) = refusals.allow() {
+            if let Some(suppressed) = should_log() {
                 tracing::warn!(
                     target: "rollcall::cancelling",
                     asked = requested(),

@@ -166,8 +166,10 @@ impl Gateway {
             Some(_) => (Permission::Subscribe, RegistrationKind::Subscriber),
         };
         let checked = self.guard.borrow().check(&held.grant, permission);
-        if let Err(refusal) = checked.and_then(|()| check_names(connection, id, &held)) {
-            let reason = RefusalReason::Guarded(Box::new(refusal));
+        let checked = checked.and_then(|()| check_names(connection, id, &held));
+        let is_full = !connection.grants.borrow().has_room_for(&held.grant, id);
+        let guarded = checked.err().map(|it| RefusalReason::Guarded(Box::new(it)));
+        if let Some(reason) = guarded.or(is_full.then_some(RefusalReason::TooManyRegistrations)) {
             let refused = RefusedRegistration::new(kind, 1, reason, "", "");
             return answered(ClientResponse::Refused(refused));
         }
@@ -266,6 +268,9 @@ fn check_names(
     id: &RegisterId,
     held: &HeldRegistration,
 ) -> Result<(), Refusal> {
+    if held.grant.is_unowned() {
+        return Ok(());
+    }
     check_name("application name", &connection.app.borrow())?;
     match &held.format {
         // The id of a Nacos instance is `host#port#cluster`.

@@ -1,0 +1,141 @@
+//! Every wrong secret slows down the next guess, and every refusal is counted and logged.
+
+use rollcall_tests::access::Key;
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
+
+use super::{ALL, send};
+
+const GUESSES: usize = 40;
+const LIST: &str = "/nacos/v1/ns/instance/list?serviceName=shop";
+
+fn wrong(name: &str, number: usize) -> Key {
+    Key {
+        name: name.to_owned(),
+        secret: format!("wrong-{number}"),
+    }
+}
+
+fn forged_token(key: &Key) -> String {
+    format!("{}:99999999999999:{}", key.name, key.secret)
+}
+
+fn refused(node: &Rollcall, protocol: &str, kind: &str) -> u64 {
+    node.metric(&format!(
+        r#"rollcall_requests_refused_total{{protocol="{protocol}",kind="{kind}"}}"#
+    ))
+}
+
+/// Tries a secret on one path.
+type Guess = fn(&Rollcall, &Key);
+
+/// Each way to present a secret, with its protocol.
+const PATHS: [(&str, Guess); 9] = [
+    ("v1", |node, key| {
+        drop(send(node, key, "GET", "/v1/services/shop"))
+    }),
+    ("nacos_http", |node, key| drop(key.log_in(node))),
+    ("nacos_http", |node, key| {
+        let path = format!("{LIST}&username={}&password={}", key.name, key.secret);
+        http::get(node.nacos(), &path);
+    }),
+    ("nacos_http", |node, key| {
+        http::get(
+            node.nacos(),
+            &format!("{LIST}&accessToken={}", forged_token(key)),
+        );
+    }),
+    ("nacos_grpc", |node, key| {
+        let mut client = NacosGrpcClient::connect(node.nacos_grpc());
+        client.token = Some(forged_token(key));
+        client.subscribe("shop");
+    }),
+    ("bolt", |node, key| {
+        let subscription = Registration::new("shop", "s").signed(key);
+        node.client().register(&subscription.subscribe("global"));
+    }),
+    ("admin", |node, key| {
+        http::request_with(node.addresses.meta, "GET", "/api/access", &key.bearer());
+    }),
+    ("admin", |node, key| {
+        let head = format!(
+            "Host: other.invalid\r\nConnection: close\r\n{}",
+            key.bearer()
+        );
+        http::exchange(
+            node.addresses.meta,
+            &format!("GET /api/access HTTP/1.1\r\n{head}\r\n"),
+        );
+    }),
+    ("admin", |node, key| {
+        let (server, form) = (
+            node.addresses.session,
+            format!("secret={}:{}", key.name, key.secret),
+        );
+        let request = format!(
+            "POST /console/sign-in HTTP/1.1\r\nHost: {server}\r\nOrigin: http://{server}\r\nConnection: close\r\n\
+             Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
+            form.len()
+        );
+        http::exchange(server, &request);
+    }),
+];
+
+#[test]
+fn guesses_are_throttled_counted_and_logged_on_every_path() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    for (number, (protocol, guess)) in PATHS.into_iter().enumerate() {
+        let name = Key::add(&node, &format!("key{number}"), ALL).name;
+        let counts = || ["denied", "throttled"].map(|kind| refused(&node, protocol, kind));
+        let before = counts();
+
+        (0..GUESSES).for_each(|number| guess(&node, &wrong(&name, number)));
+
+        let after = counts();
+        assert!(
+            after[0] > before[0] && after[1] > before[1],
+            "path {number}: {after:?}"
+        );
+    }
+    let lines = || {
+        let lines =
+            node.logged("request refused (repeats from this address are counted, not logged)");
+        let lines = lines.into_iter().map(|line| line.to_string());
+        lines.filter(|line| line.contains("throttled")).count()
+    };
+    eventually(
+        "each protocol but Bolt, which has its own line, has one",
+        || lines() == 4,
+    );
+}
+
+#[test]
+fn all_ports_and_cores_share_one_throttle() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    Key::add(&node, "orders", ALL);
+    let protocols = ["v1", "nacos_http", "nacos_grpc", "bolt", "admin"];
+    let throttled = || protocols.map(|it| refused(&node, it, "throttled")) != [0; 5];
+
+    // No path gets more than the free attempts.
+    for number in 0..2 * PATHS.len() {
+        PATHS[number % PATHS.len()].1(&node, &wrong("orders", number));
+    }
+
+    assert!(throttled());
+}
+
+#[test]
+fn a_guesser_locks_out_neither_an_established_client_nor_other_keys_at_its_address() {
+    let node = Rollcall::with(Options::cores(2).with_nacos());
+    let [established, other] = ["established", "other"].map(|it| Key::add(&node, it, ALL));
+    let status = |key: &Key| send(&node, key, "GET", "/v1/services/shop").status;
+    assert_eq!(status(&established), 200);
+    for number in 0..GUESSES {
+        let expired = format!("{LIST}&accessToken=other:{number}:proof");
+        assert_eq!(http::get(node.nacos(), &expired).status, 403);
+    }
+
+    assert!((0..GUESSES).any(|number| status(&wrong("established", number)) == 429));
+
+    assert_eq!([status(&established), status(&other)], [200, 200]);
+}
