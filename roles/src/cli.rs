@@ -7,6 +7,7 @@ pub mod completion;
 pub mod demo;
 pub mod error;
 pub mod inspect;
+mod instance;
 pub mod journal;
 pub mod output;
 pub mod shell;

@@ -78,6 +78,10 @@ fn run() -> Result<(), Error> {
             wait.map(Duration::from_secs),
         ),
         Command::Top { once, admin } => top::show(open(args.flags, admin)?, once),
+        Command::Instance { subcommand } => {
+            let client = AdminClient::from_config(subcommand.http().to_owned(), load(args.flags)?);
+            print(subcommand.run(&client)?)
+        }
         Command::Drain {
             node,
             cancel,

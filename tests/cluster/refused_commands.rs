@@ -15,7 +15,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files in `FILES`.
-const ADMIN_COMMANDS: [&str; 23] = [
+const ADMIN_COMMANDS: [&str; 24] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -39,6 +39,7 @@ const ADMIN_COMMANDS: [&str; 23] = [
     "access add-key orders",
     "access remove-key orders",
     "access list",
+    "instance overrides",
 ];
 /// Every command that inspects a session.
 const SESSION_COMMANDS: [&str; 3] = ["show shop", "clients", "who 127.0.0.1"];
@@ -49,6 +50,15 @@ const CLIENT_COMMANDS: [&str; 5] = [
     "subscribe shop",
     "subscribe shop --once",
     "list",
+];
+/// Every command that uses whichever of the two APIs admits it.
+const INSTANCE_COMMANDS: [&str; 6] = [
+    "instance list shop",
+    "instance offline shop 127.0.0.1:80",
+    "instance online shop 127.0.0.1:80",
+    "instance weight shop 127.0.0.1:80 2",
+    "instance metadata shop 127.0.0.1:80 a=b",
+    "instance lift shop 127.0.0.1:80",
 ];
 /// The commands that send no request.
 const LOCAL_COMMANDS: [&str; 8] = [
@@ -82,6 +92,7 @@ fn every_command() -> impl Iterator<Item = &'static str> {
         .into_iter()
         .chain(SESSION_COMMANDS)
         .chain(CLIENT_COMMANDS)
+        .chain(INSTANCE_COMMANDS)
 }
 
 /// A server that sends scripted responses in order, and repeats the last.
@@ -418,7 +429,7 @@ fn a_saved_error_is_not_restored() {
 
 #[test]
 fn extreme_values_in_a_response_are_printed() {
-    let (huge, most) = ("x".repeat(70_000), u64::MAX);
+    let (huge, most) = (format!("\u{202e}\x1b{}", "x".repeat(70_000)), u64::MAX);
     let status = json!({"cluster": huge, "inStep": true, "troubles": [], "nodes": [
         {"name": huge, "roles": "data", "version": "1", "slots": {"owned": most, "copied": most}}]});
     let busiest = json!({"silent": [], "services": [
@@ -439,10 +450,9 @@ fn extreme_values_in_a_response_are_printed() {
 
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(0), "{line}: {stderr}");
-        assert!(
-            String::from_utf8_lossy(&output.stdout).contains("xxxxxxxx"),
-            "{line}"
-        );
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.contains("xxxxxxxx"), "{line}");
+        assert!(!printed.contains(['\u{202e}', '\x1b']), "{line}");
     }
 }
 
@@ -470,6 +480,9 @@ fn a_node_refuses_every_command_without_valid_credentials() {
     }
     // Listing service names needs no key.
     for line in CLIENT_COMMANDS.into_iter().filter(|line| *line != "list") {
+        assert_refused(line, &run(line, at, None), "", TOKEN_VARIABLE);
+    }
+    for line in INSTANCE_COMMANDS {
         assert_refused(line, &run(line, at, None), "", TOKEN_VARIABLE);
     }
     let wrong = run("backup", at, Some("another-token-of-some-length"));

@@ -1,12 +1,15 @@
-//! The terminal tools: `rollcall top` and shell completion.
+//! The terminal tools: `rollcall top`, shell completion, and how commands and the log print what clients chose.
 
+use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::binary;
+use rollcall_tests::program::{Addresses, binary};
 use rollcall_tests::text::Text;
-use rollcall_tests::{Cluster, RawClient, Registration, Rollcall, eventually, http, timing};
+use rollcall_tests::{
+    Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
+};
 
 /// A service name with all the usual special characters.
 const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
@@ -114,4 +117,144 @@ fn a_silent_node_does_not_make_the_shell_wait() {
         begun.elapsed(),
         Duration::from_secs(4),
     );
+}
+
+/// Text that would set the title, forge a line and reverse what follows.
+const HOSTILE: &str = "\x1b]0;x\x07\u{9b}\x7f\r\nFORGED\u{2028}\u{202e}";
+
+#[track_caller]
+fn assert_plain(text: &str) {
+    let is_control =
+        |it: char| (it.is_control() && it != '\n') || ['\u{2028}', '\u{202e}'].contains(&it);
+    assert!(
+        !text.contains(is_control) && !text.contains("\nFORGED"),
+        "{text:?}"
+    );
+    assert!(text.contains("FORGED"), "{text:?}");
+}
+
+fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command
+        .args(words)
+        .args(["--http", &node.addresses.session.to_string()]);
+    command
+}
+
+/// A node on which one client has registered hostile names and values, and a very long value.
+fn node_with_hostile_text() -> (Rollcall, RawClient) {
+    let node = Rollcall::start(1);
+    let mut client = node.client();
+    let values = [
+        format!("10.0.0.1:80?a={HOSTILE}"),
+        format!("10.0.0.2:80?a={}", "x".repeat(70_000)),
+    ];
+    let values = values.map(|value| Text::from(&*value));
+    for service in ["shop", HOSTILE] {
+        let registration = Registration::new(service, service)
+            .app(HOSTILE)
+            .zone(HOSTILE);
+        client.register_ok(&registration.publish(Some(&values)));
+    }
+    (node, client)
+}
+
+#[test]
+fn no_command_prints_a_clients_control_characters_or_fails_on_a_closed_pipe() {
+    let (node, _client) = node_with_hostile_text();
+    node.put_config("setting", 1, "\u{9b}\u{202e}FORGED");
+
+    for line in [
+        "show shop",
+        "who 127.0.0.1",
+        "clients",
+        "list",
+        "subscribe shop --once",
+        "instance list shop",
+        "instance list shop --json",
+        "backup",
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        let output = rollcall(&node, &words).output().expect("it runs");
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let unread = rollcall(&node, &words)
+            .stdout(writer)
+            .output()
+            .expect("it runs");
+
+        assert!(output.status.success(), "{line}: {output:?}");
+        assert_plain(&String::from_utf8_lossy(&output.stdout));
+        assert!(
+            unread.status.success() && unread.stderr.is_empty(),
+            "{line}: {unread:?}"
+        );
+    }
+    let json = rollcall(&node, &["instance", "list", "shop", "--json"]).output();
+    let json: serde_json::Value =
+        serde_json::from_slice(&json.expect("it runs").stdout).expect("JSON");
+    assert_eq!(json["instances"][0]["app"], HOSTILE);
+    let error = rollcall(&node, &["who", HOSTILE])
+        .output()
+        .expect("it runs")
+        .stderr;
+    let error = String::from_utf8_lossy(&error);
+    assert_plain(&error);
+    assert_eq!(error.lines().count(), 1, "{error}");
+}
+
+#[test]
+fn subscribe_prints_one_line_for_each_value() {
+    let (node, _client) = node_with_hostile_text();
+    let subscribe = rollcall(&node, &["subscribe", "shop"])
+        .stdout(Stdio::piped())
+        .spawn();
+    let mut subscribe = subscribe.expect("it runs");
+
+    let lines = BufReader::new(subscribe.stdout.take().expect("piped")).lines();
+    let lines: Vec<_> = lines.map_while(Result::ok).take(2).collect();
+    subscribe.kill().expect("it is ours");
+    subscribe.wait().expect("it ends");
+
+    assert_plain(&lines[0]);
+    assert!(lines[1].starts_with("+ 10.0.0.2:80?") && lines[1].len() > 70_000);
+}
+
+#[test]
+fn both_log_formats_escape_control_characters() {
+    for format in ["human", "json"] {
+        let (addresses, folder) = (Addresses::free(), tempfile::tempdir().expect("a folder"));
+        let usual = Options::cores(1).command(&addresses, folder.path());
+        let mut command = Command::new(binary());
+        command.args(usual.get_args().map(|word| {
+            if word == "json" {
+                format.as_ref()
+            } else {
+                word
+            }
+        }));
+        command.envs(
+            usual
+                .get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+        let mut node = command.stderr(Stdio::piped()).spawn().expect("it runs");
+        let log = BufReader::new(node.stderr.take().expect("piped")).lines();
+        let mut log = log.map_while(Result::ok);
+        let is_ready =
+            log.any(|line| line.contains("INFO ready") || line.contains(r#""message":"ready""#));
+
+        let mut add_key = Command::new(binary());
+        add_key.args(["access", "add-key", "anonymous", "--publish", HOSTILE]);
+        let added = add_key
+            .args(["--http", &addresses.meta.to_string()])
+            .output();
+        let is_added = added.is_ok_and(|output| output.status.success());
+        let line = is_added.then(|| log.find(|line| line.contains("opens the registry")));
+        node.kill().expect("it is ours");
+        node.wait().expect("it ends");
+
+        assert!(is_ready && is_added, "{format}");
+        assert_plain(&line.flatten().expect("a warning"));
+    }
 }

@@ -1,7 +1,7 @@
 //! The console in a real browser.
 
 use rollcall_tests::browser::Browser;
-use rollcall_tests::{ClientKind, Options, Rollcall, SimClient, http};
+use rollcall_tests::{ClientKind, Options, Registration, Rollcall, SimClient, Text, http};
 
 const TOKEN: &str = "correct-horse-battery";
 const SHOP: &str = "com.example.Shop%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
@@ -66,5 +66,57 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     assert!(!is_off());
     browser.click("Sign out");
     browser.wait_for("header", "Sign in");
+    assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+#[test]
+fn a_browser_takes_an_instance_offline_and_edits_it() {
+    let mut browser = Browser::start();
+    let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    let at = |path: &str| format!("http://{}/console{path}", node.addresses.meta);
+    let (a, b) = ("10.0.0.1:80?note=<i>x</i>", "10.0.0.2:80");
+    let (mut provider, mut consumer) = (node.client(), node.client());
+    let values = [a, b].map(Text::from);
+    provider.register_ok(&Registration::new("com.example.Shop", "serves").publish(Some(&values)));
+    consumer.register_ok(&Registration::new("com.example.Shop", "sees").subscribe("global"));
+    consumer.list_of(&[a, b]);
+    browser.open(&at(&format!("/service?id={SHOP}")));
+    browser.wait_for("#instances .pair", "note=<i>x</i>");
+    assert_eq!(browser.count("main a", "Take offline"), 0);
+    browser.click("Sign in");
+    browser.fill("Secret", TOKEN);
+    browser.click("Sign in");
+
+    browser.click("Take offline… 10.0.0.1:80");
+    browser.wait_for("h1", "Take instance offline?");
+    browser.click("Take offline");
+    browser.wait_for("#instances .badge", "offline");
+    consumer.list_of(&[b]);
+    browser.open(&at("/services"));
+    browser.wait_for("td", "1 of 2");
+    browser.click("Shop");
+    browser.click("Bring online");
+    browser.wait_for("#instances h2", "2 of 2");
+    consumer.list_of(&[a, b]);
+
+    browser.click("Edit… 10.0.0.2:80");
+    browser.fill("Weight", "2.5");
+    browser.click("Set weight");
+    browser.wait_for("#instances td", "2.5");
+    browser.click("Edit… 10.0.0.2:80");
+    browser.fill("Key", "track");
+    browser.fill("Value", "canary");
+    browser.click("Set metadata");
+    browser.wait_for("#instances .pair", "track=canary");
+    browser.click("Edit… 10.0.0.1:80");
+    browser.click("Remove");
+    browser.wait_for("#instances", "track=canary");
+    assert_eq!(browser.count("#instances .pair", "note="), 0);
+
+    browser.open(&at("/operators"));
+    browser.wait_for(".events", "weight=2.5");
+    browser.click("Lift override 10.0.0.2:80");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(browser.count("#instances .pair", "track="), 0);
     assert_eq!(browser.take_errors(), [""; 0]);
 }

@@ -11,6 +11,7 @@ mod cluster;
 mod connections;
 pub(crate) mod figures;
 mod history;
+mod instances;
 mod operators;
 mod overview;
 mod parts;
@@ -61,6 +62,8 @@ pub(crate) struct PageContext<'a> {
     pub(crate) page: &'a str,
     pub(crate) history: &'a RefCell<RecentHistory>,
     pub(crate) user: ConsoleUser,
+    /// Whether clients need a key even while none exists.
+    pub(crate) requires_keys: bool,
     pub(crate) now_ms: u64,
 }
 
@@ -103,7 +106,13 @@ pub(super) async fn render(
             let name = context.value("id").unwrap_or_default();
             (name, MENU[1].0, service::page(context).await?)
         }
-        ConsolePage::Connections => ("Connections", MENU[2].0, connections::page(context).await),
+        ConsolePage::Instance => (
+            "Edit instance",
+            MENU[1].0,
+            instances::edit_page(context).await?,
+        ),
+        ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
+        ConsolePage::Connections => ("Connections", MENU[2].0, connections::page(context).await?),
         ConsolePage::Operators => ("Admin", MENU[3].0, operators::page(context)),
         ConsolePage::Confirm(action) => (
             "Confirm",

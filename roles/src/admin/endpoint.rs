@@ -22,6 +22,8 @@ pub(super) enum Endpoint {
     Backup,
     Centers,
     Keys,
+    Instances,
+    Overrides,
     Root,
     Console(ConsolePage),
     SignIn,
@@ -139,6 +141,7 @@ pub(super) enum AdminChange {
     Remove,
     Shutdown,
     MoveClients(NacosMove),
+    Override(OverrideAction),
 }
 
 impl AdminChange {
@@ -167,9 +170,20 @@ impl AdminChange {
             | Self::Blacklist
             | Self::Put
             | Self::Remove
+            | Self::Override(_)
             | Self::MoveClients(_) => AdminRole::Operate,
         }
     }
+}
+
+/// What to do with the override of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OverrideAction {
+    /// Changes the fields in a JSON body.
+    Set,
+    /// Changes the fields in a form of the console.
+    SetFromForm,
+    Lift,
 }
 
 /// Whether to disable or enable clients.
@@ -217,11 +231,23 @@ pub(super) enum ConsolePage {
     Overview,
     Services,
     Service,
+    Instance,
+    InstanceOffline,
     Connections,
     Operators,
     Confirm(ConsoleAction),
     SignIn,
     Asset(ConsoleAsset),
+}
+
+/// The console's paths for instances.
+pub(super) mod console_path {
+    /// The page of one instance. A POST changes its override.
+    pub(in crate::admin) const INSTANCE: &str = "/console/instance";
+    /// The page that confirms taking an instance offline.
+    pub(in crate::admin) const OFFLINE: &str = "/console/instance/offline";
+    /// A POST lifts the override.
+    pub(in crate::admin) const LIFT: &str = "/console/instance/lift";
 }
 
 /// A static file of the console.

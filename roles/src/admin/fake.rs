@@ -242,11 +242,7 @@ impl FakeNode {
         let core = &cores[core.index()];
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
-            Query::Listed { .. } => QueryResult::Listed(rollcall_core::query::ListedPublishers {
-                publishers: Vec::new(),
-                is_complete: true,
-                has_room: true,
-            }),
+            Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers {
                 selection: services,
                 after,
@@ -527,4 +523,15 @@ impl AdminNode for Rc<FakeNode> {
         });
         Box::pin(std::future::ready(proposed))
     }
+}
+
+/// All publishers of a service on one core.
+fn listed(core: &FakeCore, service: &DataInfoId) -> QueryResult {
+    let rows = core.publishers.iter();
+    let rows = rows.filter(|row| row.registration.data_info_id == *service);
+    QueryResult::Listed(rollcall_core::query::ListedPublishers {
+        publishers: rows.map(|row| held(row).publisher).collect(),
+        is_complete: true,
+        has_room: true,
+    })
 }

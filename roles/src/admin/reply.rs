@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
+use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::meta::MetaRefusal;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde::Serialize;
 
@@ -150,6 +152,22 @@ impl From<QueryError> for ApiError {
     }
 }
 
+/// The refusal of a request that the admin server has already authorized.
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        let why = refusal.message;
+        match refusal.kind {
+            RefusalKind::Busy | RefusalKind::Unavailable | RefusalKind::Throttled => {
+                Self::Unavailable { why }
+            }
+            RefusalKind::Malformed
+            | RefusalKind::TooLarge
+            | RefusalKind::NotFound
+            | RefusalKind::Denied => Self::Invalid { why },
+        }
+    }
+}
+
 impl From<Interrupted> for ApiError {
     fn from(interrupted: Interrupted) -> Self {
         Self::Unavailable {
@@ -216,6 +234,10 @@ pub(crate) enum ChangeResult {
 /// The ways in which a change left the registry more open, attached to its response.
 #[derive(Clone)]
 pub(crate) struct ChangeWarnings(pub(crate) Vec<String>);
+
+/// The service that a change concerned, attached to its response. The console returns to its page.
+#[derive(Clone)]
+pub(crate) struct ChangedService(pub(crate) DataInfoId);
 
 /// Attaches the result for the audit log and the console. It is not sent to the client.
 pub(super) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {

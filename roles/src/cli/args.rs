@@ -4,6 +4,7 @@
 
 mod flags;
 pub mod help;
+mod instance;
 pub mod manual;
 mod topics;
 
@@ -19,6 +20,7 @@ use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
 pub use flags::Flags;
+pub use instance::{InstanceArgs, InstanceCommand, InstanceNodeArgs, OverrideArgs};
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -95,6 +97,12 @@ pub enum Command {
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
+    },
+    /// Take instances offline or online, and change their weight or metadata
+    Instance {
+        /// The subcommand
+        #[command(subcommand)]
+        subcommand: InstanceCommand,
     },
     /// Move all slots off a node before you remove it
     Drain {

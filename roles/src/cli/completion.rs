@@ -18,7 +18,8 @@ use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
 use serde_json::Value;
 
-use crate::cli::args::help;
+use crate::cli::args::{ServiceName, help};
+use crate::cli::instance;
 use crate::cli::status::{self, StatusError};
 use crate::config::Config;
 use crate::runtime::admin_client::AdminClient;
@@ -113,6 +114,7 @@ fn words_of(line: &str) -> Vec<OsString> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NameKind {
     Services,
+    Instances,
     Clients,
     Nodes,
     Keys,
@@ -124,6 +126,7 @@ impl NameKind {
     fn of(parent: &str, command: &str, argument: &str) -> Option<Self> {
         match (parent, command, argument) {
             (_, _, "service") => Some(Self::Services),
+            ("instance", _, "address") => Some(Self::Instances),
             (_, "who", "address") => Some(Self::Clients),
             (_, _, "node" | "old" | "new") => Some(Self::Nodes),
             ("access", _, "name") => Some(Self::Keys),
@@ -142,7 +145,11 @@ fn command_with_completers(
     let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
     let query = NameQuery {
         http: value_of(words, "--http"),
-        group: value_of(words, "--group").unwrap_or_default(),
+        service: ServiceName {
+            service: instance_service(words).unwrap_or_default(),
+            group: value_of(words, "--group").unwrap_or_default(),
+            instance_id: value_of(words, "--instance-id").unwrap_or_default(),
+        },
         config: Arc::new(move || load(config.clone())),
     };
     add_completers(help::command(), "", &query)
@@ -185,11 +192,26 @@ fn value_of(words: &[OsString], flag: &str) -> Option<String> {
     None
 }
 
-/// The node and group to query, as far as the command line gives them.
+/// The service in a possibly incomplete line of `rollcall instance SUBCOMMAND`.
+fn instance_service(words: &[OsString]) -> Option<String> {
+    let words = words.iter().map(|word| word.to_string_lossy());
+    let mut words = words.skip_while(|word| word != "instance").skip(2);
+    loop {
+        let word = words.next()?;
+        if !word.starts_with("--") {
+            return Some(word.into_owned());
+        }
+        if word != "--pin" && !word.contains('=') {
+            words.next();
+        }
+    }
+}
+
+/// The node and service to query, as far as the command line gives them.
 #[derive(Clone)]
 struct NameQuery {
     http: Option<String>,
-    group: String,
+    service: ServiceName,
     config: Arc<dyn Fn() -> Option<Config> + Send + Sync>,
 }
 
@@ -227,7 +249,11 @@ impl NameQuery {
             (self.config)()?,
         );
         let names = match names {
-            NameKind::Services => client.services(&self.group).map(BTreeSet::from_iter),
+            NameKind::Services => client
+                .services(&self.service.group)
+                .map(BTreeSet::from_iter),
+            NameKind::Instances => instance::fetch(&client, &self.service)
+                .map(|(instances, _)| instances.into_iter().map(|it| it.address).collect()),
             NameKind::Clients => client.addresses(prefix),
             NameKind::Nodes => status::fetch(&client).map(|status| {
                 let nodes = status.nodes.into_iter();
@@ -322,6 +348,8 @@ mod tests {
         assert_eq!(value_of(&words, "--http").as_deref(), Some("10.0.0.1:9603"));
         assert_eq!(value_of(&words, "--group").as_deref(), Some("a"));
         assert_eq!(value_of(&words, "--config"), None);
+        let offline = words_of("rollcall instance offline --pin --http a:1 --group=g shop 10.");
+        assert_eq!(instance_service(&offline).as_deref(), Some("shop"));
         assert_eq!(words.last().expect("one is begun"), "10.");
     }
 

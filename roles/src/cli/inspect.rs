@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
+use crate::cli::instance::ParsedInstance;
 use crate::cli::output::Output;
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
@@ -52,6 +53,28 @@ struct ParsedRegistration {
     data_list: Vec<PublishedString>,
     #[serde(default)]
     scope: Option<String>,
+    /// The instances that are disabled, unhealthy or overridden.
+    #[serde(default)]
+    instances: Vec<ParsedInstance>,
+}
+
+impl ParsedRegistration {
+    /// How its instances differ from ordinary ones; empty if they do not.
+    fn state(&self) -> String {
+        let states = self.instances.iter().map(|it| {
+            let marks = [(!it.enabled, "offline"), (!it.healthy, "unhealthy")];
+            let marks = marks
+                .into_iter()
+                .filter_map(|(applies, mark)| applies.then_some(mark));
+            let marks = marks.collect::<Vec<_>>().join(",");
+            let state = or(&marks, "overridden");
+            match self.data_list.len() {
+                1 => state.to_owned(),
+                _ => format!("{}={state}", it.address),
+            }
+        });
+        states.collect::<Vec<_>>().join(" ")
+    }
 }
 
 #[derive(Deserialize)]
@@ -78,15 +101,13 @@ struct ParsedConnection {
 }
 
 impl RegistrationLists {
-    fn rows<'a>(
-        &'a self,
-        first: impl Fn(&ParsedRegistration) -> String + 'a,
-    ) -> impl Iterator<Item = [String; 5]> + 'a {
+    /// A table whose first column is `first`. It has a state column only if an instance needs one.
+    fn table(&self, first_title: &str, first: impl Fn(&ParsedRegistration) -> String) -> Output {
         let publishers = self.publishers.iter().map(|it| ("publisher", it));
         let subscribers = self.subscribers.iter().map(|it| ("subscriber", it));
         let watchers = self.watchers.iter().map(|it| ("watcher", it));
         let all = publishers.chain(subscribers).chain(watchers);
-        all.map(move |(kind, it)| {
+        let rows = all.map(|(kind, it)| {
             let published = it.data_list.iter().map(|text| text.object.as_str());
             let data = match &it.scope {
                 Some(scope) => format!("scope {scope}"),
@@ -99,8 +120,15 @@ impl RegistrationLists {
                 data,
                 or_dash(&it.app_name),
                 or_dash(&it.cell),
+                it.state(),
             ]
-        })
+        });
+        let has_states = self.publishers.iter().any(|it| !it.instances.is_empty());
+        let state_title = if has_states { "STATE" } else { "" };
+        table(
+            [first_title, "TYPE", "DATA", "APP", "ZONE", state_title],
+            rows,
+        )
     }
 }
 
@@ -115,8 +143,7 @@ impl AdminClient {
         );
         let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id));
         let lists: RegistrationLists = self.request_json("GET", &path, "")?;
-        let rows = lists.rows(|it| it.source_address.address_string.clone());
-        Ok(table(["CLIENT", "TYPE", "DATA", "APP", "ZONE"], rows))
+        Ok(lists.table("CLIENT", |it| it.source_address.address_string.clone()))
     }
 
     /// A table of this node's clients.
@@ -172,8 +199,7 @@ impl AdminClient {
             let body = serde_json::json!([client]).to_string();
             let lists: RegistrationLists =
                 self.request_json("POST", "/digest/all/connect/query", &body)?;
-            let rows = lists.rows(|it| format!("{} ({})", it.data_id, it.group));
-            let table = table(["SERVICE", "TYPE", "DATA", "APP", "ZONE"], rows);
+            let table = lists.table("SERVICE", |it| format!("{} ({})", it.data_id, it.group));
             text = text.then(Output::line(client)).then(table);
         }
         Ok(text)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::clock::Clock;
@@ -13,8 +14,9 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::{Deserialize, Serialize};
 
-use super::{ApiCall, meta};
-use crate::admin::node::{AdminNode, ProposalOutcome};
+use super::{ApiCall, meta, openness};
+use crate::admin::auth::access::AccessPolicy;
+use crate::admin::node::AdminNode;
 use crate::admin::params;
 use crate::admin::reply::{self, ApiError};
 
@@ -80,15 +82,15 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse,
     Ok(reply::typed_body(reply::JSON, body.await?))
 }
 
-/// The values in the order in which they can be restored. Switches and the replica count are
-/// accepted beyond the limits, so they come last.
+/// The values in the order in which they can be restored. An override needs the key that made it.
+/// Switches and the replica count are accepted beyond the limits, so they come last.
 fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
     let all = meta.all_provided().filter(|(id, _)| !is_record(id));
     let mut values: Vec<_> = all
         .filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?)))
         .collect();
     let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
-    values.sort_by_key(|(id, _)| switches.contains(id) || *id == replicas);
+    values.sort_by_key(|(id, _)| (switches.contains(id) || *id == replicas, is_override_id(id)));
     values
 }
 
@@ -144,22 +146,13 @@ impl BackupWriter {
 pub(in crate::admin) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
+    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let backup: Backup = serde_json::from_value(body).map_err(|error| ApiError::Body {
         why: format!("is not a valid backup: {error}"),
     })?;
-    let mut affected = 0;
-    for command in commands(node, backup)? {
-        match reply::split_refusal(node.propose(command).await)? {
-            Ok(ProposalOutcome { affected: more, .. }) => affected += more,
-            Err(refusal) => return Ok(reply::refused(&refusal.to_string())),
-        }
-    }
-    Ok(reply::with_result(
-        reply::success(),
-        reply::ChangeResult::Applied(affected),
-    ))
+    openness::apply(node, access, commands(node, backup)?, None).await
 }
 
 /// The commands that bring the node's settings in line with `backup`.

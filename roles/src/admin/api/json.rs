@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use rollcall_core::meta::overrides::EffectiveInstance;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, PublisherRow, RegistrationRow, SubscriberRow,
@@ -10,6 +11,7 @@ use rollcall_core::query::{
 use serde::Serialize;
 use serde_json::Value;
 
+use super::instances::InstanceJson;
 use crate::admin::params::canonical;
 
 /// A publisher, subscriber or watcher.
@@ -43,6 +45,9 @@ enum KindSpecificJson<'a> {
     Publisher {
         data_list: Vec<DataBox<'a>>,
         publish_type: &'static str,
+        /// The instances that are disabled, unhealthy or overridden. SOFARegistry has no such field.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        instances: Vec<InstanceJson<'a>>,
     },
     #[serde(rename_all = "camelCase")]
     Subscriber {
@@ -115,6 +120,14 @@ struct DataBox<'a> {
 }
 
 pub(in crate::admin) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
+    marked_publisher(row, &[])
+}
+
+/// A publisher with those of its instances that deserve an operator's attention.
+pub(in crate::admin) fn marked_publisher<'a>(
+    row: &'a PublisherRow,
+    marked: &'a [EffectiveInstance],
+) -> RegistrationJson<'a> {
     let data_list = row.boxes.iter().map(|text| DataBox {
         bytes: base64(&java_string(text)),
         serialization: 1,
@@ -123,6 +136,7 @@ pub(in crate::admin) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
     let kind = KindSpecificJson::Publisher {
         data_list: data_list.collect(),
         publish_type: "NORMAL",
+        instances: marked.iter().map(InstanceJson::from).collect(),
     };
     registration(&row.registration, Some(1), kind)
 }

@@ -7,10 +7,10 @@ use rollcall_core::meta::MetaCommand;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use super::{ApiCall, centers, meta};
+use super::{ApiCall, centers, meta, openness};
 use crate::admin::auth::access::AccessPolicy;
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{ApiError, GenericResponse};
+use crate::admin::reply::ApiError;
 use crate::admin::{gather, reply};
 
 /// `/api/access`.
@@ -41,9 +41,9 @@ pub(in crate::admin) async fn add(
         ));
     };
     let existing = AccessKey::all(&node.meta());
-    let is_true = |name| call.params.value(name) == Some("true");
+    let anyway = call.params.boolean("anyway")?.unwrap_or_default();
     let locks_out = existing.is_empty() && name != ANONYMOUS && !access.requires_keys;
-    if locks_out && !is_true("anyway") {
+    if locks_out && !anyway {
         let clients = gather::counts(node).await?.connections;
         if clients > 0 {
             return Ok(reply::refused(&format!(
@@ -80,20 +80,15 @@ pub(in crate::admin) async fn add(
         data_info_id,
         value: key.value(),
     };
-    match reply::split_refusal(node.propose(put).await)? {
-        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
-        Ok(_) => Ok(reply::json(&GenericResponse {
-            success: true,
-            message: None,
-            data: json!({ "accessKey": name, "secretKey": key.secret(root, name) }),
-        })),
-    }
+    let data = json!({ "accessKey": name, "secretKey": key.secret(root, name) });
+    openness::apply(node, access, vec![put], Some(data)).await
 }
 
 /// `/api/access/remove?name=`: revokes a key.
 pub(in crate::admin) async fn remove(
     node: &dyn AdminNode,
     call: &ApiCall,
+    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let name = centers::name(call)?;
     if AccessKey::find(&node.meta(), name).is_none() {
@@ -104,5 +99,5 @@ pub(in crate::admin) async fn remove(
         version: meta::next_version(node, &data_info_id),
         data_info_id,
     };
-    meta::apply(node, remove).await
+    openness::apply(node, access, vec![remove], None).await
 }

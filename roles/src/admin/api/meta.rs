@@ -12,7 +12,9 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::json::Url;
+use super::openness;
 use super::{ApiCall, discovery};
+use crate::admin::auth::access::AccessPolicy;
 use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
@@ -254,11 +256,12 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
 pub(in crate::admin) async fn put(
     node: &dyn AdminNode,
     call: &ApiCall,
+    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
     let value = data.ok_or(ApiError::missing("data"))?;
     call.check_may_set(&id)?;
-    apply(node, put_command(id, version, value)?).await
+    openness::apply(node, access, vec![put_command(id, version, value)?], None).await
 }
 
 /// The command that stores a value. The id of a built-in setting yields that setting's own command.
@@ -304,17 +307,15 @@ pub(in crate::admin) fn put_command(
 pub(in crate::admin) async fn remove(
     node: &dyn AdminNode,
     call: &ApiCall,
+    access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
     call.check_may_set(&id)?;
-    apply(
-        node,
-        MetaCommand::Remove {
-            data_info_id: id,
-            version,
-        },
-    )
-    .await
+    let remove = MetaCommand::Remove {
+        data_info_id: id,
+        version,
+    };
+    openness::apply(node, access, vec![remove], None).await
 }
 
 pub(in crate::admin) async fn apply(

@@ -305,8 +305,7 @@ pub(in crate::admin) async fn move_clients(
     which: NacosMove,
 ) -> Result<HttpResponse, ApiError> {
     // Parameters are in the query string or, in version 3, in a form.
-    let body = std::str::from_utf8(&call.request.body).ok();
-    let form = Params::from_query(body);
+    let form = Params::from_optional_form(call.headers(), &call.request.body)?;
     let param = |name| call.params.value(name).or_else(|| form.value(name));
     let required = |name| param(name).ok_or_else(|| ApiError::missing(name));
     let to = param("redirectAddress");
@@ -324,7 +323,16 @@ pub(in crate::admin) async fn move_clients(
         }
         NacosMove::ToShare => {
             let factor = param("loaderFactor");
-            let factor = factor.and_then(|it| it.trim_end_matches('f').parse().ok());
+            let factor = factor.map(|text| {
+                let factor = text.trim_end_matches('f').parse::<f64>().ok();
+                factor
+                    .filter(|it| it.is_finite())
+                    .ok_or_else(|| ApiError::Parameter {
+                        name: "loaderFactor",
+                        why: format!("must be a number, not {text:?}"),
+                    })
+            });
+            let factor = factor.transpose()?;
             let clients = client_counts(node, call).await?;
             let counts: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
             let total = counts.iter().copied().fold(0, u64::saturating_add);

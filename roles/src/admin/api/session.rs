@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
+use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{
-    ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SubscriberRow,
+    ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SharedPublisher,
+    SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
 use serde::Serialize;
@@ -169,16 +171,26 @@ async fn registrations(
                 after,
             };
             let before = format!("{separator}\"PUB\":[");
-            let rows = out.rows(&before, query, async |out, mut row: PublisherRow| {
-                out.redact_id(&mut row.registration);
-                out.value(&shape::publisher(&row)).await;
-            });
+            let rows = out.rows(&before, query, write_publisher);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
         Ok(())
     })
     .await
+}
+
+/// Writes a publisher, with its instances if they are disabled, unhealthy or overridden.
+async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher) {
+    let marked: Vec<_> = {
+        let meta = out.node.meta();
+        let all = effective_instances(&meta, &shared.data_info_id, &shared.publisher);
+        all.filter(|it| it.is_overridden || !it.instance.enabled || !it.instance.healthy)
+            .collect()
+    };
+    let mut row = PublisherRow::from(shared);
+    out.redact_id(&mut row.registration);
+    out.value(&shape::marked_publisher(&row, &marked)).await;
 }
 
 /// Appends the rows of other nodes to a list that has `rows` local rows, and closes it. Writes

@@ -10,7 +10,7 @@ use rollcall_io::http::HttpResponse;
 use super::{PageContext, figures, message_page, parts, redirect};
 use crate::admin::endpoint::ConsoleAction;
 use crate::admin::peer_query::{ConnectionFilter, Survey};
-use crate::admin::reply::{ApiError, ChangeResult};
+use crate::admin::reply::{ApiError, ChangeResult, ChangedService};
 use crate::admin::survey::connections::local_connections;
 use crate::admin::survey::survey_cluster;
 
@@ -31,7 +31,9 @@ impl ConsoleAction {
             Self::DisableClients => {
                 "Their registrations are removed immediately, on all nodes. New registrations are ignored until you enable the clients again."
             }
-            Self::EnableClients => "The clients reconnect and register again.",
+            Self::EnableClients => {
+                "This lifts a restriction: the clients reconnect, and may publish and subscribe again."
+            }
             Self::StopPushing => {
                 "Subscribers receive no updates, so failed providers stay in their lists. Registrations are still accepted."
             }
@@ -132,6 +134,9 @@ pub(crate) fn result_page(outcome: Result<HttpResponse, ApiError>) -> HttpRespon
         Some(ChangeResult::Applied(affected)) => {
             redirect(&format!("/console/operators?met={affected}"))
         }
-        None => redirect("/console/operators?met=0"),
+        None => match response.extensions().get() {
+            Some(ChangedService(id)) => redirect(&format!("{}&done=true", parts::service_link(id))),
+            None => redirect("/console/operators?met=0"),
+        },
     }
 }

@@ -9,7 +9,9 @@ use rollcall_core::query::ConnectionRow;
 
 use super::{PageContext, figures, link, parts};
 use crate::admin::endpoint::ConsoleAction;
+use crate::admin::params;
 use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::admin::reply::ApiError;
 use crate::admin::survey::connections::local_connections;
 use crate::admin::survey::{FirstRows, survey_cluster};
 
@@ -17,7 +19,10 @@ use crate::admin::survey::{FirstRows, survey_cluster};
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
-pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
+pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+    let after = context
+        .value("after")
+        .map(|text| params::connection("after", text));
     let param = |name| context.value(name).unwrap_or_default().to_owned();
     let fields = ["address", "app", "zone", "protocol"].map(|name| (name, param(name)));
     let filter = ConnectionFilter {
@@ -25,7 +30,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
         app: TextMatch::Part(param("app")),
         zone: param("zone"),
         protocol: param("protocol"),
-        after: param("after").parse().ok(),
+        after: after.transpose()?,
     };
     let is_later_page = filter.after.is_some();
     let survey = Survey::Connections(filter.clone());
@@ -53,7 +58,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
             &fields.chain(more.iter().copied()).collect::<Vec<_>>(),
         )
     };
-    html! {
+    Ok(html! {
         h1 { "Connections " span.soft { (figures::count(count)) } }
         (search(&filter, &fields))
         (parts::unresponsive_notice(&results.unresponsive))
@@ -72,7 +77,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
             } }
         }
         (parts::pagination(is_later_page, page_link(&[]), next.map(|next| page_link(&[("after", &next.to_string())]))))
-    }
+    })
 }
 
 fn search(filter: &ConnectionFilter, fields: &[(&str, String); 4]) -> Markup {

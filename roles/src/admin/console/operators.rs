@@ -1,15 +1,17 @@
 //! The admin page: the current operator settings and the recent changes made through this node.
 
 use maud::{Markup, html};
-use rollcall_core::auth::{AccessKey, AdminRole};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
 use rollcall_core::limits;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::state::OffSince;
 use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
 
-use super::{PageContext, figures, link, parts};
+use super::parts::pane;
+use super::{PageContext, figures, instances, link, parts};
 use crate::admin::auth::audit::recent_changes;
 use crate::admin::endpoint::ConsoleAction;
 
@@ -26,20 +28,14 @@ pub(in crate::admin) fn page(context: &PageContext<'_>) -> Markup {
         h1 { "Admin" }
         @if let Some(affected) = affected { (parts::done_notice(affected)) }
         (pane("Switches", None, &switches(context, &meta_state)))
+        (instances::overrides_pane(context, &meta_state))
         (disabled_clients(context, &meta_state))
         (blacklist(meta_state.blacklist()))
-        (keys(&meta_state))
+        (keys(context, &meta_state))
         (centers(context, &meta_state))
         (provided(&meta_state))
         (pane("Recent changes", None, &changes(context)))
     }
-}
-
-fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
-    html! { section.pane {
-        h2 { (title) @if let Some(count) = count { " " span.soft { (figures::count(count as u64)) } } }
-        div { (content) }
-    } }
 }
 
 fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
@@ -128,9 +124,15 @@ fn blacklist(blacklist: &Blacklist) -> Markup {
     } }
 }
 
-fn keys(meta_state: &MetaState) -> Markup {
+fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
     let keys = AccessKey::all(meta_state);
+    let is_open = keys.is_empty() && !context.requires_keys;
+    let anonymous = keys.get(ANONYMOUS);
     let content = html! {
+        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service." } }
+        @if anonymous.is_some_and(|key| !key.publish.is_empty() || !key.subscribe.is_empty()) {
+            p.notice { "Anyone, even without a key, has the permissions of " code { (ANONYMOUS) } "." }
+        }
         @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
             thead { tr {
                 th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" } th scope="col" { "Admin role" }
@@ -165,6 +167,7 @@ fn is_shown_elsewhere(id: &DataInfoId) -> bool {
     let mut switches = Switch::ALL.into_iter();
     AccessKey::is_key_id(id)
         || Center::is_center_id(id)
+        || is_override_id(id)
         || *id == replicas_id()
         || *id == Blacklist::data_info_id()
         || switches.any(|switch| switch.data_info_id() == *id)
@@ -192,9 +195,10 @@ fn changes(context: &PageContext<'_>) -> Markup {
     html! { @if changes.is_empty() { p.none { "None since this node started. Each node lists and logs the changes made through it." } } @else {
         ol.events { @for change in changes.iter().rev() { li {
             span.when { (figures::ago(context.now_ms, change.at_ms)) }
-            span {
+            div {
                 code { (change.path) } " " (change.params) span.soft { " by " (change.caller) }
                 @if let Some(why) = &change.refused { span.lacking { " rejected: " (why) } }
+                @for warning in &change.warnings { p.notice { "Warning: " (warning) } }
             }
         } } }
     } }

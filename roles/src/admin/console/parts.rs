@@ -3,12 +3,25 @@
 use maud::{Markup, html};
 use rollcall_core::model::names::{DataInfoId, Name};
 
-use super::{PageContext, figures};
+use super::{PageContext, figures, link};
 use crate::admin::params::data_info_id;
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
 pub(in crate::admin) fn live(every_seconds: u32, content: Markup) -> Markup {
     html! { div #live data-every=(every_seconds) { (content) } }
+}
+
+/// A section with its title, and possibly a count, at the side.
+pub(in crate::admin) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
+    html! { section.pane {
+        h2 { (title) @if let Some(count) = count { " " span.soft { (figures::count(count as u64)) } } }
+        div { (content) }
+    } }
+}
+
+/// The URL of a service's page.
+pub(in crate::admin) fn service_link(id: &DataInfoId) -> String {
+    link("/console/service", &[("id", &id.to_string())])
 }
 
 /// The list of changes since the page was opened, which the script fills in.

@@ -1,11 +1,11 @@
-//! The page of one service, with its publishers and subscribers. The script logs those that appear
-//! or disappear while the page is open.
+//! The page of one service, with its instances, publishers and subscribers. The script logs those that
+//! appear or disappear while the page is open.
 
 use maud::{Markup, html};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
-use super::{PageContext, figures, link, parts, services};
+use super::{PageContext, figures, instances, link, parts, services};
 use crate::admin::params::data_info_id;
 use crate::admin::peer_query::Survey;
 use crate::admin::reply::ApiError;
@@ -28,10 +28,12 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, 
     }
     whole.consumers.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
     let is_all = results.unresponsive.is_empty();
+    let instances = instances::section(context, &id).await;
     Ok(html! {
         p.path { a href="/console/services" { "Services" } " /" }
         h1.name { (parts::name(id.data_id())) }
         (parts::scope_badges(&id))
+        @if context.value("done").is_some() { (parts::done_notice(0)) }
         (parts::live(2, html! {
             (parts::unresponsive_notice(&results.unresponsive))
             p.facts {
@@ -40,6 +42,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, 
                 span { "changed " (services::changed(context, whole.version)) }
                 @if let Some(holders) = holder_names(context, &id) { span { "stored on " (holders) } }
             }
+            (instances)
             (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, is_all))
             (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, is_all))
         }))

@@ -43,7 +43,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
         } @else {
             div.wide { table {
                 thead { tr {
-                    th scope="col" { "Service" } th.number scope="col" { "Publishers" }
+                    th scope="col" { "Service" } th.number scope="col" { "Healthy instances" } th.number scope="col" { "Publishers" }
                     th.number scope="col" { "Subscribers" } th scope="col" { "Last change" }
                 } }
                 tbody { @for (id, summary) in &rows { (row(context, id, *summary)) } }
@@ -61,6 +61,12 @@ fn row(context: &PageContext<'_>, id: &str, summary: ServiceSummary) -> Markup {
         th scope="row" {
             a href=(link("/console/service", &[("id", id)])) { (parts::name(parsed.data_id())) }
             (parts::scope_badges(&parsed))
+        }
+        @match summary.health.filter(|health| health.instances > 0) {
+            Some(health) => { td.number.lacking[health.healthy < health.instances] data-label="healthy" {
+                (figures::count(health.healthy)) " of " (figures::count(health.instances))
+            } }
+            None => { td.number.soft { "–" } }
         }
         td.number.lacking[summary.publishers == 0] data-label="publishers" { (figures::count(summary.publishers)) }
         td.number data-label="subscribers" { (figures::count(summary.clients)) }

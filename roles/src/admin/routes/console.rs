@@ -5,8 +5,11 @@ use hyper::Method;
 use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
-use super::{AdminChange, ClientAction, Endpoint, Route, change, get, vital};
-use crate::admin::endpoint::{ConsoleAction, ConsoleAsset, ConsolePage};
+use super::{Route, change, get, vital};
+use crate::admin::endpoint::{
+    AdminChange, ClientAction, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint, OverrideAction,
+    console_path,
+};
 use crate::admin::reply::Produces;
 
 const fn page(path: &'static str, page: ConsolePage) -> Route {
@@ -28,11 +31,18 @@ const fn form(path: &'static str, endpoint: Endpoint) -> Route {
     }
 }
 
+const fn submit(path: &'static str, what: AdminChange) -> Route {
+    let mut route = change(Method::POST, path, what);
+    route.produces = Produces::Anything;
+    route
+}
+
 /// The routes of an action: GET shows the confirmation page, and POST performs it.
 const fn action_routes(action: ConsoleAction, what: AdminChange) -> [Route; 2] {
-    let mut submit = change(Method::POST, action.path(), what);
-    submit.produces = Produces::Anything;
-    [page(action.path(), ConsolePage::Confirm(action)), submit]
+    [
+        page(action.path(), ConsolePage::Confirm(action)),
+        submit(action.path(), what),
+    ]
 }
 
 pub(super) static PAGES: &[Route] = &[
@@ -40,6 +50,16 @@ pub(super) static PAGES: &[Route] = &[
     page("/console", ConsolePage::Overview),
     page("/console/services", ConsolePage::Services),
     page("/console/service", ConsolePage::Service),
+    page(console_path::INSTANCE, ConsolePage::Instance),
+    page(console_path::OFFLINE, ConsolePage::InstanceOffline),
+    submit(
+        console_path::INSTANCE,
+        AdminChange::Override(OverrideAction::SetFromForm),
+    ),
+    submit(
+        console_path::LIFT,
+        AdminChange::Override(OverrideAction::Lift),
+    ),
     page("/console/connections", ConsolePage::Connections),
     page("/console/operators", ConsolePage::Operators),
     open("/console/sign-in", ConsolePage::SignIn),

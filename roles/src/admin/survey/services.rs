@@ -1,12 +1,17 @@
 //! Searches the services of one node by name.
 
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::query::{DatumRow, Query, SubscribedRow, contains_ignoring_case};
+use rollcall_core::query::{
+    DatumRow, Query, Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
+};
 use serde::{Deserialize, Serialize};
 
 use super::FirstRows;
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{AdminNode, QueryError};
+use crate::admin::params::data_info_id;
 use crate::admin::peer_query::ServiceFilter;
 
 /// A row of the service list.
@@ -15,6 +20,17 @@ pub(in crate::admin) struct ServiceSummary {
     pub(in crate::admin) publishers: u64,
     pub(in crate::admin) version: i64,
     pub(in crate::admin) clients: u64,
+    /// `None` without publishers, or from an older node.
+    #[serde(default)]
+    pub(in crate::admin) health: Option<HealthCounts>,
+}
+
+/// The instances of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::admin) struct HealthCounts {
+    pub(in crate::admin) instances: u64,
+    /// Those that are both healthy and enabled.
+    pub(in crate::admin) healthy: u64,
 }
 
 impl ServiceSummary {
@@ -23,6 +39,9 @@ impl ServiceSummary {
     pub(in crate::admin) fn add(&mut self, other: Self) {
         if other.version > self.version {
             (self.version, self.publishers) = (other.version, other.publishers);
+            self.health = other.health;
+        } else if other.version == self.version {
+            self.health = self.health.or(other.health);
         }
         self.clients = self.clients.saturating_add(other.clients);
     }
@@ -52,7 +71,7 @@ pub(in crate::admin) async fn local_services(
         let summary = ServiceSummary {
             publishers: datum.publishers,
             version: datum.version,
-            clients: 0,
+            ..ServiceSummary::default()
         };
         // A datum without publishers is kept only for its version.
         if datum.publishers > 0 {
@@ -71,5 +90,33 @@ pub(in crate::admin) async fn local_services(
         Ok(())
     })
     .await?;
+    // Instances are parsed only for the rows of the page.
+    for (id, summary) in &mut rows.rows {
+        if let (1.., Ok(id)) = (summary.publishers, data_info_id("id", id)) {
+            summary.health = Some(count_health(node, until, &id).await?);
+        }
+    }
     Ok(rows)
+}
+
+async fn count_health(
+    node: &dyn AdminNode,
+    until: Instant,
+    id: &DataInfoId,
+) -> Result<HealthCounts, QueryError> {
+    let mut counts = HealthCounts::default();
+    let query = |after| Query::StoredPublishers {
+        selection: Selection::DataInfoId(id.clone()),
+        after,
+    };
+    for_each(node, until, query, async |row: SharedPublisher| {
+        let meta = node.meta();
+        for it in effective_instances(&meta, id, &row.publisher) {
+            counts.instances += 1;
+            counts.healthy += u64::from(it.instance.healthy && it.instance.enabled);
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(counts)
 }

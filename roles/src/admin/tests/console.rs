@@ -69,7 +69,7 @@ fn client_supplied_names_are_escaped_on_every_page() {
         publisher.registration.data_info_id = id;
         publisher.registration.app = Some(HOSTILE.into());
         publisher.registration.zone = Some(HOSTILE.into());
-        publisher.boxes = vec![HOSTILE.into()];
+        publisher.boxes = vec![HOSTILE.into(), format!("10.0.0.1:80?{HOSTILE}={HOSTILE}")];
         cores[0].publishers.push(publisher);
         let connection = &mut cores[0].connections[0];
         (connection.app, connection.zone) = (Some(HOSTILE.into()), Some(HOSTILE.into()));
@@ -88,6 +88,8 @@ fn client_supplied_names_are_escaped_on_every_page() {
         format!("/console/services?named={encoded}"),
         format!("/console/service?id={encoded}%23%40%23a%23%40%23b"),
         format!("/console/service?id={encoded}%23%40%23%23%40%23"),
+        format!("/console/instance?service={encoded}&address=10.0.0.1:80"),
+        format!("/console/instance/offline?service={encoded}&address=10.0.0.1:80"),
         "/console/connections".to_owned(),
         format!("/console/connections?app={encoded}&zone={encoded}"),
         "/console/operators".to_owned(),

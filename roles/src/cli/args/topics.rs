@@ -55,6 +55,57 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall top --http 10.0.0.1:9615"],
     },
     HelpTopic {
+        path: "rollcall instance",
+        details: "These commands work for instances of every protocol. Each change is an override, which all consumers obey. It\n\
+                  survives re-registration and restarts. It ends when it is lifted, when the provider deregisters, or 60 seconds\n\
+                  after the instance is gone, unless an operator pinned it.\n\n\
+                  An operator may change any instance, and an access key those that it registered.",
+        examples: &[
+            "rollcall instance offline com.example.Echo 10.0.0.7:12200",
+            "rollcall instance online com.example.Echo 10.0.0.7:12200",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall instance list",
+        details: "Offline and unhealthy instances are included. The values are those after any override.",
+        examples: &["rollcall instance list com.example.Echo"],
+    },
+    HelpTopic {
+        path: "rollcall instance offline",
+        details: "The instance stays registered. Use `--pin` to keep it offline through a deploy in which it deregisters.",
+        examples: &[
+            "rollcall instance offline com.example.Echo 10.0.0.7:12200",
+            "rollcall instance offline com.example.Echo 10.0.0.7:12200 --pin",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall instance online",
+        details: "Changes of its weight and metadata stay.",
+        examples: &["rollcall instance online com.example.Echo 10.0.0.7:12200"],
+    },
+    HelpTopic {
+        path: "rollcall instance weight",
+        details: "",
+        examples: &["rollcall instance weight com.example.Echo 10.0.0.7:12200 0.5"],
+    },
+    HelpTopic {
+        path: "rollcall instance metadata",
+        details: "Other entries stay as they are.",
+        examples: &[
+            "rollcall instance metadata com.example.Echo 10.0.0.7:12200 track=canary --remove debug",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall instance lift",
+        details: "",
+        examples: &["rollcall instance lift com.example.Echo 10.0.0.7:12200"],
+    },
+    HelpTopic {
+        path: "rollcall instance overrides",
+        details: "Pinned overrides are listed even while their instance is gone. This command uses the admin API.",
+        examples: &["rollcall instance overrides"],
+    },
+    HelpTopic {
         path: "rollcall drain",
         details: "Prints progress until the node holds no slots. The node stays drained, also after a restart, until you\n\
                   run the command with `--cancel`.",
@@ -124,7 +175,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall restore",
-        details: "Settings that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.",
+        details: "Settings that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
+                  The command prints a warning if it gives a key or a client more access.",
         examples: &["rollcall restore operators.json"],
     },
     HelpTopic {
@@ -148,7 +200,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access remove-key",
-        details: "",
+        details: "Removing the last key can open the registry to all clients. The command then prints a warning.",
         examples: &["rollcall access remove-key orders"],
     },
     HelpTopic {
@@ -204,7 +256,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall show",
-        details: "",
+        details: "A STATE column appears if an instance is offline, unhealthy or overridden.",
         examples: &["rollcall show com.example.Echo"],
     },
     HelpTopic {
@@ -230,7 +282,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall completions",
-        details: "The script completes commands and flags, and asks a node for the names of services, nodes and keys.",
+        details: "The script completes commands and flags, and asks a node for the names of services, instances, nodes and keys.",
         examples: &["source <(rollcall completions bash)"],
     },
     HelpTopic {

@@ -80,18 +80,28 @@ impl AdminResponse {
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
     pub(crate) fn accept(self, client: &AdminClient, path: &str) -> Result<String, Error> {
-        let fields = if self.body.trim_start().starts_with('{') {
-            serde_json::from_str(&self.body).unwrap_or_default()
-        } else {
-            FailureFields::default()
-        };
-        let FailureFields { success, message } = fields;
+        let success = self.failure_fields().success;
         if self.status == 200 && success.is_none_or(|it| it == true) {
             return Ok(self.body);
         }
-        let message = message.as_ref().and_then(Value::as_str);
-        let message = message.filter(|it| !it.trim().is_empty()).map(quoted);
-        Err(refusal(client, path, self.status, message))
+        Err(refusal(client, path, self.status, self.message()))
+    }
+
+    /// The node's explanation of a failure.
+    pub(crate) fn message(&self) -> Option<String> {
+        let message = self.failure_fields().message?;
+        message
+            .as_str()
+            .filter(|it| !it.trim().is_empty())
+            .map(quoted)
+    }
+
+    fn failure_fields(&self) -> FailureFields {
+        if self.body.trim_start().starts_with('{') {
+            serde_json::from_str(&self.body).unwrap_or_default()
+        } else {
+            FailureFields::default()
+        }
     }
 }
 

@@ -1,0 +1,176 @@
+//! Lists the instances of a service, and sets, lifts and lists their overrides.
+//!
+//! The JSON has the same form as in the `/v1` API, which serves the keys that own instances.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
+use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange, all_overrides};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_io::http::HttpResponse;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::ApiCall;
+use crate::admin::endpoint::OverrideAction;
+use crate::admin::node::AdminNode;
+use crate::admin::overrides;
+use crate::admin::params::{self, Params};
+use crate::admin::reply::{self, ApiError, ChangedService};
+
+/// An instance as consumers see it.
+#[derive(Serialize)]
+pub(in crate::admin) struct InstanceJson<'a> {
+    address: String,
+    cluster: &'a str,
+    enabled: bool,
+    healthy: bool,
+    weight: f64,
+    metadata: &'a BTreeMap<String, String>,
+    value: &'a str,
+    app: &'a str,
+    zone: &'a str,
+    overridden: bool,
+    pinned: bool,
+}
+
+impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
+    fn from(effective: &'a EffectiveInstance) -> Self {
+        let instance = &effective.instance;
+        Self {
+            address: effective.address.to_string(),
+            cluster: &instance.cluster,
+            enabled: instance.enabled,
+            healthy: instance.healthy,
+            weight: instance.weight,
+            metadata: &instance.metadata,
+            value: &effective.value,
+            app: &effective.app,
+            zone: &effective.zone,
+            overridden: effective.is_overridden,
+            pinned: effective.is_pinned,
+        }
+    }
+}
+
+/// The JSON body of a change.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ChangeJson {
+    enabled: Option<bool>,
+    weight: Option<f64>,
+    #[serde(default)]
+    metadata: BTreeMap<String, Option<String>>,
+    pinned: Option<bool>,
+}
+
+/// The service that the parameters `service`, `instanceId` and `group` name.
+pub(in crate::admin) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
+    let part = |name| params.raw(name).unwrap_or_default();
+    match part("service") {
+        "" => Err(ApiError::missing("service")),
+        name => Ok(DataInfoId::new(name, part("instanceId"), part("group"))),
+    }
+}
+
+/// The parameter `address`.
+pub(in crate::admin) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
+    let address = params.required("address")?.parse();
+    address.map_err(|why| ApiError::Invalid { why })
+}
+
+/// `GET /api/instances?service=&group=&instanceId=`: all instances, including disabled ones.
+pub(in crate::admin) async fn list(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let instances = overrides::instances_of(node, &service(&call.params)?, None).await?;
+    let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
+    Ok(reply::json(&BTreeMap::from([("instances", instances)])))
+}
+
+/// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
+pub(in crate::admin) fn list_overrides(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let wanted = call.params.raw("service").map(|_| service(&call.params));
+    let wanted = wanted.transpose()?;
+    let mut rows = Vec::new();
+    for (service, address, stored) in all_overrides(&node.meta()) {
+        if wanted.as_ref().is_some_and(|wanted| *wanted != service) {
+            continue;
+        }
+        rows.extend(stored.entries().iter().map(|entry| {
+            json!({
+                "service": service.data_id(), "instanceId": service.instance_id(), "group": service.group(),
+                "address": address.to_string(), "enabled": entry.edits.enabled, "weight": entry.edits.weight,
+                "metadata": entry.edits.metadata, "pinned": entry.is_pinned, "author": entry.author.to_string(),
+            })
+        }));
+    }
+    Ok(reply::json(&BTreeMap::from([("overrides", rows)])))
+}
+
+/// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.
+pub(in crate::admin) async fn change(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    action: OverrideAction,
+) -> Result<HttpResponse, ApiError> {
+    let (service, address) = (service(&call.params)?, address(&call.params)?);
+    let change = match action {
+        OverrideAction::Set => change_from_json(call)?,
+        OverrideAction::SetFromForm => {
+            change_from_form(&Params::from_form(call.headers(), &call.request.body)?)?
+        }
+        OverrideAction::Lift => OverrideChange {
+            lift: true,
+            ..OverrideChange::default()
+        },
+    };
+    let operator = Caller {
+        is_operator: true,
+        ..Caller::anonymous(call.request.peer, Protocol::Admin)
+    };
+    let mut response = match overrides::change(node, &operator, &service, &address, &change).await {
+        Ok(_) => reply::success(),
+        Err(refusal) if refusal.kind == RefusalKind::NotFound => {
+            reply::refused(&format!("{address} of {service}: {refusal}"))
+        }
+        Err(refusal) => return Err(refusal.into()),
+    };
+    response.extensions_mut().insert(ChangedService(service));
+    Ok(response)
+}
+
+fn change_from_json(call: &ApiCall) -> Result<OverrideChange, ApiError> {
+    let body = params::json_body(call.headers(), &call.request.body)?;
+    let body: ChangeJson = serde_json::from_value(body).map_err(|error| ApiError::Body {
+        why: format!("is not a valid override: {error}"),
+    })?;
+    Ok(OverrideChange {
+        enabled: body.enabled,
+        weight: body.weight,
+        metadata: body.metadata,
+        pinned: body.pinned,
+        ..OverrideChange::default()
+    })
+}
+
+/// The change of a console form, which sets or removes one metadata entry at a time.
+fn change_from_form(form: &Params) -> Result<OverrideChange, ApiError> {
+    let value = form.raw("value").unwrap_or_default();
+    let set = form
+        .raw("key")
+        .map(|key| (key.to_owned(), Some(value.to_owned())));
+    let removed = form.raw("remove").map(|key| (key.to_owned(), None));
+    Ok(OverrideChange {
+        enabled: form.boolean("enabled")?,
+        weight: form.decimal("weight")?,
+        metadata: set.into_iter().chain(removed).collect(),
+        pinned: form.boolean("pinned")?,
+        ..OverrideChange::default()
+    })
+}

@@ -1,0 +1,285 @@
+//! Finds out whether a change of the settings leaves the registry more open, and says how.
+//!
+//! It compares the state before and after, so the result does not depend on the route that made the
+//! change.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
+use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::http::HttpResponse;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::admin::auth::access::AccessPolicy;
+use crate::admin::node::AdminNode;
+use crate::admin::reply::{self, ApiError, ChangeResult, ChangeWarnings};
+
+/// The number of warnings for one change.
+const WARNINGS_MAX: usize = 20;
+/// The number of patterns that a warning names.
+const NAMED_PATTERNS_MAX: usize = 10;
+/// The number of earlier patterns that are tried for one that covers a new pattern. Beyond it, the
+/// new pattern counts as wider.
+const COMPARED_PATTERNS_MAX: usize = 256;
+
+/// The settings that keep clients out.
+#[derive(Debug, Default)]
+struct Restrictions {
+    keys: BTreeMap<Box<str>, AccessKey>,
+    blacklist: Blacklist,
+}
+
+impl Restrictions {
+    fn of(meta: &MetaState) -> Self {
+        Self {
+            keys: AccessKey::all(meta),
+            blacklist: meta.blacklist().clone(),
+        }
+    }
+
+    /// What these settings allow that `before` did not. With `requires_keys`, having no key allows
+    /// nothing instead of everything.
+    fn warnings(&self, before: &Self, requires_keys: bool) -> Vec<String> {
+        let was_open = before.keys.is_empty() && !requires_keys;
+        let mut warnings = Vec::new();
+        if self.keys.is_empty() && !requires_keys && !was_open {
+            warnings.push(
+                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, and read the admin API"
+                    .to_owned(),
+            );
+        }
+        for (name, key) in &self.keys {
+            // A key with another creation time has another secret, and so other holders.
+            let earlier = before.keys.get(name);
+            let earlier = earlier.filter(|it| it.born_ms == key.born_ms || &**name == ANONYMOUS);
+            let gains = gains(key, earlier, was_open && &**name != ANONYMOUS);
+            warnings.extend(gains.into_iter().map(|gain| match gain {
+                Gain::Services(what) if &**name == ANONYMOUS => {
+                    format!("this opens the registry: anyone, even without a key, may {what}")
+                }
+                Gain::Services(what) => format!("access is widened: key {name} may now {what}"),
+                Gain::Role(role) => {
+                    format!(
+                        "access is widened: key {name} now has the admin role {}",
+                        role.as_str()
+                    )
+                }
+            }));
+        }
+        let (now, before) = (&self.blacklist, &before.blacklist);
+        for (verb, now, before) in [
+            ("publish", &now.publishers, &before.publishers),
+            ("subscribe", &now.subscribers, &before.subscribers),
+        ] {
+            let count = before.difference(now).count();
+            if count > 0 {
+                warnings.push(format!(
+                    "access is widened: the blacklist lost {count} of the addresses that may not {verb}"
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+/// Something that a key may do and could not before.
+enum Gain {
+    Services(String),
+    Role(AdminRole),
+}
+
+/// What `key` has gained. If `had_all_services`, its holder needed no key for any service.
+fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -> Vec<Gain> {
+    let nothing = AccessKey::default();
+    let earlier = earlier.unwrap_or(&nothing);
+    let mut gains = Vec::new();
+    for (verb, now, before) in [
+        ("publish", &key.publish, &earlier.publish),
+        ("subscribe to", &key.subscribe, &earlier.subscribe),
+    ] {
+        if had_all_services || now == before {
+            continue;
+        }
+        let wider = now.iter().filter(|pattern| !is_covered(pattern, before));
+        let wider: Vec<_> = wider
+            .take(NAMED_PATTERNS_MAX + 1)
+            .map(Pattern::to_string)
+            .collect();
+        match wider.split_at_checked(NAMED_PATTERNS_MAX) {
+            Some((named, [_])) => gains.push(Gain::Services(format!(
+                "{verb} {} and more",
+                named.join(", ")
+            ))),
+            _ if wider.is_empty() => {}
+            _ => gains.push(Gain::Services(format!("{verb} {}", wider.join(", ")))),
+        }
+    }
+    if key.power() > earlier.power() {
+        gains.push(Gain::Role(key.power()));
+    }
+    gains
+}
+
+/// Whether one of `others` certainly matches every service that `pattern` matches. That holds if it
+/// matches the pattern's own text, because only a `*` can match a `*`.
+fn is_covered(pattern: &Pattern, others: &[Pattern]) -> bool {
+    let text = pattern.to_string();
+    let mut parts = text.split("#@#");
+    let [data_id, instance_id, group] = [(); 3].map(|()| parts.next().unwrap_or("*"));
+    let as_service = DataInfoId::new(data_id, instance_id, group);
+    let mut others = others.iter().take(COMPARED_PATTERNS_MAX);
+    others.any(|other| other == pattern || other.covers(&as_service))
+}
+
+fn changes_restrictions(command: &MetaCommand) -> bool {
+    match command {
+        MetaCommand::Put { data_info_id, .. } | MetaCommand::Remove { data_info_id, .. } => {
+            AccessKey::is_key_id(data_info_id) || *data_info_id == Blacklist::data_info_id()
+        }
+        MetaCommand::Blacklist { .. } => true,
+        _ => false,
+    }
+}
+
+/// The response to a change that may open the registry.
+#[derive(Serialize)]
+struct ChangeResponse<'a> {
+    success: bool,
+    message: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Value>,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    warnings: &'a [String],
+}
+
+/// Commits the commands in order, up to the first refusal. The response has `data`, and warns about
+/// each way in which the registry has become more open.
+pub(super) async fn apply(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: Vec<MetaCommand>,
+    data: Option<Value>,
+) -> Result<HttpResponse, ApiError> {
+    let before = commands.iter().any(changes_restrictions);
+    let before = before.then(|| Restrictions::of(&node.meta()));
+    let mut outcome = Ok(Ok(0));
+    for command in commands {
+        let Ok(Ok(affected)) = outcome else { break };
+        let proposed = reply::split_refusal(node.propose(command).await);
+        outcome = proposed.map(|applied| applied.map(|it| affected + it.affected));
+    }
+    let mut warnings = before.map_or_else(Vec::new, |before| {
+        Restrictions::of(&node.meta()).warnings(&before, access.requires_keys)
+    });
+    // The commands before a failed one have taken effect.
+    let with_warnings = |why: String| {
+        let warnings = warnings.iter().take(WARNINGS_MAX);
+        warnings.fold(why, |why, warning| format!("{why}; {warning}"))
+    };
+    let affected = match outcome {
+        Ok(Ok(affected)) => affected,
+        Ok(Err(refusal)) => return Ok(reply::refused(&with_warnings(refusal.to_string()))),
+        Err(error) if warnings.is_empty() => return Err(error),
+        Err(error) => return Ok(reply::refused(&with_warnings(error.to_string()))),
+    };
+    if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
+        warnings.truncate(WARNINGS_MAX);
+        warnings.push(format!(
+            "access is widened in {more} more ways; see `rollcall access list`"
+        ));
+    }
+    let mut response = reply::json(&ChangeResponse {
+        success: true,
+        message: None,
+        data,
+        warnings: &warnings,
+    });
+    response.extensions_mut().insert(ChangeWarnings(warnings));
+    Ok(reply::with_result(
+        response,
+        ChangeResult::Applied(affected),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Settings with these keys, each a name and the patterns that it may publish.
+    fn keys(keys: &[(&str, &str)]) -> Restrictions {
+        let keys = keys.iter().map(|(name, patterns)| {
+            let publish = patterns.split_whitespace().map(Pattern::from).collect();
+            (
+                Box::from(*name),
+                AccessKey::new(publish, Vec::new(), AdminRole::Nothing, 1),
+            )
+        });
+        Restrictions {
+            keys: keys.collect(),
+            ..Restrictions::default()
+        }
+    }
+
+    #[test]
+    fn removing_the_last_key_opens_the_registry_unless_keys_are_required() {
+        let (none, one) = (keys(&[]), keys(&[("a", "x")]));
+
+        assert!(none.warnings(&one, false)[0].contains("the registry is open"));
+        assert!(none.warnings(&one, true).is_empty());
+        assert!(
+            one.warnings(&keys(&[("a", "x"), ("b", "y")]), false)
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn the_first_key_widens_access_only_if_it_is_anonymous_or_keys_are_required() {
+        let (none, one) = (keys(&[]), keys(&[("a", "x")]));
+
+        assert!(one.warnings(&none, false).is_empty());
+        assert_eq!(
+            one.warnings(&none, true),
+            ["access is widened: key a may now publish x"]
+        );
+        assert_eq!(
+            keys(&[(ANONYMOUS, "*")]).warnings(&none, false),
+            ["this opens the registry: anyone, even without a key, may publish *"]
+        );
+    }
+
+    #[test]
+    fn only_a_pattern_that_no_earlier_one_covers_is_wider() {
+        for (before, now, is_wider) in [
+            ("*", "shop.*", false),
+            ("shop.* pay", "pay shop.a*b", false),
+            ("shop", "shop#@#*#@#G", false),
+            ("shop.*", "shop*", true),
+            ("shop#@#*#@#G", "shop", true),
+            ("shop", "shop pay", true),
+        ] {
+            let warnings = keys(&[("a", now)]).warnings(&keys(&[("a", before)]), false);
+
+            assert_eq!(!warnings.is_empty(), is_wider, "{before} to {now}");
+        }
+    }
+
+    #[test]
+    fn a_higher_role_another_secret_and_a_shorter_blacklist_widen_access() {
+        let mut before = keys(&[("a", "x")]);
+        before.blacklist.publishers.insert([10, 0, 0, 7].into());
+        let mut now = keys(&[]);
+        let key = AccessKey::new(vec!["x".into()], Vec::new(), AdminRole::Read, 2);
+        now.keys.insert("a".into(), key);
+
+        assert_eq!(
+            now.warnings(&before, false),
+            [
+                "access is widened: key a may now publish x",
+                "access is widened: key a now has the admin role read",
+                "access is widened: the blacklist lost 1 of the addresses that may not publish",
+            ]
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The routes that all three admin ports serve.
+
+use hyper::Method;
+use rollcall_core::cluster::slots::NodeState;
+use rollcall_core::meta::Switch;
+
+use super::{Route, change, get, vital};
+use crate::admin::Role;
+use crate::admin::endpoint::{AdminChange, Endpoint, OverrideAction};
+use crate::admin::reply::Produces;
+
+const fn post(path: &'static str, what: AdminChange) -> Route {
+    change(Method::POST, path, what)
+}
+
+const fn common(role: Role) -> [Route; 30] {
+    [
+        vital("/health/check", Produces::Json, Endpoint::Health(role)),
+        vital("/livez", Produces::Anything, Endpoint::Alive),
+        vital("/readyz", Produces::Anything, Endpoint::Ready(role)),
+        get("/version", Produces::Text, Endpoint::Version),
+        vital("/metrics", Produces::Anything, Endpoint::Metrics),
+        get("/api/links", Produces::Json, Endpoint::Links),
+        get("/api/cluster", Produces::Json, Endpoint::Cluster),
+        get("/api/servers/slot", Produces::Json, Endpoint::Slot),
+        get("/api/load", Produces::Json, Endpoint::Load),
+        get("/api/services/busiest", Produces::Json, Endpoint::Busiest),
+        post("/api/cluster/drain", AdminChange::Node(NodeState::Leaving)),
+        post(
+            "/api/cluster/undrain",
+            AdminChange::Node(NodeState::Working),
+        ),
+        post("/api/cluster/meta/add", AdminChange::RunMeta(true)),
+        post("/api/cluster/meta/remove", AdminChange::RunMeta(false)),
+        post("/api/cluster/meta/recover", AdminChange::Recover),
+        post("/api/cluster/copies", AdminChange::ReplicaCount),
+        get("/api/access", Produces::Json, Endpoint::Keys),
+        post("/api/access/add", AdminChange::AddKey),
+        post("/api/access/remove", AdminChange::RemoveKey),
+        get("/api/instances", Produces::Json, Endpoint::Instances),
+        get(
+            "/api/instances/overrides",
+            Produces::Json,
+            Endpoint::Overrides,
+        ),
+        post(
+            "/api/instances/override",
+            AdminChange::Override(OverrideAction::Set),
+        ),
+        post(
+            "/api/instances/lift",
+            AdminChange::Override(OverrideAction::Lift),
+        ),
+        get("/api/centers", Produces::Json, Endpoint::Centers),
+        post("/api/centers/add", AdminChange::AddCenter),
+        post("/api/centers/remove", AdminChange::RemoveCenter),
+        get("/api/operators", Produces::Json, Endpoint::Backup),
+        post("/api/operators", AdminChange::Restore),
+        post(
+            "/api/cluster/moves/pause",
+            AdminChange::SetSwitches(&[Switch::SlotMoves], false),
+        ),
+        post(
+            "/api/cluster/moves/resume",
+            AdminChange::SetSwitches(&[Switch::SlotMoves], true),
+        ),
+    ]
+}
+
+pub(super) static SESSION: &[Route] = &common(Role::Session);
+pub(super) static META: &[Route] = &common(Role::Meta);
+pub(super) static DATA: &[Route] = &common(Role::Data);

@@ -1,0 +1,292 @@
+//! `rollcall instance`: lists instances, and sets and lifts their overrides.
+//!
+//! Operators use the admin API, and the keys that own instances use `/v1`. Both take and return the
+//! same JSON. A command tries the API that suits its credentials, and then the other.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::model::names::DataInfoId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::{InstanceArgs, InstanceCommand, OverrideArgs, ServiceName};
+use crate::cli::output::Output;
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+use crate::runtime::admin_client::{AdminClient, AdminResponse};
+
+/// How an admin port that does not serve `/v1` begins its 404. Any other 404 is about the instance.
+const NO_SUCH_PATH: &str = "no such path on this port";
+
+#[derive(Deserialize)]
+struct InstanceList {
+    instances: Vec<ParsedInstance>,
+}
+
+/// An instance with its override applied.
+#[derive(Deserialize)]
+pub(super) struct ParsedInstance {
+    pub(super) address: String,
+    pub(super) enabled: bool,
+    pub(super) healthy: bool,
+    weight: f64,
+    #[serde(default)]
+    metadata: BTreeMap<String, String>,
+    #[serde(default)]
+    app: String,
+    overridden: bool,
+    #[serde(default)]
+    pinned: bool,
+}
+
+#[derive(Deserialize)]
+struct OverrideList {
+    overrides: Vec<ParsedOverride>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedOverride {
+    service: String,
+    instance_id: String,
+    group: String,
+    address: String,
+    enabled: Option<bool>,
+    weight: Option<f64>,
+    metadata: BTreeMap<String, Option<String>>,
+    pinned: bool,
+    author: String,
+}
+
+/// One request, as each of the two APIs takes it: a method and a path.
+struct Routes {
+    admin: (&'static str, String),
+    v1: (&'static str, String),
+}
+
+impl InstanceCommand {
+    /// The address of the node to contact.
+    pub fn http(&self) -> &str {
+        match self {
+            Self::List { node, .. } => &node.http,
+            Self::Offline(target)
+            | Self::Online(target)
+            | Self::Weight { target, .. }
+            | Self::Metadata { target, .. } => &target.instance.node.http,
+            Self::Lift(instance) => &instance.node.http,
+            Self::Overrides { http, .. } => http,
+        }
+    }
+
+    /// Runs the command, and returns its result or confirmation.
+    pub fn run(&self, client: &AdminClient) -> Result<Output, StatusError> {
+        match self {
+            Self::List { service, json, .. } => list(client, service, *json),
+            Self::Offline(target) => set(client, target, json!({ "enabled": false }), "is offline"),
+            Self::Online(target) => set(client, target, json!({ "enabled": true }), "is online"),
+            Self::Weight { target, weight } => {
+                let result = format!("has weight {}", weight.as_f64().unwrap_or_default());
+                set(client, target, json!({ "weight": weight }), &result)
+            }
+            Self::Metadata {
+                target,
+                entries,
+                remove,
+            } => {
+                let removed = remove.iter().map(|key| (key.clone(), None));
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| (key.clone(), Some(value.clone())));
+                let edits: BTreeMap<_, _> = removed.chain(entries).collect();
+                let result = format!("has its metadata changed: {}", metadata_edits(&edits));
+                set(client, target, json!({ "metadata": edits }), &result)
+            }
+            Self::Lift(instance) => {
+                let routes = change_routes(instance, "lift", "DELETE");
+                client.confirmed(&request(client, &routes, "")?)?;
+                Ok(confirmation(instance, "has its override lifted"))
+            }
+            Self::Overrides { json, .. } => list_overrides(client, *json),
+        }
+    }
+}
+
+fn set(
+    client: &AdminClient,
+    target: &OverrideArgs,
+    mut change: Value,
+    result: &str,
+) -> Result<Output, StatusError> {
+    let mut result = result.to_owned();
+    if target.pin {
+        change["pinned"] = true.into();
+        result.push_str("; the override is pinned");
+    }
+    let routes = change_routes(&target.instance, "override", "PUT");
+    client.confirmed(&request(client, &routes, &change.to_string())?)?;
+    Ok(confirmation(&target.instance, &result))
+}
+
+fn confirmation(instance: &InstanceArgs, result: &str) -> Output {
+    let (address, service) = (&instance.address, &instance.service.service);
+    Output::line(format!("Instance {address} of {service} {result}"))
+}
+
+/// The instances of a service, and the JSON in which they came.
+pub(super) fn fetch(
+    client: &AdminClient,
+    service: &ServiceName,
+) -> Result<(Vec<ParsedInstance>, String), StatusError> {
+    let (name, scope) = (escaped(&service.service), scope(service));
+    let routes = Routes {
+        admin: ("GET", format!("/api/instances?service={name}&{scope}")),
+        v1: ("GET", format!("/v1/instances/{name}?{scope}")),
+    };
+    let json = request(client, &routes, "")?;
+    Ok((client.parse::<InstanceList>(&json)?.instances, json))
+}
+
+fn list(client: &AdminClient, service: &ServiceName, as_json: bool) -> Result<Output, StatusError> {
+    let (instances, json) = fetch(client, service)?;
+    if as_json {
+        return Ok(Output::json(&json));
+    }
+    let rows = instances.into_iter().map(|it| {
+        let metadata = it
+            .metadata
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"));
+        let kind = match (it.overridden, it.pinned) {
+            (_, true) => "pinned",
+            (true, false) => "yes",
+            (false, false) => "-",
+        };
+        [
+            it.address,
+            state(it.enabled).to_owned(),
+            if it.healthy { "healthy" } else { "unhealthy" }.to_owned(),
+            it.weight.to_string(),
+            kind.to_owned(),
+            or_dash(it.app),
+            or_dash(metadata.collect::<Vec<_>>().join(" ")),
+        ]
+    });
+    let head = [
+        "ADDRESS", "STATE", "HEALTH", "WEIGHT", "OVERRIDE", "APP", "METADATA",
+    ];
+    Ok(table(head, rows))
+}
+
+fn list_overrides(client: &AdminClient, as_json: bool) -> Result<Output, StatusError> {
+    let json = client.request("GET", "/api/instances/overrides", "")?;
+    let OverrideList { overrides } = client.parse(&json)?;
+    if as_json {
+        return Ok(Output::json(&json));
+    }
+    let rows = overrides.into_iter().map(|it| {
+        let id = DataInfoId::new(&it.service, &it.instance_id, &it.group);
+        let is_default = id == DataInfoId::new(&it.service, "", "");
+        [
+            if is_default {
+                it.service
+            } else {
+                id.to_string()
+            },
+            it.address,
+            it.enabled.map_or("-", state).to_owned(),
+            or_dash(it.weight.map(|it| it.to_string()).unwrap_or_default()),
+            if it.pinned { "yes" } else { "-" }.to_owned(),
+            it.author,
+            or_dash(metadata_edits(&it.metadata)),
+        ]
+    });
+    let head = [
+        "SERVICE", "ADDRESS", "STATE", "WEIGHT", "PINNED", "AUTHOR", "METADATA",
+    ];
+    Ok(table(head, rows))
+}
+
+fn state(is_enabled: bool) -> &'static str {
+    if is_enabled { "online" } else { "offline" }
+}
+
+fn or_dash(text: String) -> String {
+    if text.is_empty() {
+        "-".to_owned()
+    } else {
+        text
+    }
+}
+
+fn metadata_edits(edits: &BTreeMap<String, Option<String>>) -> String {
+    let edits = edits.iter().map(|(key, value)| match value {
+        Some(value) => format!("{key}={value}"),
+        None => format!("{key} removed"),
+    });
+    edits.collect::<Vec<_>>().join(", ")
+}
+
+fn scope(service: &ServiceName) -> String {
+    let [group, instance_id] = [&service.group, &service.instance_id].map(|part| escaped(part));
+    format!("group={group}&instanceId={instance_id}")
+}
+
+fn change_routes(instance: &InstanceArgs, admin_action: &str, v1_method: &'static str) -> Routes {
+    let (name, scope) = (escaped(&instance.service.service), scope(&instance.service));
+    let address = escaped(&instance.address.to_string());
+    Routes {
+        admin: (
+            "POST",
+            format!("/api/instances/{admin_action}?service={name}&address={address}&{scope}"),
+        ),
+        v1: (
+            v1_method,
+            format!("/v1/services/{name}/{address}/override?{scope}"),
+        ),
+    }
+}
+
+/// Sends a request to the API that admits this client, and returns the body of the response.
+fn request(client: &AdminClient, routes: &Routes, body: &str) -> Result<String, StatusError> {
+    let send = |(method, path): &(&str, String)| client.send(method, path, body);
+    let lacks_v1 = |response: &AdminResponse| {
+        response.status == 404
+            && response
+                .message()
+                .is_none_or(|it| it.starts_with(NO_SUCH_PATH))
+    };
+    let accept_v1 = |response: AdminResponse| match response.message() {
+        Some(message) if response.status == 404 => Err(StatusError::Refused(message)),
+        _ => response.accept(client, &routes.v1.1),
+    };
+    // A key tries `/v1` first, so that its commands are not logged as refused admin requests.
+    if client
+        .token
+        .as_ref()
+        .is_some_and(|it| it.reveal().contains(':'))
+    {
+        let response = send(&routes.v1)?;
+        if response.status == 403 || lacks_v1(&response) {
+            // The key may have an admin role instead of permissions on the service.
+            let other = send(&routes.admin)?;
+            if !matches!(other.status, 403 | 404 | 501) {
+                return other.accept(client, &routes.admin.1);
+            }
+        }
+        return if lacks_v1(&response) {
+            response.accept(client, &routes.v1.1)
+        } else {
+            accept_v1(response)
+        };
+    }
+    let response = send(&routes.admin)?;
+    let is_denied = matches!(response.status, 401 | 403) && client.token.is_none();
+    if is_denied || matches!(response.status, 404 | 501) {
+        let other = send(&routes.v1)?;
+        if !lacks_v1(&other) {
+            return accept_v1(other);
+        }
+    }
+    response.accept(client, &routes.admin.1)
+}

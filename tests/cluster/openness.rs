@@ -1,0 +1,108 @@
+//! A change that leaves the registry more open says so: in the command, the API, the log and the console.
+
+use std::process::Command;
+
+use rollcall_tests::access::run_access;
+use rollcall_tests::program::binary;
+use rollcall_tests::{Rollcall, eventually, http};
+use serde_json::json;
+
+/// The standard error of a `rollcall access` command that succeeds.
+fn warnings(node: &Rollcall, line: &str) -> String {
+    let output = run_access(node, &line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stderr).expect("text")
+}
+
+#[test]
+fn a_command_warns_exactly_when_it_widens_access() {
+    let node = Rollcall::start(1);
+
+    for (line, expected) in [
+        ("add-key orders --publish orders.*", ""),
+        ("add-key orders --publish orders.a", ""),
+        (
+            "add-key orders --publish orders.*",
+            "key orders may now publish orders.*",
+        ),
+        (
+            "add-key orders --may read",
+            "key orders now has the admin role read",
+        ),
+        (
+            "add-key anonymous --subscribe *",
+            "even without a key, may subscribe to *",
+        ),
+        ("remove-key anonymous", ""),
+        ("remove-key orders", "the registry is open"),
+    ] {
+        let printed = warnings(&node, line);
+
+        assert!(printed.contains(expected), "{line}: {printed}");
+        assert_eq!(
+            printed.starts_with("rollcall: warning: "),
+            !expected.is_empty(),
+            "{line}: {printed}"
+        );
+    }
+    let page = http::get(node.addresses.meta, "/console/operators").body;
+    assert!(
+        page.contains("Warning: the last access key is gone")
+            && page.contains("The registry is open"),
+        "{page}"
+    );
+    eventually("it is logged", || {
+        node.log()
+            .iter()
+            .any(|line| line.contains("the last access key is gone"))
+    });
+}
+
+#[test]
+fn removing_the_last_key_as_a_stored_value_warns_too() {
+    let node = Rollcall::start(1);
+    warnings(&node, "add-key orders");
+    let key = json!({"dataId": "orders", "instanceId": "DEFAULT_INSTANCE_ID", "group": "ACCESS_KEY", "version": i64::MAX});
+
+    let reply = http::post(
+        node.addresses.meta,
+        "/persistentData/remove",
+        &key.to_string(),
+    )
+    .json();
+
+    let warning = reply["warnings"][0].as_str().unwrap_or_default();
+    assert!(warning.contains("the registry is open"), "{reply}");
+}
+
+#[test]
+fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
+    let (node, fresh) = (Rollcall::start(1), Rollcall::start(1));
+    warnings(&node, "add-key billing --publish billing");
+    warnings(&node, "add-key orders --publish orders");
+    let backup = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(
+        &backup,
+        http::get(node.addresses.meta, "/api/operators").body,
+    )
+    .expect("a file of ours");
+    warnings(&node, "remove-key orders");
+    let restore = |node: &Rollcall| {
+        let mut command = Command::new(binary());
+        command.arg("restore").arg(backup.path());
+        let output = command
+            .args(["--http", &node.addresses.meta.to_string()])
+            .output();
+        let output = output.expect("the binary runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).expect("text")
+    };
+
+    assert_eq!(
+        restore(&node),
+        "rollcall: warning: access is widened: key orders may now publish orders\n"
+    );
+    assert_eq!(restore(&node), "");
+    // These keys close a registry that was open.
+    assert_eq!(restore(&fresh), "");
+}
