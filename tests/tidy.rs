@@ -56,9 +56,11 @@ const EVERYWHERE: &[&str] = &[""];
 const WITHOUT_RINGS: &[&str] = &["core/", "roles/", "tests/"];
 /// What becomes the program; its unit tests may do what is banned from it.
 const OURS: &[&str] = &["core/", "io/", "roles/"];
+/// The commands, which print text that clients and peers chose.
+const COMMANDS: &[&str] = &["roles/src/cli", "roles/src/main.rs"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
 type Ban = (&'static str, &'static [&'static str], &'static str);
-const BANNED: [Ban; 12] = [
+const BANNED: [Ban; 16] = [
     ("todo!(", EVERYWHERE, "finish it"),
     ("unimplemented!(", EVERYWHERE, "finish it"),
     ("dbg!(", EVERYWHERE, "assert or log it"),
@@ -78,6 +80,10 @@ const BANNED: [Ban; 12] = [
         OURS,
         "sync_channel with a bound from limits.rs",
     ),
+    ("println!(", COMMANDS, "print an Output, which escapes"),
+    ("print!(", COMMANDS, "print an Output, which escapes"),
+    ("!(std::io::std", COMMANDS, "print an Output, which escapes"),
+    ("!(io::std", COMMANDS, "print an Output, which escapes"),
     ("process::exit(0", OURS, "return from main"),
 ];
 
