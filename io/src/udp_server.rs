@@ -16,7 +16,7 @@ use crate::sys::Epoll;
 use batch::DatagramBatch;
 
 pub use batch::RequestSource;
-pub use tcp::{TcpFallback, TcpRequestHandler};
+pub use tcp::{TcpEndpoints, TcpFallback, TcpRequestHandler};
 
 /// One core's sockets for a port.
 #[derive(Debug, Default)]

@@ -1,4 +1,6 @@
-//! DNS queries sent by `dig`.
+//! DNS queries sent by `dig`, and by the resolvers in the submodule.
+
+mod resolvers;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -113,7 +115,7 @@ on_one_and_two_cores! {
         client.register_ok(&service.publish(Some(&strings)));
 
         let cut = dig(at, &["+ignore", "many.rollcall"]);
-        assert!(cut.contains(" tc ") && cut.contains("ANSWER: 0"), "{cut}");
+        assert!(cut.contains(" tc ") && cut.contains("ANSWER: 74"), "{cut}");
 
         // `dig` retries over TCP on its own.
         assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
@@ -165,6 +167,71 @@ fn who_asks_is_told_what_the_anonymous_may_see() {
     assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
 }
 
+/// The tests of RFC 8906, section 8: the options of `dig`, what it must print, and what not.
+#[test]
+fn the_server_passes_the_conformance_tests_for_dns_and_edns() {
+    let (_node, at) = serving(Options::cores(1));
+    let (answer, opt) = (
+        "flags: qr aa; QUERY: 1, ANSWER: 1",
+        "EDNS: version: 0, flags:;",
+    );
+    let (badvers, with_do) = (
+        "flags: qr; QUERY: 1, ANSWER: 0",
+        "EDNS: version: 0, flags: do;",
+    );
+    let cases: [(&str, &[&str], &[&str]); 19] = [
+        ("+noedns soa", &["NOERROR", answer], &["OPT"]),
+        (
+            "+noedns type1000",
+            &["NOERROR", "ANSWER: 0, AUTHORITY: 1"],
+            &["OPT"],
+        ),
+        ("+noedns +cd soa", &["NOERROR", "ANSWER: 1"], &[]),
+        ("+noedns +ad soa", &["NOERROR", answer], &[]),
+        ("+noedns +zflag soa", &["NOERROR", answer], &["MBZ"]),
+        ("+noedns +rec soa", &["NOERROR", "flags: qr aa rd;"], &[]),
+        (
+            "+noedns +opcode=15 +header-only",
+            &["RESERVED15, status: NOTIMP", "QUERY: 0"],
+            &[" aa"],
+        ),
+        ("+noedns +tcp soa", &["NOERROR", answer], &[]),
+        ("+edns=0 soa", &["NOERROR", answer, opt, "udp: 1232"], &[]),
+        ("+edns=1 +noednsneg soa", &["BADVERS", badvers, opt], &[]),
+        ("+ednsopt=100 soa", &["NOERROR", answer, opt], &["OPT=100"]),
+        ("+ednsflags=0x40 soa", &["NOERROR", answer, opt], &["MBZ"]),
+        (
+            "+edns=1 +noednsneg +ednsflags=0x40 +ednsopt=100 soa",
+            &["BADVERS", badvers, opt],
+            &["MBZ", "OPT=100"],
+        ),
+        ("+dnssec soa", &["NOERROR", answer, with_do], &[]),
+        (
+            "+edns=1 +noednsneg +dnssec soa",
+            &["BADVERS", badvers, with_do],
+            &[],
+        ),
+        (
+            "+cookie +nsid +expire +subnet=0.0.0.0/0 soa",
+            &["NOERROR", answer, opt],
+            &[],
+        ),
+        ("+bufsize=0 soa", &["NOERROR", answer], &[]),
+        ("ch txt", &["REFUSED", "QUERY: 1", opt], &[]),
+        ("axfr", &["Transfer failed"], &["SOA"]),
+    ];
+    for (options, expected, unexpected) in cases {
+        let words = ["+nocookie", "+noad", "+norec", "rollcall"]
+            .into_iter()
+            .chain(options.split(' '));
+        let text = dig(at, &words.collect::<Vec<_>>());
+
+        let is_right = expected.iter().all(|it| text.contains(it))
+            && !unexpected.iter().any(|it| text.contains(it));
+        assert!(is_right, "{options}: {text}");
+    }
+}
+
 /// A complete DNS query for the A records of `shop.rollcall`.
 fn question() -> Vec<u8> {
     let head = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
@@ -206,7 +273,9 @@ fn strangers_who_say_anything_keep_nobody_from_an_answer() {
         "no question is so long"
     );
 
-    assert_eq!(status(at, &["shop.rollcall"]), "NXDOMAIN");
+    eventually("the name does not exist", || {
+        status(at, &["shop.rollcall"]) == "NXDOMAIN"
+    });
     assert!(node.metric("rollcall_dns_questions_total{answer=\"malformed\"}") > 0);
     let mut client = node.client();
     publish(

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 const README: &str = include_str!("../../README.md");
 const CURL_AND_DNS: &str = include_str!("../../docs/getting-started/curl-and-dns.md");
+const DNS: &str = include_str!("../../docs/getting-started/dns.md");
 const SHELL: &str = include_str!("../../docs/getting-started/shell.md");
 const RUST: &str = include_str!("../../docs/getting-started/rust.md");
 const NODE: &str = "127.0.0.1:9603";
@@ -253,6 +254,15 @@ fn the_curl_and_dns_page_works_as_written() {
         let providers = providers_of_echo();
         providers.contains("10.0.0.7:12200") && !providers.contains("10.0.0.8")
     });
+}
+
+#[test]
+fn the_dns_page_works_as_written() {
+    let mut reader = Reader::with_node();
+
+    for step in Step::all_of(DNS) {
+        reader.follow(&step);
+    }
 }
 
 #[test]

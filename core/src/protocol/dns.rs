@@ -5,32 +5,29 @@
 //! com.example.Echo                    com.example.Echo.rollcall
 //! com.example.Echo:1.0 in group G     com.example.Echo--3a1.0._G.rollcall
 //! shop in instance id staging         shop._DEFAULT_GROUP._staging.rollcall
+//! shop, as SRV clients write it       _shop._tcp.rollcall, _http._tcp.shop.rollcall
 //! a service too long for a DNS name   <hash>--hash.rollcall
 //! the address of a provider           10-0-0-7--ip.rollcall
 //! ```
 //!
 //! `<hash>` is the first 32 hexadecimal digits of the SHA-256 of `dataId#@#instanceId#@#group`.
 //!
-//! DNS names are case-insensitive and some resolvers lowercase them, so a service is found in any
-//! case. If two services differ only in case, escape a letter in which they differ: `--45cho`,
-//! `--65cho`.
+//! A service is found in any case. If two services differ only in case, the exact spelling selects
+//! one. Resolvers may change the case, but not an escaped letter: `--45cho`, `--65cho`.
 
 pub mod answer;
+pub(crate) mod authority;
 pub mod names;
 pub mod providers;
 pub mod question;
 pub mod rate_limit;
+pub(crate) mod response;
 pub mod search;
+pub mod target;
 pub mod zones;
 
-pub use hickory_proto::op::ResponseCode as Code;
-pub use hickory_proto::rr::{Name, RecordType};
+pub use hickory_proto::rr::Name;
 
-pub use answer::{DnsAnswer, DnsAuthority};
-pub use names::DnsTarget;
-pub use providers::DnsProviders;
-pub use question::DnsQuestion;
-pub use rate_limit::DnsRateLimiter;
 pub use search::{NameMatch, NameSearch};
 pub use zones::NetworkZones;
 // The old paths of internal modules.

@@ -2,12 +2,14 @@
 #![expect(unsafe_code, reason = "std handles one datagram per system call")]
 
 use std::io;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsRawFd, RawFd};
 use std::ptr;
 
 use rollcall_core::limits;
 use socket2::{SockAddr, SockAddrStorage};
+
+use crate::stream::canonical;
 
 /// The most datagrams per system call.
 const BATCH_DATAGRAMS_MAX: usize = limits::DNS_QUESTIONS_PER_TURN;
@@ -15,6 +17,8 @@ const BATCH_DATAGRAMS_MAX: usize = limits::DNS_QUESTIONS_PER_TURN;
 /// header, and 20 bytes for IPv6.
 const CONTROL_WORDS: usize = 5;
 const REQUEST_BYTES_MAX: usize = limits::DNS_QUESTION_BYTES_MAX as usize;
+/// How much of a longer request is passed on: its header, so that the handler can refuse it.
+const OVERSIZED_REQUEST_BYTES: usize = 12;
 
 /// The sender of a request and the local address it used. The response is sent from that address.
 #[derive(Clone)]
@@ -39,8 +43,8 @@ impl RequestSource {
         }
     }
 
-    /// The sender's IP address. An IPv4 peer of an IPv6 socket appears as IPv4.
-    pub fn ip(&self) -> Option<IpAddr> {
+    /// The sender's address. An IPv4 peer of an IPv6 socket appears as IPv4.
+    pub fn peer(&self) -> Option<SocketAddr> {
         let mut storage = SockAddrStorage::zeroed();
         // SAFETY: the storage fits an address of any family, and the kernel wrote one of this
         // length.
@@ -48,7 +52,20 @@ impl RequestSource {
             *storage.view_as() = self.peer;
             SockAddr::new(storage, self.peer_bytes)
         };
-        address.as_socket().map(|it| it.ip().to_canonical())
+        address.as_socket().map(canonical)
+    }
+
+    /// The local address that the request was sent to. Only a wildcard socket reports it.
+    pub fn destination(&self) -> Option<IpAddr> {
+        let control = self.control.map(u64::to_ne_bytes);
+        let data = control.as_flattened().get(16..self.control_bytes)?;
+        let address = if i32::from(self.peer.ss_family) == libc::AF_INET {
+            // In `in_pktinfo`, the address follows the interface index.
+            IpAddr::from(*data.get(4..)?.first_chunk::<4>()?)
+        } else {
+            IpAddr::from(*data.first_chunk::<16>()?)
+        };
+        Some(address.to_canonical())
     }
 
     pub(super) fn socket(&self) -> usize {
@@ -122,7 +139,7 @@ impl DatagramBatch {
         for (buffers, header) in self.0.iter_mut().zip(&headers[..count]) {
             let is_truncated = header.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
             buffers.request_bytes = if is_truncated {
-                0
+                OVERSIZED_REQUEST_BYTES
             } else {
                 header.msg_len as usize
             };
@@ -237,7 +254,7 @@ pub(super) fn enable_packet_info(socket: &UdpSocket) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, SocketAddr};
+    use std::net::Ipv4Addr;
     use std::time::Duration;
 
     use super::*;
@@ -258,7 +275,10 @@ mod tests {
         while lengths.len() < expected {
             let count = batch.receive(socket, 0);
             batch.handle(count, &mut |source, request, answer| {
-                assert_eq!(source.ip(), Some(Ipv4Addr::LOCALHOST.into()));
+                assert_eq!(
+                    source.peer().map(|it| it.ip()),
+                    Some(Ipv4Addr::LOCALHOST.into())
+                );
                 lengths.push(request.len());
                 answer.extend(request.iter().rev());
             });
@@ -302,12 +322,15 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_request_is_passed_as_empty() {
+    fn only_the_header_of_an_oversized_request_is_passed_on() {
         let server = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let client = client(server.local_addr().expect("bound"));
         client.send(&[1; REQUEST_BYTES_MAX + 1]).expect("room");
         client.send(&[1; REQUEST_BYTES_MAX]).expect("room");
 
-        assert_eq!(serve(&server, 2), [0, REQUEST_BYTES_MAX]);
+        assert_eq!(
+            serve(&server, 2),
+            [OVERSIZED_REQUEST_BYTES, REQUEST_BYTES_MAX]
+        );
     }
 }

@@ -1,114 +1,76 @@
-//! The DNS front end. Each core answers its own questions.
+//! The DNS front end. It connects the [`DnsServer`] of a core to its sockets and to the gateway.
 //!
-//! ```text
-//! question ──► cached name ──► answer, encoded once per type and version
-//!         └──► new name ──► subscribe ──► first list ──► answer the pending questions
-//! ```
-//!
-//! A name stays subscribed until it has not been queried for a while, so its providers are at hand
-//! for the next question. A name that matches no service exactly may still refer to one, which a
-//! search of the cluster finds. DNS has no authentication: it reveals only services that anonymous
-//! clients may subscribe to.
-
-mod cache;
-mod pending;
-mod search;
+//! DNS has no credentials, so every client is an anonymous caller.
 
 use std::cell::{Cell, RefCell};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::auth::Permission;
-use rollcall_core::limits;
+use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::answer::write_error;
-use rollcall_core::protocol::dns::question::InvalidQuestion;
-use rollcall_core::protocol::dns::{
-    Code, DnsAnswer, DnsAuthority, DnsQuestion, DnsRateLimiter, DnsTarget, NetworkZones,
-};
+use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::WakeHandle;
-use rollcall_io::udp_server::{TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets};
+use rollcall_io::executor::{WakeHandle, rt};
+use rollcall_io::udp_server::{
+    RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
+};
 
-use crate::config::{Config, DnsConfig, ListenOrOff};
+use crate::config::Config;
 use crate::session::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
-use cache::DnsCache;
-use pending::{DnsReplyTo, PendingQuestion};
 
-/// How often idle names and overdue questions are removed.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// After a search the task pauses this many times as long, so made-up names use about a tenth of
+/// the time.
+const PAUSE_FACTOR: u32 = 9;
+/// The pause after a search that not every node answered.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause. A search that waited for a stalled node must not block the next ones.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The configuration of the DNS front end.
 #[derive(Clone, Debug)]
-pub(crate) struct DnsOptions {
-    pub(crate) authority: DnsAuthority,
-    /// Maps client addresses to zones.
-    pub(crate) zones: NetworkZones,
-    /// Whether a client gets only the providers of its own zone, if there are any.
-    pub(crate) own_zone_only: bool,
-    /// The number of full UDP answers per second and client address.
-    pub(crate) answers_per_second: u32,
-}
+pub(crate) struct DnsOptions(dns::DnsOptions);
 
 impl DnsOptions {
     pub(crate) fn from_config(config: &Config) -> Self {
-        let DnsConfig {
-            listen,
-            domain,
-            ttl_s,
-            zones,
-            own_zone_only,
-            answers_per_address_max,
-        } = &config.dns;
-        let at = match listen {
-            ListenOrOff::At(listen) => Some(listen.first().ip()),
-            ListenOrOff::Off => None,
-        };
-        Self {
-            authority: DnsAuthority {
-                domain: domain.0.clone(),
-                ttl: *ttl_s,
-                // For a wildcard listener, the address that others reach is unknown.
-                servers: at.into_iter().filter(|ip| !ip.is_unspecified()).collect(),
-            },
-            zones: zones.0.clone(),
-            own_zone_only: *own_zone_only,
-            answers_per_second: *answers_per_address_max,
-        }
+        Self(dns::DnsOptions {
+            domain: config.dns.domain.0.clone(),
+            ttl_s: config.dns.ttl_s,
+            zones: config.dns.zones.0.clone(),
+            own_zone_only: config.dns.own_zone_only,
+            answers_per_second: config.dns.answers_per_address_max,
+        })
     }
 }
 
-/// The DNS server of one core.
+/// Where to send the response to a question that had to wait.
+enum ReplyTo {
+    Datagram(Box<RequestSource>),
+    Stream(oneshot::Sender<Vec<u8>>),
+}
+
+/// The DNS front end of one core.
 pub(crate) struct Dns {
     this: Weak<Self>,
     gateway: Rc<Gateway>,
-    options: DnsOptions,
-    address: SocketAddr,
+    /// Stands for all DNS clients. Its address is that of the listener.
+    caller: Caller,
+    server: RefCell<DnsServer<ReplyTo>>,
+    /// `None` once the front end has stopped.
     udp: RefCell<Option<UdpServer>>,
     tcp: RefCell<Option<TcpFallback>>,
-    /// Subscribes on behalf of all DNS clients. Created for the first question.
+    /// Holds the subscriptions. Created for the first one.
     watcher: RefCell<Option<ListWatcher>>,
-    names: RefCell<DnsCache>,
-    /// The questions that wait for a list, in order of arrival.
-    pending: RefCell<Vec<PendingQuestion>>,
+    /// The version of the access keys that the server knows of.
+    keys_version: Cell<u64>,
     /// The search task is running.
     is_searching: Cell<bool>,
-    rate_limiter: RefCell<DnsRateLimiter>,
-    stats: RefCell<Stats>,
-    swept_at: Cell<Instant>,
-}
-
-/// A received DNS message.
-struct DnsRequest<'a> {
-    from: IpAddr,
-    bytes: &'a [u8],
-    /// The size limit of a UDP answer; `None` over TCP.
-    size_limit: Option<usize>,
 }
 
 impl Dns {
@@ -124,199 +86,64 @@ impl Dns {
         let Some(socket) = datagrams.first() else {
             return Ok(None);
         };
-        let address = socket.local_addr()?;
+        let caller = Caller::anonymous(socket.local_addr()?, Protocol::Dns);
         let udp = UdpServer::new(datagrams, wake_handle)?;
         let dns = Rc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             gateway: Rc::clone(gateway),
-            address,
+            caller,
+            server: RefCell::new(DnsServer::new(seed, options.0)),
             udp: RefCell::new(Some(udp)),
             tcp: RefCell::default(),
             watcher: RefCell::default(),
-            names: RefCell::new(DnsCache::new(seed)),
-            pending: RefCell::default(),
+            keys_version: Cell::new(gateway.keys_version()),
             is_searching: Cell::default(),
-            rate_limiter: RefCell::new(DnsRateLimiter::new(seed, options.answers_per_second)),
-            stats: RefCell::default(),
-            swept_at: Cell::default(),
-            options,
         });
-        dns.tcp.replace(Some(TcpFallback::start(streams, &dns)?));
+        let admission = Arc::clone(&gateway.admission);
+        dns.tcp
+            .replace(Some(TcpFallback::start(streams, admission, &dns)?));
         Ok(Some(dns))
     }
 
     /// Answers a bounded batch of UDP questions, so that registrations and pushes also get their
     /// turn. Returns false if there were none.
     pub(crate) fn serve(&self, now: Instant) -> bool {
-        let mut udp = self.udp.borrow_mut();
-        let count = udp.as_mut().map_or(0, |udp| {
-            udp.serve(|client, bytes, out| {
-                let Some(from) = client.ip() else { return };
-                let is_allowed = self.rate_limiter.borrow_mut().allow(now, from);
-                let size_limit = if is_allowed {
-                    limits::DNS_DATAGRAM_BYTES_MAX
-                } else {
-                    0
-                };
-                let size_limit = Some(size_limit);
-                let reply_to = || DnsReplyTo::Datagram(Box::new(client.clone()));
-                self.answer(
-                    now,
-                    &DnsRequest {
-                        from,
-                        bytes,
-                        size_limit,
-                    },
-                    reply_to,
-                    out,
-                );
-            })
-        });
+        let access = |service: &DataInfoId| self.authorize(service).map(drop);
+        let answer = |source: &RequestSource, bytes: &[u8], out: &mut Vec<u8>| {
+            let Some(peer) = source.peer() else { return };
+            let client = DnsClient {
+                peer,
+                server: source.destination().unwrap_or(self.caller.peer.ip()),
+                is_tcp: false,
+            };
+            let reply_to = || ReplyTo::Datagram(Box::new(source.clone()));
+            let mut server = self.server.borrow_mut();
+            server.on_query(now, &access, (client, bytes), reply_to, out);
+        };
+        let count = self
+            .udp
+            .borrow_mut()
+            .as_mut()
+            .map_or(0, |udp| udp.serve(answer));
+        if count > 0 {
+            self.perform_output();
+        }
         count > 0
     }
 
-    /// Appends the answer to `out`. If the name has no list yet, the question is queued and
-    /// answered through `reply_to` later.
-    fn answer(
-        &self,
-        now: Instant,
-        request: &DnsRequest<'_>,
-        reply_to: impl FnOnce() -> DnsReplyTo,
-        out: &mut Vec<u8>,
-    ) {
-        let question = match DnsQuestion::parse(request.bytes) {
-            Ok(question) => question,
-            Err(error) => {
-                self.stats.borrow_mut().dns_malformed += 1;
-                if let InvalidQuestion::Respond(code) = error {
-                    write_error(request.bytes, code, out);
-                }
-                return;
-            }
-        };
-        let size_limit = request
-            .size_limit
-            .map_or(usize::MAX, |size_limit| size_limit.min(question.size_limit));
-        let mut names = self.names.borrow_mut();
-        if names.find(&question.name).is_none()
-            && let Err(answer) = self.add_name(now, &question, &mut names)
-        {
-            return self.write(&answer, &question, size_limit, 0, out);
-        }
-        let name = names.find(&question.name);
-        let name = name.expect("the name is being watched by this point");
-        name.on_query(now);
-        let zone = self.options.zones.zone_of(request.from);
-        if let Some((answer, rotation)) = name.answer(question.kind, zone, &self.options) {
-            return self.write(answer, &question, size_limit, rotation, out);
-        }
-        if name.needs_search() {
-            self.start_search();
-        }
-        self.defer(now, question.name, request, reply_to);
-    }
-
-    fn write(
-        &self,
-        answer: &DnsAnswer,
-        question: &DnsQuestion<'_>,
-        size_limit: usize,
-        rotation: usize,
-        out: &mut Vec<u8>,
-    ) {
-        let fits = answer.write(question, size_limit, rotation, out);
-        let mut stats = self.stats.borrow_mut();
-        if fits {
-            stats.dns_answered += 1;
-        } else {
-            stats.dns_truncated += 1;
-        }
-    }
-
-    /// Subscribes to a name that is not cached. If there is nothing to subscribe to, the error is
-    /// the answer to send.
-    fn add_name(
-        &self,
-        now: Instant,
-        question: &DnsQuestion<'_>,
-        names: &mut DnsCache,
-    ) -> Result<(), DnsAnswer> {
-        let authority = &self.options.authority;
-        let refused = |code| Err(DnsAnswer::error(code));
-        let service = match DnsTarget::parse(&question.name, &authority.domain) {
-            Some(DnsTarget::Service(service)) => service,
-            Some(DnsTarget::Domain) => return Err(DnsAnswer::for_domain(question.kind, authority)),
-            Some(DnsTarget::Address(address)) => {
-                return Err(DnsAnswer::for_address(question.kind, address, authority));
-            }
-            Some(DnsTarget::Group) => return Err(DnsAnswer::no_data(authority)),
-            Some(DnsTarget::Invalid) => return Err(DnsAnswer::no_name(authority)),
-            None => return refused(Code::Refused),
-        };
-        if !names.may_add(now) {
-            return refused(Code::ServFail);
-        }
-        self.subscribe(now, question, service, names)
-            .map_err(|reason| {
-                tracing::debug!(target: "rollcall::dns", reason, name = %question.name, "cannot subscribe to the service of a DNS name");
-                DnsAnswer::error(Code::ServFail)
-            })
-    }
-
-    /// Whether anonymous clients may subscribe to a service.
-    fn is_public(&self, service: &DataInfoId) -> bool {
-        let keys = self.gateway.keys().borrow();
-        keys.allows(None, Permission::Subscribe, service)
-    }
-
-    fn subscribe(
-        &self,
-        now: Instant,
-        question: &DnsQuestion<'_>,
-        service: DataInfoId,
-        names: &mut DnsCache,
-    ) -> Result<(), String> {
-        let mut watcher = self.watcher.borrow_mut();
-        let watcher = match &mut *watcher {
-            Some(watcher) => watcher,
-            none => {
-                let sink = self
-                    .this
-                    .upgrade()
-                    .expect("the server is alive while it handles a request");
-                none.insert(ListWatcher::new(&self.gateway, self.address, sink)?)
-            }
-        };
-        if let Some(evicted) = names.evict_if_full() {
-            watcher.set_subscribed(&evicted.service, &evicted.id, false);
-        }
-        // A denied name is cached too, because it may refer to another service that is allowed.
-        let is_allowed = self.is_public(&service);
-        let name = names.add(now, question.name.clone(), service, is_allowed);
-        if is_allowed {
-            watcher.set_subscribed(&name.service, &name.id, true);
-        }
-        Ok(())
-    }
-
-    /// Removes idle names and fails overdue questions, if a sweep is due.
+    /// Follows a change of the access keys, and runs the server's timeout if it is due.
     pub(crate) fn sweep(&self, now: Instant) {
-        if now.since(self.swept_at.get()) < SWEEP_INTERVAL {
-            return;
+        let version = self.gateway.keys_version();
+        if self.keys_version.replace(version) != version {
+            self.server.borrow_mut().on_access_changed();
         }
-        self.swept_at.set(now);
-        let idle = self.names.borrow_mut().take_idle(now);
-        if let Some(watcher) = &*self.watcher.borrow() {
-            for name in idle {
-                watcher.set_subscribed(&name.service, &name.id, false);
-            }
+        if self.next_timeout().is_some_and(|at| at <= now) {
+            self.with_server(|server, _| server.on_timeout(now));
         }
-        self.fail_overdue(now);
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let has_names = self.names.borrow().len() > 0;
-        has_names.then(|| self.swept_at.get() + SWEEP_INTERVAL)
+        self.server.borrow().next_timeout()
     }
 
     /// Returns whether the core may sleep. If it may, the next question wakes it.
@@ -334,51 +161,159 @@ impl Dns {
 
     /// Adds the DNS counters to `stats`.
     pub(crate) fn add_stats(&self, stats: &mut Stats) {
-        stats.add(&self.stats.borrow());
-        stats.dns_names += self.names.borrow().len() as u64;
+        let server = self.server.borrow();
+        let counts = server.counts();
+        stats.dns_answered += counts.answered;
+        stats.dns_truncated += counts.truncated;
+        stats.dns_malformed += counts.malformed;
+        stats.dns_unanswered += counts.unanswered;
+        stats.dns_names += server.cached_names() as u64;
+    }
+
+    fn authorize(&self, service: &DataInfoId) -> Result<Grant, Refusal> {
+        self.gateway
+            .authorize(&self.caller, Permission::Subscribe, service)
+    }
+
+    /// Calls the server, and performs its output.
+    fn with_server(&self, call: impl FnOnce(&mut DnsServer<ReplyTo>, DnsAccess<'_>)) {
+        let access = |service: &DataInfoId| self.authorize(service).map(drop);
+        call(&mut self.server.borrow_mut(), &access);
+        self.perform_output();
+    }
+
+    fn perform_output(&self) {
+        let output = self.server.borrow_mut().take_output();
+        for (peer, refusal) in &output.refusals {
+            self.on_refused(*peer, refusal);
+        }
+        for (reply_to, response) in output.responses {
+            match (reply_to, &*self.udp.borrow()) {
+                (ReplyTo::Datagram(source), Some(udp)) => udp.respond(&source, &response),
+                (ReplyTo::Datagram(_), None) => {}
+                // The client may have disconnected.
+                (ReplyTo::Stream(client), _) => drop(client.send(response)),
+            }
+        }
+        for SubscriptionChange {
+            service,
+            id,
+            is_subscribed,
+        } in output.subscriptions
+        {
+            if is_subscribed {
+                if let Err(refusal) = self.subscribe(&service, &id) {
+                    tracing::debug!(target: "rollcall::dns", reason = %refusal, name = ?service.data_id(), "cannot subscribe to the service of a DNS name");
+                    self.with_server(|server, _| server.on_subscription_failed(&id, &refusal));
+                }
+            } else if let Some(watcher) = &*self.watcher.borrow() {
+                watcher.unsubscribe(&service, &id);
+            }
+        }
+        if self.server.borrow().has_searches() {
+            self.start_searching();
+        }
+    }
+
+    /// This front end, unless it has stopped.
+    fn running(&self) -> Option<Rc<Self>> {
+        self.this.upgrade().filter(|_| self.udp.borrow().is_some())
+    }
+
+    fn subscribe(&self, service: &DataInfoId, id: &RegisterId) -> Result<(), Refusal> {
+        let grant = self.authorize(service)?;
+        let mut watcher = self.watcher.borrow_mut();
+        let watcher = match &mut *watcher {
+            Some(watcher) => watcher,
+            none => {
+                let stopping = || Refusal::new(RefusalKind::Unavailable, "the node is stopping");
+                let sink = self.running().ok_or_else(stopping)?;
+                let watcher = ListWatcher::new(&self.gateway, self.caller.peer, sink);
+                none.insert(watcher.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?)
+            }
+        };
+        watcher.subscribe(&grant, id);
+        Ok(())
+    }
+
+    /// Starts the task that searches the cluster, unless it is running.
+    fn start_searching(&self) {
+        if let Some(dns) = self.running()
+            && !self.is_searching.replace(true)
+        {
+            rt::spawn(async move {
+                while dns.running().is_some() && dns.server.borrow().has_searches() {
+                    let pause = dns.search_batch().await;
+                    rt::sleep(pause).await;
+                }
+                dns.is_searching.set(false);
+            });
+        }
+    }
+
+    /// Searches for one batch of names, and returns the pause before the next.
+    async fn search_batch(&self) -> Duration {
+        let searches = self.server.borrow().next_searches();
+        let started_at = Clock::monotonic();
+        let found = self.gateway.search_names(searches.clone()).await;
+        let now = Clock::monotonic();
+        let pause = match found {
+            Some(_) => (now.since(started_at) * PAUSE_FACTOR).min(PAUSE_MAX),
+            None => RETRY_PAUSE,
+        };
+        self.with_server(|server, access| server.on_matches(now, access, searches, found));
+        pause
     }
 }
 
 impl ListSink for Dns {
     fn on_list(&self, list: ListUpdate) -> bool {
-        for id in &list.register_ids {
-            let json = list.json.clone();
-            let name = self.names.borrow_mut().put(id, list.version, json);
-            if let Some(name) = name {
-                self.answer_pending(&name);
+        let now = Clock::monotonic();
+        self.with_server(|server, access| {
+            for id in &list.register_ids {
+                server.on_list(now, access, id, list.version, list.json.clone());
             }
-        }
+        });
         true
     }
 
+    /// The gateway closes the watcher if a change of keys ends one of its subscriptions.
     fn on_closed(&self) {
-        // Permissions may have changed, so the cache is dropped. Waiting clients retry.
-        self.names.borrow_mut().clear();
-        self.pending.take();
         self.watcher.take();
+        let now = Clock::monotonic();
+        self.with_server(|server, access| server.on_subscriptions_closed(now, access));
     }
 }
 
 impl TcpRequestHandler for Dns {
-    async fn answer(&self, from: IpAddr, bytes: &[u8]) -> Option<Vec<u8>> {
+    async fn answer(&self, from: TcpEndpoints, request: &[u8]) -> Option<Vec<u8>> {
         let (sender, receiver) = oneshot::channel();
-        let mut out = Vec::new();
-        let size_limit = None;
-        let reply_to = || DnsReplyTo::Stream(sender);
-        self.answer(
-            Clock::monotonic(),
-            &DnsRequest {
-                from,
-                bytes,
-                size_limit,
-            },
-            reply_to,
-            &mut out,
-        );
+        let (now, mut out) = (Clock::monotonic(), Vec::new());
+        self.with_server(|server, access| {
+            let reply_to = || ReplyTo::Stream(sender);
+            server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
+        });
         if out.is_empty() {
             receiver.await.ok()
         } else {
             Some(out)
         }
+    }
+
+    fn prefetch(&self, from: TcpEndpoints, request: &[u8]) {
+        let now = Clock::monotonic();
+        self.with_server(|server, access| server.prefetch(now, access, tcp_client(from), request));
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &Refusal) {
+        self.gateway.refuse(Protocol::Dns, peer, refusal);
+    }
+}
+
+fn tcp_client(endpoints: TcpEndpoints) -> DnsClient {
+    DnsClient {
+        peer: endpoints.peer,
+        server: endpoints.local.ip(),
+        is_tcp: true,
     }
 }

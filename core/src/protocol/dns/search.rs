@@ -1,15 +1,16 @@
-//! The search for names that match no service exactly, because they differ in case or hold a hash.
-//! Each node scans all of its services.
+//! The search for names that spell no service exactly, because they differ in case, hold a hash, or
+//! are only the end of other names. Each node scans all of its services.
 
-use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{HASH_SUFFIX, hash};
+use super::names::hash;
+use crate::limits;
 use crate::model::names::DataInfoId;
 
 /// A name to search for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NameSearch {
     /// A service with this name, ignoring case.
     #[serde(rename = "Letters")]
@@ -18,107 +19,161 @@ pub enum NameSearch {
     Hash(Box<str>),
 }
 
-/// The result of a search.
+/// The result of a search. Nodes exchange it as JSON, and older ones omit the optional fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameMatch {
-    /// The matching service. If several match, the smallest wins, so that all clients get the same
-    /// one.
-    pub service: Option<DataInfoId>,
-    /// The name is a suffix of other services' names. It therefore exists, but has no records.
+    /// The matching service with publishers. If several match, lower case wins, so that all clients
+    /// get the same one as those that lowercase their queries.
+    service: Option<DataInfoId>,
+    /// The other matching services with publishers, in the same order.
+    #[serde(default)]
+    others: Vec<DataInfoId>,
+    /// The name exists without records: it ends another name, or its service has no publishers.
     #[serde(rename = "ends_others")]
-    pub has_subdomains: bool,
-}
-
-impl NameSearch {
-    /// The search for a service that does not exist under its exact name.
-    pub fn of(service: &DataInfoId) -> Self {
-        match service.data_id().strip_suffix(HASH_SUFFIX) {
-            Some(hash) => Self::Hash(hash.to_ascii_lowercase().into()),
-            None => Self::IgnoringCase(service.clone()),
-        }
-    }
-}
-
-/// Compares one service with all searched names, and updates their results.
-pub fn match_service(found: &mut [NameMatch], search: &[NameSearch], service: &DataInfoId) {
-    let hash = LazyCell::new(|| hash(service));
-    for (found, search) in found.iter_mut().zip(search) {
-        match search {
-            NameSearch::Hash(target) if **target == **hash => found.offer(service),
-            NameSearch::Hash(_) => {}
-            NameSearch::IgnoringCase(target) => found.compare(target, service),
-        }
-    }
+    is_present: bool,
+    /// A service that makes the name exist.
+    #[serde(default)]
+    present_through: Option<DataInfoId>,
 }
 
 impl NameMatch {
-    /// Merges the result from another core or node.
-    pub fn merge(&mut self, other: &Self) {
-        self.has_subdomains |= other.has_subdomains;
-        other.service.iter().for_each(|service| self.offer(service));
+    /// The matching services with publishers, the preferred one first.
+    pub fn services(&self) -> impl Iterator<Item = &DataInfoId> {
+        self.service.iter().chain(&self.others)
     }
 
-    fn compare(&mut self, target: &DataInfoId, service: &DataInfoId) {
-        let is_same_group = service.group().eq_ignore_ascii_case(target.group())
-            && service
-                .instance_id()
-                .eq_ignore_ascii_case(target.instance_id());
-        let (text, end) = (service.data_id().as_bytes(), target.data_id().as_bytes());
-        let begins = text.len().checked_sub(end.len()).filter(|_| is_same_group);
-        match begins.filter(|&at| text[at..].eq_ignore_ascii_case(end)) {
-            Some(0) => self.offer(service),
-            Some(at) => self.has_subdomains |= text[at - 1] == b'.',
-            None => {}
+    /// Whether the name exists without records, for a client that sees only some services.
+    pub fn is_present(&self, is_visible: impl Fn(&DataInfoId) -> bool) -> bool {
+        self.is_present && self.present_through.as_ref().is_none_or(is_visible)
+    }
+
+    /// Whether the search found anything.
+    pub(crate) fn is_hit(&self) -> bool {
+        self.service.is_some() || self.is_present
+    }
+
+    /// Merges the result from another node.
+    pub fn merge(&mut self, other: &Self) {
+        self.is_present |= other.is_present;
+        if self.present_through.is_none() {
+            self.present_through.clone_from(&other.present_through);
+        }
+        other.services().for_each(|service| self.offer(service));
+    }
+
+    /// Keeps the services of an earlier result if this one has none. They have lost their
+    /// publishers, and their subscriptions show at once when they get new ones.
+    pub(crate) fn fall_back_to(&mut self, earlier: Self) {
+        if self.service.is_none() {
+            (self.service, self.others) = (earlier.service, earlier.others);
         }
     }
 
     fn offer(&mut self, service: &DataInfoId) {
-        if self
-            .service
-            .as_ref()
-            .is_none_or(|current| service < current)
-        {
-            self.service = Some(service.clone());
+        let mut all: Vec<_> = self.services().chain([service]).cloned().collect();
+        all.sort_by(|a, b| {
+            let [a, b] = [a, b].map(|it| (it.data_id(), it.group(), it.instance_id()));
+            b.cmp(&a)
+        });
+        all.dedup();
+        let mut all = all.into_iter().take(limits::DNS_SPELLINGS_MAX);
+        self.service = all.next();
+        self.others = all.collect();
+    }
+
+    fn mark_present(&mut self, service: &DataInfoId) {
+        self.is_present = true;
+        self.present_through.get_or_insert_with(|| service.clone());
+    }
+}
+
+/// Compares services with a batch of searches. The cost of a service hardly depends on the size of
+/// the batch.
+#[derive(Debug)]
+pub struct NameMatcher {
+    /// The positions in the batch, by [`folded`] name and by hash.
+    by_name: BTreeMap<Vec<u8>, Vec<usize>>,
+    by_hash: BTreeMap<Box<str>, Vec<usize>>,
+    found: Vec<NameMatch>,
+}
+
+impl NameMatcher {
+    /// Prepares a scan for `searches`.
+    pub fn new(searches: &[NameSearch]) -> Self {
+        let mut matcher = Self {
+            by_name: BTreeMap::new(),
+            by_hash: BTreeMap::new(),
+            found: vec![NameMatch::default(); searches.len()],
+        };
+        for (position, search) in searches.iter().enumerate() {
+            let positions = match search {
+                NameSearch::IgnoringCase(name) => matcher.by_name.entry(folded(name)).or_default(),
+                NameSearch::Hash(hash) => matcher.by_hash.entry(hash.clone()).or_default(),
+            };
+            positions.push(position);
+        }
+        matcher
+    }
+
+    /// Compares one service with all searches. Pass only services that DNS clients may see.
+    pub fn compare(&mut self, service: &DataInfoId, has_publishers: bool) {
+        let name = folded(service);
+        let hash = (!self.by_hash.is_empty()).then(|| hash(service));
+        let by_hash = hash.and_then(|hash| self.by_hash.get(hash.as_str()));
+        for &position in self.by_name.get(&name).into_iter().chain(by_hash).flatten() {
+            if has_publishers {
+                self.found[position].offer(service);
+            } else {
+                self.found[position].mark_present(service);
+            }
+        }
+        for (dot, _) in service.data_id().match_indices('.') {
+            for &position in self.by_name.get(&name[dot + 1..]).into_iter().flatten() {
+                self.found[position].mark_present(service);
+            }
         }
     }
+
+    /// The results, in the order of the searches.
+    pub fn finish(self) -> Vec<NameMatch> {
+        self.found
+    }
+}
+
+/// The parts of a service in lower case, the data id first. The separator never occurs in UTF-8.
+fn folded(service: &DataInfoId) -> Vec<u8> {
+    let parts = [service.data_id(), service.instance_id(), service.group()];
+    let mut name = parts.map(str::as_bytes).join(&0xFF);
+    name.make_ascii_lowercase();
+    name
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn found(search: NameSearch, services: &[DataInfoId]) -> NameMatch {
-        let mut found = [NameMatch::default()];
-        for service in services {
-            match_service(&mut found, std::slice::from_ref(&search), service);
-        }
-        let [found] = found;
-        found
-    }
-
     #[test]
-    fn a_service_is_found_in_any_case_and_by_its_hash() {
-        let named = |data_id: &str| DataInfoId::new(data_id, "", "");
-        let echo = named("com.example.Echo");
-        let services = [
-            named("com.example.Echo2"),
-            echo.clone(),
-            DataInfoId::new("com.example.ECHO", "", "blue"),
-            named("éxample.Echo"),
-        ];
-        let by = |name: &str| found(NameSearch::of(&named(name)), &services);
+    fn results_are_exchanged_with_nodes_that_know_only_two_fields() {
+        #[derive(Serialize, Deserialize)]
+        struct TwoFields {
+            service: Option<DataInfoId>,
+            ends_others: bool,
+        }
+        let [lower, upper] = ["shop", "Shop"].map(|name| DataInfoId::new(name, "", ""));
+        let mut matcher = NameMatcher::new(&[NameSearch::IgnoringCase(upper.clone())]);
+        matcher.compare(&upper, true);
+        let mut found = matcher.finish().remove(0);
+        let theirs = TwoFields {
+            service: Some(lower.clone()),
+            ends_others: true,
+        };
 
-        let letters = by("COM.example.echo");
-        assert_eq!(letters.service.as_ref(), Some(&echo));
-        assert!(!letters.has_subdomains);
-        let hashed = by(&(hash(&echo).to_uppercase() + "--hash"));
-        assert_eq!(hashed.service.as_ref(), Some(&echo));
-        let end = by("example.echo");
-        assert_eq!((end.service, end.has_subdomains), (None, true));
-        assert_eq!(by("xample.echo"), NameMatch::default());
+        let theirs = serde_json::to_vec(&theirs).unwrap();
+        found.merge(&serde_json::from_slice(&theirs).unwrap());
 
-        let mut all = letters;
-        all.merge(&hashed);
-        assert_eq!(all.service, Some(echo));
+        assert_eq!(found.services().collect::<Vec<_>>(), [&lower, &upper]);
+        let ours = serde_json::to_vec(&found).unwrap();
+        let ours: TwoFields = serde_json::from_slice(&ours).unwrap();
+        assert_eq!((ours.service, ours.ends_others), (Some(lower), true));
     }
 }

@@ -6,8 +6,11 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use rollcall_core::auth::{AccessKeys, Permission};
+use rollcall_core::gateway::Guard;
 use rollcall_core::model::names::DataInfoId;
-use rollcall_core::protocol::dns::search::{NameMatch, NameSearch, match_service};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 
 use crate::admin::gather::{deadline, for_each};
@@ -25,7 +28,7 @@ pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec
     Some(names.into_iter().collect())
 }
 
-/// Resolves DNS names against all services of the cluster that have publishers.
+/// Resolves DNS names against all services of the cluster that anonymous clients may see.
 pub(crate) async fn resolve(
     node: Rc<dyn AdminNode>,
     sought: Vec<NameSearch>,
@@ -67,14 +70,23 @@ async fn responses(
     Some(responses)
 }
 
-/// Resolves DNS names against the services stored on this node.
+/// Resolves DNS names against the services stored on this node. Those that anonymous clients may
+/// not see are skipped, so they neither reveal themselves nor hide a service with a similar name.
 pub(in crate::admin) async fn resolve_local(
     node: &dyn AdminNode,
     sought: &[NameSearch],
 ) -> Result<Vec<NameMatch>, QueryError> {
-    let mut found = vec![NameMatch::default(); sought.len()];
-    for_each_service(node, |id| match_service(&mut found, sought, id)).await?;
-    Ok(found)
+    let mut keys = AccessKeys::new(None);
+    keys.reload(&node.meta());
+    let guard = Guard::new(keys);
+    let mut matcher = NameMatcher::new(sought);
+    for_each_service(node, |id, has_publishers| {
+        if guard.allows(None, Permission::Subscribe, id) {
+            matcher.compare(id, has_publishers);
+        }
+    })
+    .await?;
+    Ok(matcher.finish())
 }
 
 /// The names of this node's services with publishers in the tenant and group of `of`.
@@ -83,8 +95,8 @@ pub(in crate::admin) async fn local_names(
     of: &DataInfoId,
 ) -> Result<Vec<String>, QueryError> {
     let mut names = Vec::new();
-    for_each_service(node, |id| {
-        if (id.instance_id(), id.group()) == (of.instance_id(), of.group()) {
+    for_each_service(node, |id, has_publishers| {
+        if has_publishers && (id.instance_id(), id.group()) == (of.instance_id(), of.group()) {
             names.push(id.data_id().to_owned());
         }
     })
@@ -92,16 +104,18 @@ pub(in crate::admin) async fn local_names(
     Ok(names)
 }
 
-/// Visits each service with publishers that this node stores, possibly twice. On an isolated node
-/// that includes the services of its own clients, which may have reached no owner.
+/// Visits each service that this node stores, possibly twice, and tells whether it has publishers.
+/// On an isolated node that includes the services of its own clients, which may have reached no
+/// owner.
 async fn for_each_service(
     node: &dyn AdminNode,
-    mut visit: impl FnMut(&DataInfoId),
+    mut visit: impl FnMut(&DataInfoId, bool),
 ) -> Result<(), QueryError> {
     let stored = |after| Query::Datums { after };
     for_each(node, deadline(node), stored, async |row: DatumRow| {
-        if row.publishers > 0 {
-            visit(&row.data_info_id);
+        // A service that was only ever subscribed to has no version.
+        if row.publishers > 0 || row.version > DatumVersion::UNKNOWN.wire() {
+            visit(&row.data_info_id, row.publishers > 0);
         }
         Ok(())
     })
@@ -112,7 +126,7 @@ async fn for_each_service(
     let in_use = |after| Query::DataInfoIds { after };
     for_each(node, deadline(node), in_use, async |row: DataInfoIdRow| {
         if row.publishers > 0 {
-            visit(&row.data_info_id);
+            visit(&row.data_info_id, true);
         }
         Ok(())
     })
