@@ -8,6 +8,7 @@
 //! A [`Grant`] is needed to register or subscribe. A [`KeyChange`] ends the grants that it no longer
 //! allows.
 
+pub mod dns;
 mod grants;
 mod guard;
 pub mod homes;

@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod cluster_checks;
 pub mod container;
 pub mod cpu;
+pub mod dns;
 pub mod drivers;
 mod epoll_tier;
 pub mod events;

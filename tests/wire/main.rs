@@ -9,6 +9,7 @@
 )]
 
 mod allocation;
+mod dns;
 mod form;
 mod formats;
 mod frames;

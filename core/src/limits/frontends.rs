@@ -1,4 +1,4 @@
-//! Limits for the gRPC, Nacos, DNS and HTTP front ends.
+//! Limits for the gRPC, Nacos and HTTP front ends.
 
 use std::time::Duration;
 
@@ -97,41 +97,6 @@ pub const NACOS_HTTP_SUBSCRIPTION_TTL: Duration = Duration::from_secs(30);
 /// How long a Nacos subscription or query waits for the instance list. The client itself gives up
 /// after 3 s.
 pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// Maximum size of a DNS query over UDP, and the EDNS payload size that we advertise. Leaves room
-/// for unknown options.
-pub const DNS_QUESTION_BYTES_MAX: u16 = 1_232;
-/// Maximum size of a DNS response over UDP, whatever the client advertises. Larger datagrams are
-/// fragmented, and networks lose fragments.
-pub const DNS_DATAGRAM_BYTES_MAX: usize = 1_232;
-/// Maximum size of the records in one DNS response. Leaves room for the question and extensions in
-/// a 65,535-byte message.
-pub const DNS_RECORDS_BYTES_MAX: usize = 65_000;
-/// Maximum number of DNS queries per core and turn. Registrations and pushes wait meanwhile.
-pub const DNS_QUESTIONS_PER_TURN: usize = 64;
-/// Maximum number of names per core that are subscribed to because of DNS queries. The least
-/// recently queried name is evicted.
-pub const DNS_NAMES_MAX: usize = 4_096;
-/// Maximum number of new DNS names that a core subscribes to per second. Each costs a message to
-/// the service's home core.
-pub const DNS_NEW_NAMES_PER_SECOND: u32 = 1_000;
-/// How long a DNS name stays subscribed after its last query.
-pub const DNS_NAME_TTL: Duration = Duration::from_secs(300);
-/// Maximum number of DNS queries per core that wait for the first list of their name.
-pub const DNS_WAITING_MAX: usize = 1_024;
-/// How long a DNS query waits for that list. Resolvers retry after 5 s.
-pub const DNS_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of DNS names without an exact service match that are searched for together. A
-/// search scans every service.
-pub const DNS_SEARCH_NAMES_MAX: usize = 64;
-/// Delay before searching again for a DNS name that matched no service.
-pub const DNS_SEARCH_RETRY: Duration = Duration::from_secs(5);
-/// Number of hash buckets for per-address DNS response rate limiting. Addresses rarely share a
-/// bucket.
-pub const DNS_RATE_LIMIT_BUCKETS: usize = 4_096;
-/// Maximum number of DNS TCP connections per core.
-pub const DNS_STREAMS_MAX: usize = 256;
-/// Idle timeout of a DNS TCP connection.
-pub const DNS_STREAM_IDLE: Duration = Duration::from_secs(10);
 /// Maximum size of an HTTP request body: an operator's value or a list of addresses.
 pub const HTTP_BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of an HTTP request head, and the size of hyper's read buffer. Java clients put all

@@ -2,6 +2,7 @@
 //! and anything that decodes must survive a round trip.
 
 mod choices;
+pub mod dns;
 mod form;
 pub mod hpack;
 pub mod http2;
@@ -18,10 +19,6 @@ use rollcall_core::encoding::hessian::Value;
 use rollcall_core::model::names::{DataInfoId, Interner, NodeId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::{self, Decoded, Head};
-use rollcall_core::protocol::dns::answer::write_error;
-use rollcall_core::protocol::dns::names::service_name;
-use rollcall_core::protocol::dns::question::InvalidQuestion;
-use rollcall_core::protocol::dns::{DnsAnswer, DnsAuthority, DnsQuestion, DnsTarget, Name};
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosStreamMessage};
 use rollcall_core::protocol::nacos::{Instance, datagram, request};
 use rollcall_core::protocol::sofa::{
@@ -31,6 +28,7 @@ use rollcall_core::protocol::sofa::{
 };
 use rollcall_core::support::tables::Seed;
 
+pub use dns::dns_question;
 pub use form::nacos_form;
 pub use http2::grpc_frames;
 
@@ -171,41 +169,6 @@ pub fn nacos_message(bytes: &[u8]) {
 fn publish_instance(instance: &Instance) {
     let text = instance.to_string();
     assert_eq!(Instance::parse(&text).as_ref(), Some(instance), "{text}");
-}
-
-/// Parses a DNS query, checks that its service name survives a round trip, and bounds the size of
-/// the response.
-pub fn dns_question(bytes: &[u8]) {
-    let terms = DnsAuthority {
-        domain: Name::from_ascii("rollcall.").expect("a name"),
-        ttl: 1,
-        servers: Vec::new(),
-    };
-    let mut out = Vec::new();
-    let question = match DnsQuestion::parse(bytes) {
-        Ok(question) => question,
-        Err(InvalidQuestion::Ignore) => return,
-        Err(InvalidQuestion::Respond(code)) => {
-            write_error(bytes, code, &mut out);
-            return assert!(out.len() <= bytes.len() + 11, "little makes much");
-        }
-    };
-    if let Some(DnsTarget::Service(service)) = DnsTarget::parse(&question.name, &terms.domain) {
-        let name = service_name(&service, &terms.domain);
-        let again = DnsTarget::parse(&name, &terms.domain);
-        if !name.to_ascii().contains("--hash") {
-            assert_eq!(again, Some(DnsTarget::Service(service)), "{name}");
-        }
-    }
-    let answer = DnsAnswer::no_name(&terms);
-    let is_whole = answer.write(&question, question.size_limit, 0, &mut out);
-    assert!(is_whole && out.len() <= question.size_limit);
-    out.clear();
-    answer.write(&question, 0, 0, &mut out);
-    assert!(
-        out.len() <= bytes.len(),
-        "who has had its share is sent more than it said"
-    );
 }
 
 /// Feeds the bytes to a node's handshake as if they came from a peer.
