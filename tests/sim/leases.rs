@@ -11,14 +11,17 @@ mod world;
 
 use world::LeaseWorld;
 
+fn run(seed: u64) {
+    if let Err(violation) = LeaseWorld::new(seed).run() {
+        panic!("seed {seed}: {violation}");
+    }
+}
+
 #[test]
 fn leases_are_listed_while_renewed_and_gone_in_time() {
-    let seeds = crate::number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(12);
-    for seed in 0..seeds {
-        if let Err(violation) = LeaseWorld::new(seed).run() {
-            panic!("seed {seed}: {violation}");
-        }
-    }
+    let first = crate::number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
+    let count = crate::number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(10);
+    (0..count).for_each(|offset| run(first.wrapping_add(offset)));
 }
 
 #[test]

@@ -123,17 +123,67 @@ impl Leases {
     fn end_everywhere(&mut self, now: Instant, ticket: u64, write: &LeaseWrite, out: &mut Effects) {
         let homes = self.homes();
         let nodes: Vec<_> = homes.peers().chain([homes.me().node]).collect();
+        let home = homes.place(&write.request.subject).remote_home();
+        let home = home.map_or(homes.me().node, |it| it.node);
         let (waiting, reply) = (nodes.len(), LeaseReply::Unknown);
         self.endings.insert(ticket, Ending { waiting, reply });
         for node in nodes {
+            let write = LeaseWrite {
+                is_for_home: node == home,
+                ..write.clone()
+            };
             let call = Call::End {
                 ticket: Some(ticket),
                 node,
                 write: write.clone(),
                 resends_left: limits::LEASE_END_RESENDS_MAX,
             };
-            self.send(now, node, call, LeaseContent::Write(write.clone()), out);
+            self.send(now, node, call, LeaseContent::Write(write), out);
         }
+    }
+
+    /// Sends a deregistration for which no client waits, if `node` can still be asked.
+    fn resend_end(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        write: LeaseWrite,
+        resends_left: u32,
+        out: &mut Effects,
+    ) {
+        // Resends leave room for the requests of clients.
+        let has_room = self.calls.len() < limits::LEASE_CALLS_MAX / 2;
+        if resends_left == 0 || !has_room || !self.homes().peers().any(|it| it == node) {
+            return;
+        }
+        let write = LeaseWrite {
+            is_resent: true,
+            is_for_home: false,
+            ..write
+        };
+        let call = Call::End {
+            ticket: None,
+            node,
+            write: write.clone(),
+            resends_left: resends_left - 1,
+        };
+        self.send(now, node, call, LeaseContent::Write(write), out);
+    }
+
+    fn on_write(&mut self, now: Instant, call: CallId, write: LeaseWrite, out: &mut Effects) {
+        // The sender does not know the home yet, and this node may have handed the lease to it.
+        if write.is_for_home
+            && let Some(home) = self.homes().place(&write.request.subject).remote_home()
+        {
+            self.resend_end(
+                now,
+                home.node,
+                write.clone(),
+                limits::LEASE_END_RESENDS_MAX,
+                out,
+            );
+        }
+        self.table.write(now, call, write, out);
     }
 
     /// Counts one node's part of a deregistration as done.
@@ -195,7 +245,7 @@ impl Leases {
             return out.push(LeaseEffect::ToCore(core, message));
         }
         match message.content {
-            LeaseContent::Write(write) => self.table.write(now, call, write, out),
+            LeaseContent::Write(write) => self.on_write(now, call, write, out),
             LeaseContent::Offer(offer) => {
                 let outcome = LeaseContent::Offered(self.table.on_offer(now, call, offer, out));
                 out.push(LeaseEffect::respond(me.node, call, outcome));
@@ -259,23 +309,11 @@ impl Leases {
             Call::End {
                 ticket,
                 node,
-                mut write,
+                write,
                 resends_left,
             } => {
                 self.on_end_settled(ticket, false, out);
-                // Resends leave room for the requests of clients.
-                let has_room = self.calls.len() < limits::LEASE_CALLS_MAX / 2;
-                if resends_left > 0 && has_room && self.homes().peers().any(|it| it == node) {
-                    write.is_resent = true;
-                    let content = LeaseContent::Write(write.clone());
-                    let call = Call::End {
-                        ticket: None,
-                        node,
-                        write,
-                        resends_left: resends_left - 1,
-                    };
-                    self.send(now, node, call, content, out);
-                }
+                self.resend_end(now, node, write, resends_left, out);
             }
             Call::Offer { key, state } => {
                 self.table
@@ -322,6 +360,7 @@ impl Machine for Leases {
                     request,
                     stamp,
                     is_resent: false,
+                    is_for_home: false,
                 };
                 self.on_request(now, ticket, write, out);
             }

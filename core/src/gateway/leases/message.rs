@@ -51,6 +51,8 @@ pub struct LeaseWrite {
     pub(super) stamp: u64,
     /// The request is a deregistration that was sent before. It spares a lease with a later stamp.
     pub(super) is_resent: bool,
+    /// The request is a deregistration, and the sender takes the recipient for the home.
+    pub(super) is_for_home: bool,
 }
 
 /// The state of a lease.

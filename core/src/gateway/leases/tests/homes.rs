@@ -158,6 +158,29 @@ fn a_deregistration_reaches_an_earlier_home() {
 }
 
 #[test]
+fn a_deregistration_reaches_a_home_that_its_node_does_not_know_yet() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, register(ADDRESS));
+    let home = cluster.holder();
+    cluster.kill(home);
+    cluster.send(other_than(home), register(ADDRESS));
+    let (previous, outdated) = (cluster.holder(), cluster.members.clone());
+    let unaware = 6 - home.0 - previous.0;
+    cluster.start(home);
+    cluster.wait(1_000);
+    assert_eq!(cluster.holder(), home);
+    let cores = cluster.machines.keys().filter(|it| it.node.0 == unaware);
+    for at in Vec::from_iter(cores.copied()) {
+        let homes = Homes::new(at, cluster::CORES, outdated.clone());
+        cluster.handle(at, LeaseEvent::Homes(homes));
+    }
+
+    cluster.send(unaware, deregister(ADDRESS));
+
+    assert!(cluster.is_empty());
+}
+
+#[test]
 fn a_deregistration_is_sent_again_but_spares_a_later_registration() {
     for registers_again in [false, true] {
         let (mut cluster, home) = with_provider();
