@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_channel::oneshot;
+use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
@@ -26,6 +27,11 @@ pub(crate) struct AdminSettings {
     cores: Rc<CoreClient>,
     /// The state that every core has or is about to receive.
     state: RefCell<MetaState>,
+    /// The state as of the last write. The writer brings it up to date, because a copy of `state`
+    /// for each write would cost more the more is stored. `None` during a write and after a failure.
+    written: RefCell<Option<MetaState>>,
+    /// Counts the changes of `state` that may have changed an access key.
+    keys_version: Cell<u64>,
     /// Locked by the blocking writer task. Writes do not overlap.
     store: Arc<Mutex<SettingsStore>>,
     /// Closes when the last proposed command has been sent to the cores or refused.
@@ -59,6 +65,8 @@ impl AdminSettings {
         Self {
             cores,
             state: RefCell::new(state),
+            written: RefCell::default(),
+            keys_version: Cell::default(),
             store: Arc::new(Mutex::new(store)),
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
@@ -69,6 +77,11 @@ impl AdminSettings {
 
     pub(crate) fn state(&self) -> Ref<'_, MetaState> {
         self.state.borrow()
+    }
+
+    /// A number that changes whenever the access keys do.
+    pub(crate) fn keys_version(&self) -> u64 {
+        self.keys_version.get()
     }
 
     /// Applies a command that the cluster has committed.
@@ -87,6 +100,7 @@ impl AdminSettings {
             .broadcast(|| ToCore::Replace(Box::new(state.clone())));
         self.state.replace(state);
         self.unsaved.replace(None);
+        self.keys_version.update(|version| version + 1);
     }
 
     /// Saves the cluster's settings for the next start, in the background. Changes that arrive
@@ -102,14 +116,17 @@ impl AdminSettings {
             let mut retries: Option<Backoff> = None;
             while settings.is_dirty.replace(false) {
                 let store = Arc::clone(&settings.store);
-                let state = settings.state().clone();
                 let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
+                let state = settings.state_after(unsaved.as_ref());
                 let written = rt::spawn_blocking(move || {
                     let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
                     let commands = unsaved.as_ref().map(|it| it.commands.as_slice());
-                    store.save(cluster, commands, &state)
+                    store.save(cluster, commands, &state).map(|()| state)
                 });
-                if let Ok(Err(error)) = written.await {
+                let written = written.await;
+                let written =
+                    written.map(|it| it.map(|state| settings.written.replace(Some(state))));
+                if let Ok(Err(error)) = written {
                     let backoff = retries.get_or_insert_with(|| {
                         tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
                         Backoff::default()
@@ -122,6 +139,17 @@ impl AdminSettings {
             }
             settings.is_saving.set(false);
         });
+    }
+
+    /// The current state, for a write of the `unsaved` commands.
+    fn state_after(&self, unsaved: Option<&UnsavedCommands>) -> MetaState {
+        let caught_up = self.written.take().zip(unsaved);
+        let caught_up = caught_up.and_then(|(mut state, unsaved)| {
+            let mut commands = unsaved.commands.iter().cloned();
+            let is_applied = commands.all(|command| state.apply(command).is_ok());
+            is_applied.then_some(state)
+        });
+        caught_up.unwrap_or_else(|| self.state().clone())
     }
 
     /// Backs up the standalone settings before the cluster's settings replace them.
@@ -179,13 +207,19 @@ impl AdminSettings {
         &self,
         command: MetaCommand,
     ) -> Result<(AppliedCommand, CoreReplies), ProposalError> {
-        let mut after = self.state().clone();
+        let mut after = self.written.take().unwrap_or_else(|| self.state().clone());
         let applied = after.apply(command.clone());
-        let applied = applied.map_err(ProposalError::Refused)?;
-        if after != *self.state() {
+        let has_changed = applied.as_ref().is_ok_and(|applied| match command {
+            MetaCommand::Put { .. } | MetaCommand::Remove { .. } => applied.provided.is_some(),
+            _ => after != *self.state(),
+        });
+        if has_changed {
             after = self.write(command.clone(), after).await?;
-            self.state.replace(after);
+            // The command has succeeded on an equal state.
+            let _ = self.state.borrow_mut().apply(command.clone());
         }
+        self.written.replace(Some(after));
+        let applied = applied.map_err(ProposalError::Refused)?;
         Ok((applied, self.send_to_cores(&command)))
     }
 
@@ -210,6 +244,9 @@ impl AdminSettings {
     }
 
     fn send_to_cores(&self, command: &MetaCommand) -> CoreReplies {
+        if command.value_id().is_some_and(AccessKey::is_key_id) {
+            self.keys_version.update(|version| version + 1);
+        }
         self.cores
             .request_all(|ticket| ToCore::Apply(ticket, command.clone()))
     }
