@@ -6,6 +6,12 @@ use std::net::IpAddr;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 
+/// The addresses of all interfaces. Empty if the lookup fails.
+pub fn all_addresses() -> Vec<IpAddr> {
+    let all = getifaddrs().into_iter().flatten();
+    all.filter_map(|one| ip_of(&one.address?)).collect()
+}
+
 /// All addresses of the interface that has `ip`, including `ip`. Empty if no interface has it or
 /// the lookup fails.
 pub fn addresses_of_interface(ip: IpAddr) -> Vec<IpAddr> {

@@ -16,9 +16,13 @@ pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> bool {
     TcpStream::connect_timeout(address, timeout).await.is_ok()
 }
 
-/// Whether a GET of `path` returns status 200 before the timeout.
+/// Whether a GET of `path` returns status 200 before the timeout. Redirects are not followed.
+///
+/// The request is made for a client, so it is marked as forwarded: a server that trusts its own
+/// host, as the admin ports do, must not trust it.
 pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> bool {
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nForwarded: for=unknown\r\n\r\n");
     let exchange = async {
         let connection = OutboundConnection::connect(&address.to_string(), timeout).await?;
         connection.write_all(request.as_bytes()).await?;

@@ -4,9 +4,12 @@
 //! string (see [`instance`]). Nacos and SOFARegistry clients therefore find each other under the
 //! same names, and the rest of the registry does not distinguish them.
 
+pub mod batch;
 pub mod datagram;
+mod edit;
 pub mod form;
 pub mod instance;
+pub mod metadata;
 pub mod payload;
 pub mod persistent;
 pub mod request;
@@ -16,8 +19,8 @@ pub mod settings;
 
 use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 
+pub use edit::InstanceEdit;
 pub use form::Form;
-
 pub use instance::Instance;
 pub use payload::GrpcMessage;
 pub use persistent::PersistentInstance;
@@ -90,11 +93,19 @@ pub struct NacosService {
 
 impl NacosService {
     /// The id of this service in the registry.
+    pub fn id(&self) -> DataInfoId {
+        DataInfoId::new(&self.name, self.instance_id(), &self.group)
+    }
+
+    /// Like [`Self::id`], but shares the memory of an equal id in `names`.
     pub fn data_info_id(&self, names: &mut Interner) -> DataInfoId {
-        let namespace = match self.namespace.as_str() {
+        names.data_info_id(&self.name, self.instance_id(), &self.group)
+    }
+
+    fn instance_id(&self) -> &str {
+        match self.namespace.as_str() {
             PUBLIC_NAMESPACE => "",
             namespace => namespace,
-        };
-        names.data_info_id(&self.name, namespace, &self.group)
+        }
     }
 }

@@ -14,9 +14,9 @@ use std::fmt;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::Form;
+use super::metadata::JsonMetadata;
+use super::{Form, InstanceEdit};
 
 /// The cluster of an instance that names none.
 pub const DEFAULT_CLUSTER: &str = "DEFAULT";
@@ -114,7 +114,7 @@ struct RawInstance {
     ephemeral: Option<bool>,
     #[serde(alias = "cluster")]
     cluster_name: Option<String>,
-    metadata: Option<BTreeMap<String, Value>>,
+    metadata: Option<JsonMetadata>,
 }
 
 impl TryFrom<RawInstance> for Instance {
@@ -131,7 +131,6 @@ impl TryFrom<RawInstance> for Instance {
         let port =
             u16::try_from(port).map_err(|_| format!("invalid port {port}: expected 0 to 65535"))?;
         let cluster = raw.cluster_name.filter(|name| !name.is_empty());
-        let metadata = raw.metadata.unwrap_or_default().into_iter();
         Ok(Self {
             ip,
             port,
@@ -140,9 +139,7 @@ impl TryFrom<RawInstance> for Instance {
             enabled: raw.enabled.unwrap_or(true),
             ephemeral: raw.ephemeral.unwrap_or(true),
             cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
-            metadata: metadata
-                .filter_map(|(key, value)| Some((key, text_of(value)?)))
-                .collect(),
+            metadata: raw.metadata.unwrap_or_default().0,
         })
     }
 }
@@ -152,58 +149,27 @@ pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || "/?#@[],;\"".contains(c))
 }
 
-/// Ignores case, because some clients send `False`.
-fn is_false(text: &str) -> bool {
-    text.eq_ignore_ascii_case("false")
-}
-
-/// Converts a metadata value to a string. Some clients send numbers.
-fn text_of(value: Value) -> Option<String> {
-    match value {
-        Value::Null => None,
-        Value::String(text) => Some(text),
-        other => Some(other.to_string()),
-    }
-}
-
 impl Instance {
     /// Parses an instance from the parameters of an HTTP request.
     pub fn from_form(form: &Form) -> Result<Self, String> {
-        let port = form.value("port").unwrap_or_default();
-        let port = port
-            .parse()
-            .map_err(|_| format!("invalid port {port:?}: expected 0 to 65535"))?;
-        let plain = RawInstance {
+        let port = form.number::<u16>("port")?;
+        let mut instance = Self::try_from(RawInstance {
             ip: form.value("ip").map(str::to_owned),
-            port: Some(port),
+            port: Some(port.ok_or("parameter port is missing")?.into()),
             weight: None,
             healthy: None,
             enabled: None,
-            ephemeral: Some(!form.value("ephemeral").is_some_and(is_false)),
-            cluster_name: None,
+            ephemeral: form.boolean("ephemeral")?,
+            cluster_name: Self::cluster_in(form).map(str::to_owned),
             metadata: None,
-        };
-        Self::try_from(plain)?.updated(form)
+        })?;
+        InstanceEdit::from_form(form)?.apply(&mut instance);
+        Ok(instance)
     }
 
-    /// Applies the fields that the parameters set.
-    pub fn updated(mut self, form: &Form) -> Result<Self, String> {
-        let either = |name, other| form.value(name).or_else(|| form.value(other));
-        let is_true = |text: &str| !is_false(text);
-        if let Some(weight) = form.value("weight") {
-            let number = weight.parse().ok().filter(|it: &f64| !it.is_nan());
-            let number =
-                number.ok_or_else(|| format!("invalid weight {weight:?}: expected a number"))?;
-            self.weight = number.clamp(0.0, WEIGHT_MAX);
-        }
-        self.healthy = form.value("healthy").map_or(self.healthy, is_true);
-        self.enabled = either("enabled", "enable").map_or(self.enabled, is_true);
-        if let Some(cluster) = either("clusterName", "cluster") {
-            self.cluster = cluster.to_owned();
-        }
-        let metadata = form.value("metadata").unwrap_or_default();
-        self.metadata.extend(parse_metadata(metadata)?);
-        Ok(self)
+    /// The cluster that the parameters of an HTTP request name.
+    pub fn cluster_in(form: &Form) -> Option<&str> {
+        form.value("clusterName").or_else(|| form.value("cluster"))
     }
 
     /// Parses a published value. Returns `None` if it has no host and port.
@@ -239,26 +205,6 @@ impl Instance {
             },
         }
     }
-}
-
-/// Parses a metadata parameter: a JSON object, or comma-separated `key=value` pairs.
-pub fn parse_metadata(text: &str) -> Result<Vec<(String, String)>, String> {
-    if text.trim_start().starts_with('{') {
-        let object: BTreeMap<String, Value> = serde_json::from_str(text)
-            .map_err(|error| format!("metadata is not a valid JSON object: {error}"))?;
-        let pairs = object.into_iter();
-        return Ok(pairs
-            .filter_map(|(key, value)| Some((key, text_of(value)?)))
-            .collect());
-    }
-    let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
-    let pairs = pairs.map(|pair| match pair.split_once('=') {
-        Some((key, value)) => Ok((key.trim().to_owned(), value.to_owned())),
-        None => Err(format!(
-            "invalid metadata entry {pair:?}: expected key=value"
-        )),
-    });
-    pairs.collect()
 }
 
 fn weight_of(key: &str, value: &str) -> Option<f64> {
@@ -323,6 +269,7 @@ impl fmt::Display for MetadataKey<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::nacos::metadata::parse_metadata;
 
     fn instance(json: &str) -> Instance {
         serde_json::from_str(json).expect(json)
@@ -391,17 +338,20 @@ mod tests {
             ("metadata", r#"{"a":2}"#),
         ]);
 
-        let instance = Instance::from_form(&plain).expect("an instance");
+        let mut instance = Instance::from_form(&plain).expect("an instance");
         assert_eq!(instance.to_string(), "10.0.0.7:80?a=1&b=x%3Dy");
 
-        let changed = instance.updated(&off).expect("it can change");
+        let edit = InstanceEdit::from_form(&off).expect("an edit");
+        edit.apply(&mut instance);
         let expected = "10.0.0.7:80?weight=2&nacos.enabled=false&a=2&b=x%3Dy";
-        assert_eq!(changed.to_string(), expected);
+        assert_eq!(instance.to_string(), expected);
         for wrong in [
             form(&[("ip", "a"), ("port", "x")]),
             form(&[("ip", "a"), ("port", "1"), ("metadata", "{")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "much")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "NaN")]),
+            form(&[("ip", "a"), ("port", "1"), ("enabled", "maybe")]),
+            form(&[("ip", "a"), ("port", "1"), ("ephemeral", "flase")]),
             // This host could not be parsed back from the published value.
             form(&[("ip", "a,b"), ("port", "1")]),
             form(&[("port", "1")]),
@@ -430,7 +380,7 @@ mod tests {
 
             let in_json = instance(&format!(r#"{{"ip":"a","port":1,"metadata":{metadata}}}"#));
 
-            assert_eq!(parse_metadata(&metadata), Ok(expected.to_vec()));
+            assert_eq!(parse_metadata(&metadata), Ok(expected.clone().into()));
             assert_eq!(in_json.metadata, expected.into());
         }
     }

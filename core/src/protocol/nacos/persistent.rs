@@ -5,14 +5,12 @@
 
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 
 use super::{GROUP_SEPARATOR, Instance, NacosService, PUBLIC_NAMESPACE};
-
-/// The group of persistent instances among the stored values.
-const STORAGE_GROUP: &str = "NACOS_PERSISTENT";
 
 /// An instance that stays registered until it is deregistered.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,20 +23,28 @@ pub struct PersistentInstance {
 
 /// The stored value. The namespace is part of the id.
 #[derive(Serialize, Deserialize)]
-struct StoredInstance {
+struct StoredInstance<A> {
     group: String,
     service: String,
     instance: String,
+    /// Older releases neither write nor read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<A>,
 }
 
 impl PersistentInstance {
-    /// Whether `id` is in the group of persistent instances.
-    pub fn is_stored_as(id: &DataInfoId) -> bool {
-        id.group() == STORAGE_GROUP
+    /// The group of persistent instances among the stored values.
+    pub const STORAGE_GROUP: &str = "NACOS_PERSISTENT";
+
+    /// Whether both have the same service, host, port and cluster.
+    pub fn is_at_same_address(&self, other: &Self) -> bool {
+        let (own, theirs) = (&self.instance, &other.instance);
+        (&own.ip, own.port, &own.cluster) == (&theirs.ip, theirs.port, &theirs.cluster)
+            && self.service.id() == other.service.id()
     }
 
-    /// The id under which it is stored, unique per service, host, port and cluster.
-    pub fn id(&self) -> DataInfoId {
+    /// One of the ids for its service, host, port and cluster. Older releases use only number 0.
+    pub fn id(&self, number: usize) -> DataInfoId {
         let NacosService {
             namespace,
             group,
@@ -59,38 +65,47 @@ impl PersistentInstance {
             group
         };
         let name = format!("{ip}#{port}#{cluster}#{group}{GROUP_SEPARATOR}{name}");
-        DataInfoId::new(&name, namespace, STORAGE_GROUP)
+        // No host contains a slash.
+        let name = match number {
+            0 => name,
+            number => format!("{number}/{name}"),
+        };
+        DataInfoId::new(&name, namespace, Self::STORAGE_GROUP)
     }
 
     /// The value to store.
-    pub fn value(&self) -> Arc<str> {
+    pub fn value(&self, author: Option<&impl Serialize>) -> Arc<str> {
         let stored = StoredInstance {
             group: self.service.group.clone(),
             service: self.service.name.clone(),
             instance: self.instance.to_string(),
+            author,
         };
         serde_json::to_string(&stored)
             .expect("strings always serialize to JSON")
             .into()
     }
 
-    /// Decodes a stored value. Returns `None` if it is not a persistent instance.
-    pub fn from_stored(id: &DataInfoId, value: &str) -> Option<Self> {
-        let stored: StoredInstance = serde_json::from_str(value)
-            .ok()
-            .filter(|_| Self::is_stored_as(id))?;
+    /// Decodes a stored value and its author. Returns `None` if it is not a persistent instance.
+    pub fn from_stored<A: DeserializeOwned>(
+        id: &DataInfoId,
+        value: &str,
+    ) -> Option<(Self, Option<A>)> {
+        let value = (id.group() == Self::STORAGE_GROUP).then_some(value)?;
+        let stored: StoredInstance<A> = serde_json::from_str(value).ok()?;
         let namespace = match id.instance_id() {
             DEFAULT_INSTANCE_ID => "",
             namespace => namespace,
         };
-        Some(Self {
+        let persistent = Self {
             service: NacosService {
                 namespace: namespace.to_owned(),
                 group: stored.group,
                 name: stored.service,
             },
             instance: Instance::parse(&stored.instance)?,
-        })
+        };
+        Some((persistent, stored.author))
     }
 }
 
@@ -107,7 +122,7 @@ mod tests {
                 name: "shop".to_owned(),
             };
             let instance = Instance::parse("10.0.0.7:80").expect("one");
-            PersistentInstance { service, instance }.id()
+            PersistentInstance { service, instance }.id(0)
         };
 
         assert_eq!(id("public", "DEFAULT_GROUP"), id("", ""));
@@ -126,15 +141,12 @@ mod tests {
                 instance: Instance::parse("10.0.0.7:80?nacos.ephemeral=false&a=b").expect("one"),
             };
 
-            let (id, value) = (persistent.id(), persistent.value());
+            let (id, value) = (persistent.id(1), persistent.value(Some(&7)));
 
-            assert_eq!(
-                PersistentInstance::from_stored(&id, &value),
-                Some(persistent)
-            );
-            assert_eq!(PersistentInstance::from_stored(&id, "{}"), None);
-            let other = DataInfoId::new("x", "", "");
-            assert_eq!(PersistentInstance::from_stored(&other, &value), None);
+            let decode = PersistentInstance::from_stored::<u8>;
+            assert_eq!(decode(&id, &value), Some((persistent, Some(7))));
+            assert_eq!(decode(&id, "{}"), None);
+            assert_eq!(decode(&DataInfoId::new("x", "", ""), &value), None);
         }
     }
 }

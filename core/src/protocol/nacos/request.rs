@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 
 use crate::limits;
 
+use super::batch::InstanceBatch;
 use super::payload::{Metadata, Payload};
 use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
 
@@ -172,7 +173,7 @@ pub(in crate::protocol) struct RequestFields {
     pub(in crate::protocol) service_name: Option<String>,
     pub(in crate::protocol) r#type: Option<String>,
     pub(in crate::protocol) instance: Option<Instance>,
-    pub(in crate::protocol) instances: Option<Vec<Instance>>,
+    pub(in crate::protocol) instances: Option<InstanceBatch>,
     pub(in crate::protocol) subscribe: Option<bool>,
     pub(in crate::protocol) clusters: Option<String>,
     pub(in crate::protocol) cluster: Option<String>,
@@ -208,11 +209,7 @@ impl NacosRequest {
             "ServerCheckRequest" => Self::ServerCheck,
             "HealthCheckRequest" => Self::HealthCheck,
             "InstanceRequest" => {
-                let instance = match operation.as_str() {
-                    "registerInstance" => Some(fields.instance.take()),
-                    "deregisterInstance" => None,
-                    _ => return Err(NacosRequestError::InvalidField("type")),
-                };
+                let instance = (!is_removal(&operation)?).then(|| fields.instance.take());
                 let instance =
                     instance.map(|it| it.ok_or(NacosRequestError::InvalidField("instance")));
                 Self::Publish {
@@ -233,12 +230,15 @@ impl NacosRequest {
                         },
                         service: fields.service()?,
                     },
-                    is_removal: operation == "deregisterInstance",
+                    is_removal: is_removal(&operation)?,
                     operation,
                 }
             }
+            "BatchInstanceRequest" if !["", "batchRegisterInstance"].contains(&&*operation) => {
+                return Err(NacosRequestError::InvalidField("type"));
+            }
             "BatchInstanceRequest" => Self::Publish {
-                instances: fields.instances.take().unwrap_or_default(),
+                instances: fields.instances.take().unwrap_or_default().0,
                 service: fields.service()?,
                 operation,
                 is_batch: true,
@@ -335,6 +335,14 @@ impl RequestFields {
     }
 }
 
+fn is_removal(operation: &str) -> Result<bool, NacosRequestError> {
+    match operation {
+        "registerInstance" => Ok(false),
+        "deregisterInstance" => Ok(true),
+        _ => Err(NacosRequestError::InvalidField("type")),
+    }
+}
+
 fn checked_name(field: &'static str, text: Option<String>) -> Result<String, NacosRequestError> {
     let text = text.unwrap_or_default();
     if text.len() > limits::NAME_BYTES_MAX {
@@ -425,6 +433,16 @@ mod tests {
             ("ServiceQueryRequest", "{}", 400),
             ("ServiceQueryRequest", long.as_str(), 400),
             ("InstanceRequest", r#"{"serviceName":"a"}"#, 400),
+            (
+                "PersistentInstanceRequest",
+                r#"{"serviceName":"a","type":"remove","instance":{"ip":"a"}}"#,
+                400,
+            ),
+            (
+                "BatchInstanceRequest",
+                r#"{"serviceName":"a","type":"remove"}"#,
+                400,
+            ),
             ("LockOperationRequest", "{}", 302),
             ("", "", 302),
         ];

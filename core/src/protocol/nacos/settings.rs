@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::DataInfoId;
 
-use super::GROUP_SEPARATOR;
-
-/// The group of service settings among the stored values.
-const STORAGE_GROUP: &str = "NACOS_SERVICE";
+use super::instance::DEFAULT_CLUSTER;
+use super::metadata::parse_metadata;
+use super::{Form, GROUP_SEPARATOR};
 
 /// The settings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -42,16 +41,87 @@ pub enum InstanceCheck {
     None,
 }
 
+/// A change of a service's settings. What it omits stays as it is.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SettingsEdit {
+    /// The protect threshold.
+    pub protect_threshold: Option<f64>,
+    /// All of the metadata.
+    pub metadata: Option<BTreeMap<String, String>>,
+    /// A cluster and its health check.
+    pub check: Option<(String, InstanceCheck)>,
+}
+
+impl SettingsEdit {
+    /// Parses the parameters of a request.
+    pub fn from_form(form: &Form) -> Result<Self, String> {
+        let protect_threshold = form.decimal("protectThreshold")?;
+        if protect_threshold.is_some_and(|it| !(0.0..=1.0).contains(&it)) {
+            return Err("parameter protectThreshold must be a number from 0 to 1".to_owned());
+        }
+        let cluster = form.value("clusterName").unwrap_or(DEFAULT_CLUSTER);
+        let check = form.value("healthChecker").map(InstanceCheck::parse);
+        Ok(Self {
+            protect_threshold,
+            metadata: form.value("metadata").map(parse_metadata).transpose()?,
+            check: check.transpose()?.map(|check| (cluster.to_owned(), check)),
+        })
+    }
+
+    /// The length of its texts.
+    pub fn text_bytes(&self) -> usize {
+        let pairs = self.metadata.iter().flatten();
+        let of_metadata: usize = pairs.map(|(key, value)| key.len() + value.len()).sum();
+        let of_check = match &self.check {
+            Some((cluster, InstanceCheck::Http { path })) => cluster.len() + path.len(),
+            Some((cluster, _)) => cluster.len(),
+            None => 0,
+        };
+        of_metadata + of_check
+    }
+}
+
+impl InstanceCheck {
+    /// Parses a `healthChecker` parameter, such as `{"type":"HTTP","path":"/health"}`.
+    fn parse(text: &str) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Checker {
+            r#type: String,
+            #[serde(default)]
+            path: String,
+        }
+        let checker: Checker = serde_json::from_str(text)
+            .map_err(|error| format!("invalid healthChecker: {error}"))?;
+        let is_path =
+            checker.path.starts_with('/') && checker.path.bytes().all(|it| it.is_ascii_graphic());
+        match checker.r#type.to_ascii_uppercase().as_str() {
+            "TCP" => Ok(Self::Tcp),
+            "NONE" => Ok(Self::None),
+            "HTTP" if is_path => Ok(Self::Http { path: checker.path }),
+            "HTTP" => Err(format!(
+                "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
+                checker.path
+            )),
+            other => Err(format!(
+                "unsupported healthChecker type {other:?}: expected TCP, HTTP or NONE"
+            )),
+        }
+    }
+}
+
 impl ServiceSettings {
+    /// The group of service settings among the stored values.
+    pub const STORAGE_GROUP: &str = "NACOS_SERVICE";
+
     /// The id under which the settings of a service are stored.
     pub fn id(service: &DataInfoId) -> DataInfoId {
         let name = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
-        DataInfoId::new(&name, service.instance_id(), STORAGE_GROUP)
+        DataInfoId::new(&name, service.instance_id(), Self::STORAGE_GROUP)
     }
 
     /// The service whose settings are stored under `id`, if it is such an id.
     pub fn service(id: &DataInfoId) -> Option<DataInfoId> {
-        let name = (id.group() == STORAGE_GROUP).then(|| id.data_id())?;
+        let name = (id.group() == Self::STORAGE_GROUP).then(|| id.data_id())?;
         let (group, name) = name.split_once(GROUP_SEPARATOR)?;
         Some(DataInfoId::new(name, id.instance_id(), group))
     }
@@ -61,5 +131,48 @@ impl ServiceSettings {
         serde_json::to_string(self)
             .expect("strings and numbers always serialize to JSON")
             .into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(pairs: &[(&str, &str)]) -> Result<SettingsEdit, String> {
+        SettingsEdit::from_form(&Form::new(pairs.iter().copied()))
+    }
+
+    #[test]
+    fn parameters_change_the_settings() {
+        let checker = r#"{"type":"Http","path":"/health?a=b","headers":""}"#;
+
+        let edit = parse(&[
+            ("protectThreshold", "0.5"),
+            ("metadata", "a=b"),
+            ("clusterName", "EAST"),
+            ("healthChecker", checker),
+        ]);
+
+        let path = "/health?a=b".to_owned();
+        let expected = SettingsEdit {
+            protect_threshold: Some(0.5),
+            metadata: Some([("a".to_owned(), "b".to_owned())].into()),
+            check: Some(("EAST".to_owned(), InstanceCheck::Http { path })),
+        };
+        assert_eq!(edit, Ok(expected));
+        for wrong in [
+            ("protectThreshold", "2"),
+            ("protectThreshold", "NaN"),
+            ("metadata", "{"),
+            ("healthChecker", r#"{"type":"MYSQL"}"#),
+            // This path would inject a header line.
+            (
+                "healthChecker",
+                r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#,
+            ),
+            ("healthChecker", r#"{"type":"HTTP"}"#),
+        ] {
+            assert!(parse(&[wrong]).is_err(), "{wrong:?}");
+        }
     }
 }

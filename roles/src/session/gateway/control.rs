@@ -2,22 +2,40 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::executor::WakeHandle;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse, ToControl};
 
+use super::permit::{RequestPermit, RequestQueue};
+
+/// The address under which requests wait that name no client.
+const NO_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
 /// Queues messages for the control executor and matches its responses to the waiting requests.
 pub(crate) struct ControlClient {
     core: CoreId,
     wake_handle: WakeHandle,
     /// The requests that await a response, by request number.
-    pending: RefCell<BTreeMap<u32, oneshot::Sender<Option<ControlResponse>>>>,
+    pending: RefCell<BTreeMap<u32, PendingRequest>>,
     /// Messages that the worker has yet to send.
     outgoing: RefCell<Vec<ToControl>>,
+    /// Each kind has its own queue, so that writes without a majority hold up nothing else.
+    writes: Rc<RequestQueue>,
+    reads: Rc<RequestQueue>,
+    others: Rc<RequestQueue>,
+}
+
+struct PendingRequest {
+    response: oneshot::Sender<Option<ControlResponse>>,
+    /// Held until the response, because the work goes on if the client disconnects.
+    _permit: RequestPermit,
 }
 
 impl ControlClient {
@@ -27,6 +45,9 @@ impl ControlClient {
             wake_handle,
             pending: RefCell::default(),
             outgoing: RefCell::default(),
+            writes: RequestQueue::new("writes", limits::NACOS_PERSISTENT_WRITES_MAX),
+            reads: RequestQueue::new("queries", limits::NACOS_SERVICE_SCANS_MAX),
+            others: RequestQueue::new("requests", limits::NACOS_CONTROL_REQUESTS_MAX),
         }
     }
 
@@ -41,28 +62,67 @@ impl ControlClient {
 
     /// Completes request `number` with the control executor's response.
     pub(crate) fn on_response(&self, number: u32, response: Option<ControlResponse>) {
-        if let Some(waiting) = self.pending.borrow_mut().remove(&number) {
+        let waiting = self.pending.borrow_mut().remove(&number);
+        if let Some(waiting) = waiting {
             // The caller may have stopped waiting.
-            let _ = waiting.send(response);
+            let _ = waiting.response.send(response);
         }
     }
 
-    /// Sends a request and awaits the response. Returns `None` if there is no response or too many
-    /// requests are pending.
+    /// Sends a client's change of the meta state when it is that client's turn.
+    pub(crate) async fn write(
+        &self,
+        client: IpAddr,
+        request: ControlRequest,
+    ) -> Result<ControlResponse, Refusal> {
+        let permit = self.writes.acquire(client).await?;
+        self.exchange(permit, request).await
+    }
+
+    /// Sends a client's query when it is that client's turn.
+    pub(crate) async fn read(
+        &self,
+        client: IpAddr,
+        request: ControlRequest,
+    ) -> Result<ControlResponse, Refusal> {
+        let permit = self.read_permit(client).await?;
+        self.exchange(permit, request).await
+    }
+
+    /// Sends a request that is cheap, or that its sender limits. Returns `None` if there is no
+    /// response or too many requests are waiting.
     pub(crate) async fn request(&self, request: ControlRequest) -> Option<ControlResponse> {
-        let (sender, receiver) = oneshot::channel();
+        let permit = self.others.acquire(NO_CLIENT).await.ok()?;
+        self.exchange(permit, request).await.ok()
+    }
+
+    /// Waits for a client's turn among the queries.
+    pub(super) async fn read_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
+        self.reads.acquire(client).await
+    }
+
+    /// Sends a request and awaits the response.
+    pub(super) async fn exchange(
+        &self,
+        permit: RequestPermit,
+        request: ControlRequest,
+    ) -> Result<ControlResponse, Refusal> {
+        let (response, receiver) = oneshot::channel();
         {
             let mut pending = self.pending.borrow_mut();
-            if pending.len() >= limits::NACOS_CONTROL_REQUESTS_MAX {
-                return None;
-            }
             // Each request gets exactly one response, and its number is reused only after that.
-            let last = pending.last_key_value();
-            let number = last.map_or(0, |(&last, _)| last.wrapping_add(1));
-            pending.insert(number, sender);
+            let mut number = pending.last_key_value().map_or(0, |(&last, _)| last);
+            while pending.contains_key(&number) {
+                number = number.wrapping_add(1);
+            }
+            let waiting = PendingRequest {
+                response,
+                _permit: permit,
+            };
+            pending.insert(number, waiting);
             self.send(ToControl::Request(self.core, number, request));
         }
-        receiver.await.ok().flatten()
+        receiver.await.ok().flatten().ok_or_else(no_response)
     }
 
     pub(crate) fn send(&self, message: ToControl) {
@@ -70,4 +130,9 @@ impl ControlClient {
         self.outgoing.borrow_mut().push(message);
         self.wake_handle.wake_if_asleep();
     }
+}
+
+/// The refusal of a request that got no usable response.
+pub(super) fn no_response() -> Refusal {
+    Refusal::new(RefusalKind::Unavailable, "a node did not respond; retry")
 }

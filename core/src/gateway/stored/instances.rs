@@ -1,0 +1,104 @@
+//! The stored instances at one address of a service.
+//!
+//! Each key has its own instance at an address. The first takes the id that older releases use, so
+//! that they can still remove it, and further keys take numbered ids.
+
+use crate::gateway::{Guard, Refusal, RefusalKind};
+use crate::limits;
+use crate::meta::MetaState;
+use crate::model::names::DataInfoId;
+use crate::protocol::nacos::PersistentInstance;
+
+use super::author::Author;
+
+/// A stored instance.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct InstanceRecord {
+    pub(super) persistent: PersistentInstance,
+    /// `None` if an older release stored it.
+    pub(super) author: Option<Author>,
+}
+
+impl InstanceRecord {
+    pub(super) fn load(id: &DataInfoId, meta: &MetaState) -> Option<Self> {
+        let (persistent, author) = PersistentInstance::from_stored(id, meta.value(id)?)?;
+        Some(Self { persistent, author })
+    }
+
+    /// Whether it is not listed, because its key no longer allows it.
+    pub(super) fn is_dormant(&self, guard: &Guard) -> bool {
+        let service = self.persistent.service.id();
+        let author = self.author.as_ref();
+        author.is_some_and(|author| !author.may_publish(guard, &service))
+    }
+
+    /// The name of its key.
+    pub(super) fn key_name(&self) -> Option<&str> {
+        self.author.as_ref().and_then(Author::name)
+    }
+
+    fn is_owned(&self, guard: &Guard) -> bool {
+        let service = self.persistent.service.id();
+        let author = self.author.as_ref();
+        author.is_some_and(|author| author.is_owner(guard, &service))
+    }
+}
+
+/// What is stored for the service, host, port and cluster of an instance.
+pub(super) struct AddressRecords {
+    records: Vec<(DataInfoId, InstanceRecord)>,
+    /// The first id without a value.
+    free: Option<DataInfoId>,
+}
+
+impl AddressRecords {
+    pub(super) fn load(of: &PersistentInstance, meta: &MetaState) -> Self {
+        let (mut records, mut free) = (Vec::new(), None);
+        for id in (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX).map(|number| of.id(number)) {
+            if meta.value(&id).is_none() {
+                free.get_or_insert(id);
+                continue;
+            }
+            // Names may contain the separators of an id, so this can be another instance.
+            let record = InstanceRecord::load(&id, meta);
+            let record = record.filter(|it| it.persistent.is_at_same_address(of));
+            records.extend(record.map(|record| (id, record)));
+        }
+        Self { records, free }
+    }
+
+    /// The id for a registration: that of the author's own instance, of a keyless one, a free one,
+    /// or that of an instance whose key is gone.
+    pub(super) fn id_for(&self, author: &Author, guard: &Guard) -> Result<DataInfoId, Refusal> {
+        let find = |matches: &dyn Fn(&InstanceRecord) -> bool| {
+            let found = self.records.iter().find(|(_, record)| matches(record));
+            found.map(|(id, _)| id.clone())
+        };
+        let id = find(&|record| record.key_name() == author.name())
+            .or_else(|| find(&|record| record.key_name().is_none() || guard.is_open()))
+            .or_else(|| self.free.clone())
+            .or_else(|| find(&|record| !record.is_owned(guard)));
+        id.ok_or_else(|| {
+            let limit = limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX;
+            let message = format!("too many keys have stored this address: limit is {limit}");
+            Refusal::new(RefusalKind::Busy, message)
+        })
+    }
+
+    /// The instances that `author` may change or remove. Fails if there are only those of other keys.
+    pub(super) fn changeable_by(
+        mut self,
+        author: &Author,
+        guard: &Guard,
+    ) -> Result<Vec<(DataInfoId, InstanceRecord)>, Refusal> {
+        let had_any = !self.records.is_empty();
+        self.records.retain(|(_, record)| {
+            author.is_operator || record.key_name() == author.name() || !record.is_owned(guard)
+        });
+        if had_any && self.records.is_empty() {
+            let message = "this address was registered with a different access key";
+            return Err(Refusal::new(RefusalKind::Denied, message));
+        }
+        Ok(self.records)
+    }
+}

@@ -1,0 +1,273 @@
+//! The persistent instances whose home is this node: publishes them, and tracks their health.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeSchedule, SkipReason};
+use crate::gateway::{Grant, Guard};
+use crate::limits;
+use crate::machine::Instant;
+use crate::meta::MetaState;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::protocol::nacos::settings::InstanceCheck;
+use crate::protocol::nacos::{Instance, PersistentInstance, ServiceSettings, register_id};
+
+use super::author::Author;
+use super::homes::StoredHomes;
+use super::instances::InstanceRecord;
+use super::settings::SettingsRecord;
+
+/// What the node must do for its stored instances.
+#[derive(Debug)]
+pub enum ListingEffect {
+    /// Publish this text.
+    Publish(Grant, RegisterId, String),
+    /// Unpublish an instance that was deregistered.
+    Unpublish(Grant, RegisterId),
+    /// Stop publishing an instance that has moved, has a new owner, or has lost its right.
+    Expire(Grant, RegisterId),
+    /// Run a probe, and pass the result to [`StoredListing::on_probed`].
+    Probe(Probe),
+    /// Log that an instance of this service is not probed.
+    Skipped(DataInfoId, SocketAddr, SkipReason),
+    /// Log that an instance of this service has become reachable, or unreachable.
+    HealthChanged(DataInfoId, SocketAddr, bool),
+}
+
+/// One health probe.
+#[derive(Debug)]
+pub struct Probe {
+    id: DataInfoId,
+    /// Where to connect.
+    pub address: SocketAddr,
+    /// The path of an HTTP probe. Without one, the probe only connects.
+    pub path: Option<String>,
+}
+
+/// The stored instances that this node lists.
+#[derive(Debug, Default)]
+pub struct StoredListing {
+    /// By the ids of their stored values.
+    instances: BTreeMap<DataInfoId, ListedInstance>,
+    /// By service.
+    settings: BTreeMap<DataInfoId, SettingsRecord>,
+    /// `None` until the node knows its cluster.
+    homes: Option<StoredHomes>,
+    /// The instances whose home has changed, and when this node drops them.
+    moved: BTreeMap<DataInfoId, Instant>,
+    schedule: ProbeSchedule<DataInfoId>,
+    effects: Vec<ListingEffect>,
+}
+
+#[derive(Debug)]
+struct ListedInstance {
+    record: InstanceRecord,
+    grant: Grant,
+    health: ProbeHealth,
+    /// Why the last due probe was not run.
+    skipped: Option<SkipReason>,
+}
+
+impl StoredListing {
+    /// Whether a stored value concerns the listing.
+    pub fn is_relevant(id: &DataInfoId) -> bool {
+        [
+            PersistentInstance::STORAGE_GROUP,
+            ServiceSettings::STORAGE_GROUP,
+        ]
+        .contains(&id.group())
+    }
+
+    /// Whether the node lists no instance.
+    pub fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    /// Whether an instance has an IP address, and so may need probes.
+    pub fn has_probe_targets(&self) -> bool {
+        !self.schedule.is_empty()
+    }
+
+    /// Takes what the node must do, in order.
+    pub fn take_effects(&mut self) -> Vec<ListingEffect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Sets the possible homes. Returns true if they have changed, which needs [`Self::reload_all`].
+    pub fn set_homes(&mut self, homes: StoredHomes) -> bool {
+        let has_changed = self.homes.as_ref() != Some(&homes);
+        self.homes = Some(homes);
+        has_changed
+    }
+
+    /// Reloads everything, after a change of the whole state, the keys or the homes.
+    pub fn reload_all(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
+        self.settings.clear();
+        let stored = meta.values_in(PersistentInstance::STORAGE_GROUP);
+        let stored = stored.chain(meta.values_in(ServiceSettings::STORAGE_GROUP));
+        let ids = stored.map(|(id, _)| id).chain(self.instances.keys());
+        let ids: BTreeSet<_> = ids.cloned().collect();
+        for id in ids {
+            self.reload(now, &id, meta, guard);
+        }
+    }
+
+    /// Reloads one stored value, which may have changed.
+    pub fn reload(&mut self, now: Instant, id: &DataInfoId, meta: &MetaState, guard: &Guard) {
+        if let Some(service) = ServiceSettings::service(id) {
+            match SettingsRecord::load(&service, meta) {
+                Some(settings) => self.settings.insert(service, settings),
+                None => self.settings.remove(&service),
+            };
+            return;
+        }
+        let Some(record) = InstanceRecord::load(id, meta) else {
+            return self.remove(id, ListingEffect::Unpublish);
+        };
+        let service = record.persistent.service.id();
+        let Some(grant) = Author::grant(record.author.as_ref(), guard, &service) else {
+            return self.remove(id, ListingEffect::Expire);
+        };
+        let homes = self.homes.as_ref();
+        let is_here = homes.is_some_and(|homes| homes.is_here(&record.persistent.instance));
+        let is_listed = self.instances.get(id).is_some_and(|it| it.record == record);
+        match (is_here, is_listed) {
+            (true, true) => {
+                self.moved.remove(id);
+            }
+            (true, false) => self.list(now, id, record, grant),
+            // The new home may learn of the change later than this node.
+            (false, true) => {
+                let until = now + limits::NACOS_PERSISTENT_HANDOVER;
+                self.moved.entry(id.clone()).or_insert(until);
+            }
+            (false, false) => self.remove(id, ListingEffect::Expire),
+        }
+    }
+
+    /// Publishes all instances, on a new connection.
+    pub fn republish(&mut self) {
+        self.effects
+            .retain(|effect| !matches!(effect, ListingEffect::Publish(..)));
+        let all = self.instances.values().map(ListedInstance::publication);
+        self.effects.extend(all);
+    }
+
+    /// Drops the instances that have moved away, and starts the probes that are due. Without a
+    /// policy, probes wait.
+    pub fn run_round(&mut self, now: Instant, policy: Option<&ProbePolicy>) {
+        let moved = self.moved.iter().filter(|&(_, &until)| until <= now);
+        let moved: Vec<_> = moved.map(|(id, _)| id.clone()).collect();
+        for id in moved {
+            self.remove(&id, ListingEffect::Expire);
+        }
+        let Some(policy) = policy else {
+            return;
+        };
+        self.schedule.run_round(now, |id| {
+            self.instances.get_mut(id).is_some_and(|listed| {
+                let settings = self.settings.get(listed.grant.service());
+                listed.on_due(id, settings, policy, &mut self.effects)
+            })
+        });
+    }
+
+    /// Records the result of a probe.
+    pub fn on_probed(&mut self, probe: &Probe, is_reachable: bool) {
+        self.schedule.on_finished();
+        if let Some(listed) = self.instances.get_mut(&probe.id)
+            && listed.health.record(is_reachable)
+        {
+            let service = listed.grant.service().clone();
+            let changed = ListingEffect::HealthChanged(service, probe.address, is_reachable);
+            self.effects.extend([changed, listed.publication()]);
+        }
+    }
+
+    fn list(&mut self, now: Instant, id: &DataInfoId, record: InstanceRecord, grant: Grant) {
+        let previous = self.instances.remove(id);
+        let listed = ListedInstance {
+            health: previous.as_ref().map(|it| it.health).unwrap_or_default(),
+            skipped: None,
+            record,
+            grant,
+        };
+        self.effects.push(listed.publication());
+        if let Some(address) = listed.address().filter(|_| previous.is_none()) {
+            let host = address.ip().to_canonical();
+            self.schedule.insert(id.clone(), host, now);
+        }
+        let identity = |it: &ListedInstance| (it.grant.service().clone(), it.grant.scope(&it.id()));
+        if let Some(previous) = previous.filter(|it| identity(it) != identity(&listed)) {
+            let register_id = previous.id();
+            self.effects
+                .push(ListingEffect::Expire(previous.grant, register_id));
+        }
+        self.moved.remove(id);
+        self.instances.insert(id.clone(), listed);
+    }
+
+    fn remove(&mut self, id: &DataInfoId, effect: fn(Grant, RegisterId) -> ListingEffect) {
+        if let Some(listed) = self.instances.remove(id) {
+            self.schedule.remove(id);
+            self.moved.remove(id);
+            let register_id = listed.id();
+            self.effects.push(effect(listed.grant, register_id));
+        }
+    }
+}
+
+impl ListedInstance {
+    fn id(&self) -> RegisterId {
+        register_id(&self.record.persistent.instance)
+    }
+
+    /// Host names are not resolved, so an instance that has one is not probed.
+    fn address(&self) -> Option<SocketAddr> {
+        let Instance { ip, port, .. } = &self.record.persistent.instance;
+        Some(SocketAddr::new(ip.parse().ok()?, *port))
+    }
+
+    fn publication(&self) -> ListingEffect {
+        let mut instance = self.record.persistent.instance.clone();
+        instance.healthy &= self.health.is_reachable();
+        ListingEffect::Publish(self.grant.clone(), self.id(), instance.to_string())
+    }
+
+    /// Returns whether a probe starts. An instance that is not probed has its registered health.
+    fn on_due(
+        &mut self,
+        id: &DataInfoId,
+        settings: Option<&SettingsRecord>,
+        policy: &ProbePolicy,
+        effects: &mut Vec<ListingEffect>,
+    ) -> bool {
+        let Some(address) = self.address() else {
+            return false;
+        };
+        let authored = settings.and_then(|settings| settings.check_of(&self.record));
+        let is_wanted = authored.is_none_or(|it| it.check != InstanceCheck::None);
+        let local_to = self.record.author.as_ref().and_then(|it| it.local_to);
+        let skipped = policy.check(address, local_to).err().filter(|_| is_wanted);
+        if let Some(reason) = skipped.filter(|_| skipped != self.skipped) {
+            let service = self.grant.service().clone();
+            effects.push(ListingEffect::Skipped(service, address, reason));
+        }
+        self.skipped = skipped;
+        if !is_wanted || skipped.is_some() {
+            if !std::mem::take(&mut self.health).is_reachable() {
+                effects.push(self.publication());
+            }
+            return false;
+        }
+        // The author of a check chooses the request, and so needs the right to the address too.
+        let authored = authored.filter(|it| policy.check(address, it.author.local_to).is_ok());
+        let path = authored.and_then(|it| match &it.check {
+            InstanceCheck::Http { path } => Some(path.clone()),
+            InstanceCheck::Tcp | InstanceCheck::None => None,
+        });
+        let id = id.clone();
+        effects.push(ListingEffect::Probe(Probe { id, address, path }));
+        true
+    }
+}

@@ -1,0 +1,405 @@
+//! Tests the writer and the listing together, on one meta state.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::*;
+use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
+use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
+use crate::gateway::{Grant, Guard, Principal, RefusalKind};
+use crate::limits;
+use crate::machine::Instant;
+use crate::meta::{MetaCommand, MetaState, OffClient};
+use crate::model::names::{DataInfoId, NodeId};
+use crate::protocol::nacos::settings::{InstanceCheck, SettingsEdit};
+use crate::protocol::nacos::{
+    Instance, InstanceEdit, NacosService, PersistentInstance, ServiceSettings,
+};
+
+const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 9));
+const AT: &str = "10.0.0.7:80";
+
+/// A standalone node.
+#[derive(Default)]
+struct Node {
+    now: Instant,
+    meta: MetaState,
+    guard: Guard,
+    writer: StoredWriter,
+    listing: StoredListing,
+}
+
+impl Node {
+    fn with_keys(names: &[&str]) -> Self {
+        let mut node = Self::default();
+        node.listing.set_homes(StoredHomes::default());
+        names.iter().for_each(|name| node.set_key(name, "shop", 1));
+        node
+    }
+
+    fn put(&mut self, data_info_id: DataInfoId, value: &str) {
+        let version = self
+            .meta
+            .provided(&data_info_id)
+            .map_or(1, |it| it.version + 1);
+        self.apply(MetaCommand::Put {
+            data_info_id,
+            version,
+            value: value.into(),
+        });
+    }
+
+    fn set_key(&mut self, name: &str, publishes: &str, born_ms: u64) {
+        let publish = vec![Pattern::from(publishes)];
+        let key = AccessKey::new(publish, Vec::new(), AdminRole::Nothing, born_ms);
+        self.put(AccessKey::id(name), &key.value());
+        self.guard = self.guard.reloaded(&self.meta).expect("a changed key");
+        self.writer.reload_keys(&self.meta);
+        self.listing.reload_all(self.now, &self.meta, &self.guard);
+    }
+
+    fn apply(&mut self, command: MetaCommand) {
+        let applied = self.meta.apply(command).expect("a current version");
+        if let Some(id) = applied.provided.filter(StoredListing::is_relevant) {
+            self.listing.reload(self.now, &id, &self.meta, &self.guard);
+        }
+    }
+
+    fn step(&mut self, author: &Author, change: &StoredChange) -> Result<WriteStep, RefusalKind> {
+        let write = StoredWrite {
+            author: author.clone(),
+            address: CLIENT,
+            change: change.clone(),
+        };
+        let step = self.writer.step(&write, &self.meta);
+        step.map_err(|refusal| refusal.kind)
+    }
+
+    fn write(&mut self, author: &Author, change: &StoredChange) -> Result<(), RefusalKind> {
+        loop {
+            match self.step(author, change)? {
+                WriteStep::Prepare(command) => self.apply(command),
+                WriteStep::Finish(command) => break self.apply(command),
+                WriteStep::Done => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn store(&mut self, author: &Author, change: &StoredChange) {
+        assert_eq!(self.write(author, change), Ok(()));
+    }
+
+    /// Describes the effects so far. Every probe fails.
+    fn effects(&mut self) -> Vec<String> {
+        let name = |grant: &Grant| {
+            let principal = grant.caller().principal.as_ref();
+            principal.map_or("-", |it| &*it.name).to_owned()
+        };
+        let effects = self.listing.take_effects().into_iter();
+        let described = effects.map(|effect| match effect {
+            ListingEffect::Publish(grant, _, text) => format!("publish {} {text}", name(&grant)),
+            ListingEffect::Unpublish(grant, _) => format!("unpublish {}", name(&grant)),
+            ListingEffect::Expire(grant, _) => format!("expire {}", name(&grant)),
+            ListingEffect::Skipped(_, address, _) => format!("skip {address}"),
+            ListingEffect::HealthChanged(_, _, is_up) => format!("reachable {is_up}"),
+            ListingEffect::Probe(probe) => {
+                self.listing.on_probed(&probe, false);
+                format!("probe {}{}", probe.address, probe.path.unwrap_or_default())
+            }
+        });
+        described.collect()
+    }
+
+    /// The sorted effects of the next round of probes.
+    fn round(&mut self) -> Vec<String> {
+        let policy = ProbePolicy {
+            networks: ProbeNetworks::default(),
+            cluster: ClusterPorts {
+                on_this_host: vec![NodeId(1)],
+                ..ClusterPorts::default()
+            },
+        };
+        self.effects();
+        self.now = self.now + Duration::from_secs(5);
+        self.listing.run_round(self.now, Some(&policy));
+        let mut effects = self.effects();
+        effects.sort();
+        effects
+    }
+}
+
+fn key(name: &str) -> Author {
+    let principal = Principal {
+        name: name.into(),
+        generation: Some(1),
+    };
+    Author {
+        principal: Some(principal),
+        ..Author::default()
+    }
+}
+
+fn operator() -> Author {
+    Author {
+        is_operator: true,
+        ..Author::default()
+    }
+}
+
+fn local_to(node: u64) -> Author {
+    Author {
+        local_to: Some(NodeId(node)),
+        ..Author::default()
+    }
+}
+
+fn instance(text: &str) -> PersistentInstance {
+    PersistentInstance {
+        service: NacosService {
+            name: "shop".to_owned(),
+            ..NacosService::default()
+        },
+        instance: Instance::parse(text).expect(text),
+    }
+}
+
+fn shop() -> DataInfoId {
+    instance(AT).service.id()
+}
+
+fn register(text: &str) -> StoredChange {
+    StoredChange::Register(instance(text))
+}
+
+fn deregister(text: &str) -> StoredChange {
+    StoredChange::Deregister(instance(text))
+}
+
+fn check(check: InstanceCheck) -> StoredChange {
+    let edit = SettingsEdit {
+        check: Some(("DEFAULT".to_owned(), check)),
+        ..SettingsEdit::default()
+    };
+    StoredChange::EditSettings(shop(), edit)
+}
+
+fn http_check(path: &str) -> StoredChange {
+    let path = path.to_owned();
+    check(InstanceCheck::Http { path })
+}
+
+fn threshold(threshold: f64) -> StoredChange {
+    let edit = SettingsEdit {
+        protect_threshold: Some(threshold),
+        ..SettingsEdit::default()
+    };
+    StoredChange::EditSettings(shop(), edit)
+}
+
+#[test]
+fn each_key_has_its_own_instance_at_an_address() {
+    let mut node = Node::with_keys(&["a", "b", ANONYMOUS]);
+    let edit = InstanceEdit {
+        healthy: Some(false),
+        ..InstanceEdit::default()
+    };
+    let mark = StoredChange::Edit(instance(AT), edit);
+    node.store(&key("a"), &register(AT));
+
+    for other in [key("b"), Author::default()] {
+        assert_eq!(
+            node.write(&other, &deregister(AT)),
+            Err(RefusalKind::Denied)
+        );
+        assert_eq!(node.write(&other, &mark), Err(RefusalKind::Denied));
+    }
+    node.store(&key("b"), &register("10.0.0.7:80?weight=0"));
+    node.store(&key("b"), &deregister(AT));
+    node.store(&key("b"), &register(AT));
+
+    let expected = [
+        "publish a 10.0.0.7:80",
+        "publish b 10.0.0.7:80?weight=0",
+        "unpublish b",
+        "publish b 10.0.0.7:80",
+    ];
+    assert_eq!(node.effects(), expected);
+    node.store(&operator(), &mark);
+    assert_eq!(node.effects().len(), 2);
+    node.store(&operator(), &deregister(AT));
+    assert_eq!(node.effects(), ["unpublish a", "unpublish b"]);
+}
+
+#[test]
+fn of_two_concurrent_first_registrations_only_one_takes_the_id() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    let steps = ["a", "b"].map(|name| node.step(&key(name), &register(AT)));
+
+    let results = steps.map(|step| match step {
+        Ok(WriteStep::Finish(command)) => node.meta.apply(command).is_ok(),
+        other => panic!("{other:?}"),
+    });
+
+    assert_eq!(results, [true, false]);
+}
+
+#[test]
+fn an_instance_is_listed_only_while_the_same_key_allows_it() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    node.store(&key("a"), &register(AT));
+    node.effects();
+
+    node.set_key("b", "sho*", 1);
+    node.set_key("a", "orders", 1);
+    assert_eq!(node.effects(), ["expire a"]);
+    node.set_key("a", "shop", 1);
+    assert_eq!(node.effects(), ["publish a 10.0.0.7:80"]);
+    node.set_key("a", "shop", 2);
+    assert_eq!(node.effects(), ["expire a"]);
+
+    node.store(&key("b"), &deregister(AT));
+    assert_eq!(node.meta.value(&instance(AT).id(0)), None);
+}
+
+#[test]
+fn an_instance_of_an_older_release_stays_listed_until_a_key_takes_it_over() {
+    let mut node = Node::with_keys(&[]);
+    let value = r#"{"group":"","service":"shop","instance":"10.0.0.7:80"}"#;
+    node.put(instance(AT).id(0), value);
+    node.store(&Author::default(), &register("10.0.0.8:80"));
+    node.effects();
+
+    node.set_key("a", "shop", 1);
+    assert_eq!(node.effects(), ["expire -"]);
+    assert_eq!(node.round(), ["probe 10.0.0.7:80"]);
+
+    node.store(&key("a"), &register(AT));
+    assert_eq!(node.effects(), ["publish a 10.0.0.7:80", "expire -"]);
+    assert_eq!(node.meta.value(&instance(AT).id(1)), None);
+}
+
+#[test]
+fn only_dormant_instances_make_room() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    node.store(&key("a"), &register(AT));
+    for number in 1..limits::NACOS_PERSISTENT_MAX {
+        let service = DataInfoId::new(&number.to_string(), "", "");
+        node.put(ServiceSettings::id(&service), "{}");
+    }
+    let (first, second) = (register("host:1"), register("host:2"));
+    assert_eq!(node.write(&key("b"), &first), Err(RefusalKind::Busy));
+
+    node.set_key("a", "orders", 1);
+
+    assert_eq!(node.write(&key("b"), &first), Ok(()));
+    assert_eq!(node.write(&key("b"), &second), Err(RefusalKind::Busy));
+}
+
+#[test]
+fn a_disabled_client_stores_nothing() {
+    let mut node = Node::with_keys(&[]);
+    node.apply(MetaCommand::ClientsOff(vec![OffClient {
+        ip: CLIENT,
+        publishers: true,
+        subscribers: false,
+    }]));
+
+    assert_eq!(
+        node.write(&key("a"), &register(AT)),
+        Err(RefusalKind::Denied)
+    );
+}
+
+#[test]
+fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    node.store(&key("a"), &register("10.0.0.1:80"));
+    node.store(&key("b"), &register("10.0.0.2:80"));
+
+    node.store(&key("a"), &http_check("/a"));
+    assert_eq!(node.round(), ["probe 10.0.0.1:80/a", "probe 10.0.0.2:80"]);
+    node.store(&key("b"), &http_check("/b"));
+    assert_eq!(node.round(), ["probe 10.0.0.1:80/a", "probe 10.0.0.2:80/b"]);
+    node.store(&operator(), &http_check("/o"));
+    assert_eq!(node.round(), ["probe 10.0.0.1:80/o", "probe 10.0.0.2:80/o"]);
+
+    let removal = StoredChange::RemoveSettings(shop());
+    assert_eq!(node.write(&key("a"), &removal), Err(RefusalKind::Denied));
+    let path = "/o".to_owned();
+    let for_older_releases = ServiceSettings::load(&shop(), &node.meta).checks;
+    assert_eq!(for_older_releases["DEFAULT"], InstanceCheck::Http { path });
+}
+
+#[test]
+fn a_threshold_belongs_to_the_key_that_set_it_while_that_may_publish() {
+    let mut node = Node::with_keys(&[]);
+    node.store(&operator(), &threshold(0.1));
+    ["a", "b"]
+        .iter()
+        .for_each(|name| node.set_key(name, "shop", 1));
+
+    node.store(&key("a"), &threshold(0.5));
+
+    assert_eq!(
+        node.write(&key("b"), &threshold(0.0)),
+        Err(RefusalKind::Denied)
+    );
+    node.store(&key("b"), &threshold(0.5));
+    node.set_key("a", "orders", 1);
+    node.store(&key("b"), &threshold(0.25));
+    let settings = ServiceSettings::load(&shop(), &node.meta);
+    assert_eq!(settings.protect_threshold, 0.25);
+}
+
+#[test]
+fn loopback_gets_a_request_only_if_registrant_and_author_are_on_this_host() {
+    let mut node = Node::with_keys(&[]);
+    for (port, author) in [(1, local_to(1)), (2, local_to(2)), (3, Author::default())] {
+        node.store(&author, &register(&format!("127.0.0.1:{port}")));
+    }
+
+    node.store(&local_to(1), &http_check("/a"));
+    let expected = [
+        "probe 127.0.0.1:1/a",
+        "skip 127.0.0.1:2",
+        "skip 127.0.0.1:3",
+    ];
+    assert_eq!(node.round(), expected);
+    node.store(&Author::default(), &http_check("/a"));
+    assert_eq!(node.round(), ["probe 127.0.0.1:1"]);
+}
+
+#[test]
+fn failed_probes_make_an_instance_unhealthy_until_they_are_turned_off() {
+    let mut node = Node::with_keys(&[]);
+    node.store(&Author::default(), &register(AT));
+
+    for _ in 0..limits::NACOS_HEALTH_CHECK_THRESHOLD {
+        assert_eq!(node.round(), ["probe 10.0.0.7:80"]);
+    }
+
+    let unhealthy = "publish - 10.0.0.7:80?nacos.healthy=false";
+    assert_eq!(node.effects(), ["reachable false", unhealthy]);
+    node.store(&Author::default(), &check(InstanceCheck::None));
+    assert_eq!(node.round(), ["publish - 10.0.0.7:80"]);
+}
+
+#[test]
+fn an_instance_whose_home_has_changed_is_dropped_after_a_delay() {
+    let mut node = Node::with_keys(&[]);
+    node.store(&Author::default(), &register(AT));
+    node.effects();
+
+    node.listing
+        .set_homes(StoredHomes(vec![StoredHomeCandidate {
+            node: NodeId(2),
+            is_peer: true,
+            is_stopping: false,
+        }]));
+    node.listing.reload_all(node.now, &node.meta, &node.guard);
+
+    assert_eq!(node.effects(), [""; 0]);
+    assert_eq!(node.round(), ["expire -"]);
+    assert!(node.listing.is_empty());
+}

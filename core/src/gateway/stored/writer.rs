@@ -1,0 +1,251 @@
+//! Turns a client's change of a persistent instance or of service settings into commands.
+//!
+//! Each command carries the version that its decision was based on. If another write got in between,
+//! on any node, the meta state refuses the command, and the caller asks for the next step again.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::gateway::{Guard, Refusal, RefusalKind, check_name};
+use crate::limits;
+use crate::meta::{MetaCommand, MetaState, RegistrationSide};
+use crate::model::names::DataInfoId;
+use crate::protocol::nacos::settings::SettingsEdit;
+use crate::protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
+
+use super::author::Author;
+use super::instances::{AddressRecords, InstanceRecord};
+use super::settings::SettingsRecord;
+
+/// A change that a client asks for.
+#[derive(Clone, Debug)]
+pub enum StoredChange {
+    /// Stores an instance, in place of the client's previous one at that address.
+    Register(PersistentInstance),
+    /// Removes the instance at this address, if there is one.
+    Deregister(PersistentInstance),
+    /// Changes fields of the instance at this address.
+    Edit(PersistentInstance, InstanceEdit),
+    /// Changes the settings of a service.
+    EditSettings(DataInfoId, SettingsEdit),
+    /// Removes the settings of a service.
+    RemoveSettings(DataInfoId),
+}
+
+impl StoredChange {
+    /// The service that the change is about.
+    pub fn service(&self) -> DataInfoId {
+        match self {
+            Self::Register(persistent)
+            | Self::Deregister(persistent)
+            | Self::Edit(persistent, _) => persistent.service.id(),
+            Self::EditSettings(service, _) | Self::RemoveSettings(service) => service.clone(),
+        }
+    }
+
+    /// Refuses a change that can never be stored, so that it takes no memory while it waits.
+    pub fn check_size(&self) -> Result<(), Refusal> {
+        match self {
+            Self::Register(persistent) => {
+                check_name("ip", &persistent.instance.ip)?;
+                check_name("clusterName", &persistent.instance.cluster)?;
+                check_size(persistent.value(None::<&Author>).len())
+            }
+            // An older release may have stored longer names.
+            Self::Deregister(persistent) => check_size(persistent.id(0).data_id().len()),
+            Self::Edit(persistent, edit) => {
+                check_size(persistent.id(0).data_id().len().max(edit.text_bytes()))
+            }
+            Self::EditSettings(_, edit) => check_size(edit.text_bytes()),
+            Self::RemoveSettings(_) => Ok(()),
+        }
+    }
+}
+
+/// A change, and the client that asks for it. The client may publish the service, or is an operator.
+#[derive(Clone, Debug)]
+pub struct StoredWrite {
+    /// The client.
+    pub author: Author,
+    /// Its address.
+    pub address: IpAddr,
+    /// The change.
+    pub change: StoredChange,
+}
+
+/// What to do next for a write.
+#[derive(Debug, PartialEq)]
+pub enum WriteStep {
+    /// Commit this command, and ask again.
+    Prepare(MetaCommand),
+    /// Commit this command, which completes the write.
+    Finish(MetaCommand),
+    /// There is nothing to change.
+    Done,
+}
+
+/// Decides the writes of one node.
+#[derive(Debug, Default)]
+pub struct StoredWriter {
+    guard: Guard,
+    /// The instances that were dormant at the first lack of room since the keys changed.
+    evictable: Option<Vec<DataInfoId>>,
+}
+
+impl StoredWriter {
+    /// Reloads the access keys, which may have changed.
+    pub fn reload_keys(&mut self, meta: &MetaState) {
+        if let Some(guard) = self.guard.reloaded(meta) {
+            self.guard = guard;
+        }
+        self.evictable = None;
+    }
+
+    /// A command that changes nothing. A node that has committed it has applied every earlier write.
+    pub fn barrier() -> MetaCommand {
+        MetaCommand::Remove {
+            data_info_id: DataInfoId::new("barrier", "", PersistentInstance::STORAGE_GROUP),
+            version: 0,
+        }
+    }
+
+    /// Decides the next step of a write.
+    pub fn step(&mut self, write: &StoredWrite, meta: &MetaState) -> Result<WriteStep, Refusal> {
+        check_client(write.address, meta)?;
+        let (author, guard) = (&write.author, &self.guard);
+        match &write.change {
+            StoredChange::Register(persistent) => {
+                let id = AddressRecords::load(persistent, meta).id_for(author, guard)?;
+                self.put(id, persistent.value(Some(author)), meta)
+            }
+            StoredChange::Deregister(persistent) => {
+                let records = AddressRecords::load(persistent, meta);
+                Ok(match &records.changeable_by(author, guard)?[..] {
+                    [] => WriteStep::Done,
+                    [(id, _)] => WriteStep::Finish(removal(id, meta)),
+                    [(id, _), ..] => WriteStep::Prepare(removal(id, meta)),
+                })
+            }
+            StoredChange::Edit(persistent, edit) => {
+                let records = AddressRecords::load(persistent, meta);
+                let records = records.changeable_by(author, guard)?;
+                self.edit(records, edit, meta)
+            }
+            StoredChange::EditSettings(service, edit) => {
+                let id = settings_id(service)?;
+                let mut record = SettingsRecord::load(service, meta).unwrap_or_default();
+                record.edit(edit, author, guard, service)?;
+                let value = record.value();
+                check_size(value.len())?;
+                self.put(id, value, meta)
+            }
+            StoredChange::RemoveSettings(service) => {
+                let id = settings_id(service)?;
+                let Some(record) = SettingsRecord::load(service, meta) else {
+                    return Ok(WriteStep::Done);
+                };
+                record.check_removal(author, guard, service)?;
+                Ok(WriteStep::Finish(removal(&id, meta)))
+            }
+        }
+    }
+
+    /// Edits the next of the instances that the edit would change. Each keeps its author.
+    fn edit(
+        &mut self,
+        mut records: Vec<(DataInfoId, InstanceRecord)>,
+        edit: &InstanceEdit,
+        meta: &MetaState,
+    ) -> Result<WriteStep, Refusal> {
+        records.retain(|(_, record)| !record.is_dormant(&self.guard));
+        if records.is_empty() {
+            return Err(Refusal::new(RefusalKind::NotFound, "instance not found"));
+        }
+        records.retain_mut(|(_, record)| {
+            let before = record.persistent.instance.clone();
+            edit.apply(&mut record.persistent.instance);
+            record.persistent.instance != before
+        });
+        let Some((id, InstanceRecord { persistent, author })) = records.pop() else {
+            return Ok(WriteStep::Done);
+        };
+        check_size(persistent.value(None::<&Author>).len())?;
+        Ok(
+            match self.put(id, persistent.value(author.as_ref()), meta)? {
+                WriteStep::Finish(command) if !records.is_empty() => WriteStep::Prepare(command),
+                step => step,
+            },
+        )
+    }
+
+    /// Stores a value, after dormant instances have made room for it if necessary.
+    fn put(
+        &mut self,
+        id: DataInfoId,
+        value: Arc<str>,
+        meta: &MetaState,
+    ) -> Result<WriteStep, Refusal> {
+        if let Err(full) = meta.check_client_room(&id, value.len()) {
+            let evicted = self.next_evictable(meta);
+            let step = evicted.map(|id| WriteStep::Prepare(removal(&id, meta)));
+            return step.ok_or_else(|| Refusal::new(RefusalKind::Busy, full.to_string()));
+        }
+        Ok(WriteStep::Finish(MetaCommand::Put {
+            version: version_of(&id, meta).saturating_add(1),
+            data_info_id: id,
+            value,
+        }))
+    }
+
+    fn next_evictable(&mut self, meta: &MetaState) -> Option<DataInfoId> {
+        let guard = &self.guard;
+        let is_dormant = |id: &DataInfoId| {
+            InstanceRecord::load(id, meta).is_some_and(|record| record.is_dormant(guard))
+        };
+        let evictable = self.evictable.get_or_insert_with(|| {
+            let all = meta.values_in(PersistentInstance::STORAGE_GROUP);
+            all.map(|(id, _)| id.clone()).filter(is_dormant).collect()
+        });
+        std::iter::from_fn(|| evictable.pop()).find(is_dormant)
+    }
+}
+
+fn version_of(id: &DataInfoId, meta: &MetaState) -> i64 {
+    meta.provided(id).map_or(0, |stored| stored.version)
+}
+
+fn removal(id: &DataInfoId, meta: &MetaState) -> MetaCommand {
+    MetaCommand::Remove {
+        data_info_id: id.clone(),
+        version: version_of(id, meta),
+    }
+}
+
+/// The id of a service's settings. It must not be that of another service's.
+fn settings_id(service: &DataInfoId) -> Result<DataInfoId, Refusal> {
+    let id = ServiceSettings::id(service);
+    if ServiceSettings::service(&id).as_ref() == Some(service) {
+        return Ok(id);
+    }
+    let message = "a service cannot have settings if its group contains @@ or ends with @";
+    Err(Refusal::new(RefusalKind::Malformed, message))
+}
+
+fn check_client(address: IpAddr, meta: &MetaState) -> Result<(), Refusal> {
+    let side = RegistrationSide::Publisher;
+    if meta.is_blacklisted(side, address) || meta.is_client_off(side, address, "") {
+        let message = format!("an operator has disabled publishing from {address}");
+        return Err(Refusal::new(RefusalKind::Denied, message));
+    }
+    Ok(())
+}
+
+fn check_size(bytes: usize) -> Result<(), Refusal> {
+    let limit = limits::NACOS_PERSISTENT_INSTANCE_BYTES_MAX;
+    if bytes <= limit {
+        return Ok(());
+    }
+    let message =
+        format!("persistent instance or service settings of {bytes} bytes: limit is {limit}");
+    Err(Refusal::new(RefusalKind::TooLarge, message))
+}

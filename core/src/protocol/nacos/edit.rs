@@ -1,0 +1,53 @@
+//! The fields of an instance that an HTTP request sets.
+
+use std::collections::BTreeMap;
+
+use super::instance::WEIGHT_MAX;
+use super::metadata::parse_metadata;
+use super::{Form, Instance};
+
+/// A change of an instance. What it omits stays as it is.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct InstanceEdit {
+    /// The relative share of calls.
+    pub weight: Option<f64>,
+    /// Whether the instance is healthy.
+    pub healthy: Option<bool>,
+    /// Whether the instance accepts calls.
+    pub enabled: Option<bool>,
+    /// Keys and values to set.
+    pub metadata: Option<BTreeMap<String, String>>,
+}
+
+impl InstanceEdit {
+    /// Parses the parameters of a request. A weight out of range is clamped, as in Nacos.
+    pub fn from_form(form: &Form) -> Result<Self, String> {
+        let weight = form.value("weight").map(|weight| {
+            let number = weight.parse().ok().filter(|it: &f64| !it.is_nan());
+            let number = number.map(|it| it.clamp(0.0, WEIGHT_MAX));
+            number.ok_or("parameter weight must be a number")
+        });
+        Ok(Self {
+            weight: weight.transpose()?,
+            healthy: form.boolean("healthy")?,
+            enabled: form.boolean("enabled")?.or(form.boolean("enable")?),
+            metadata: form.value("metadata").map(parse_metadata).transpose()?,
+        })
+    }
+
+    /// Changes the instance.
+    pub fn apply(&self, instance: &mut Instance) {
+        instance.weight = self.weight.unwrap_or(instance.weight);
+        instance.healthy = self.healthy.unwrap_or(instance.healthy);
+        instance.enabled = self.enabled.unwrap_or(instance.enabled);
+        instance
+            .metadata
+            .extend(self.metadata.clone().unwrap_or_default());
+    }
+
+    /// The length of its texts.
+    pub fn text_bytes(&self) -> usize {
+        let pairs = self.metadata.iter().flatten();
+        pairs.map(|(key, value)| key.len() + value.len()).sum()
+    }
+}

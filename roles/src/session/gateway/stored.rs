@@ -1,0 +1,252 @@
+//! Drives the listing of persistent instances: publishes them on one virtual connection, and runs
+//! their health probes. One core of a node does this, so that the limits on probes hold per node.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_core::auth::AccessKey;
+use rollcall_core::gateway::Grant;
+use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
+use rollcall_core::gateway::stored::{
+    Author, ListingEffect, Probe, StoredHomeCandidate, StoredHomes, StoredListing,
+};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::MetaState;
+use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::log_limit::LogLimiter;
+use rollcall_io::tcp_client;
+
+use crate::runtime::messages::{ClusterTopology, ControlRequest, ControlResponse};
+
+use super::Gateway;
+use super::connection::{Endpoints, GatewayConnection};
+
+/// The persistent instances whose home is this node.
+pub(crate) struct StoredInstances {
+    gateway: Rc<Gateway>,
+    listing: RefCell<StoredListing>,
+    /// Opened on first use.
+    connection: RefCell<Option<Rc<GatewayConnection>>>,
+    topology: RefCell<Option<Arc<ClusterTopology>>>,
+    /// The nodes that this node cannot reach while it is isolated.
+    unreachable: RefCell<Vec<NodeId>>,
+    networks: ProbeNetworks,
+    /// Counts the changes of the members, each of which outdates the probe policy.
+    members_version: Cell<u64>,
+    has_task: Cell<bool>,
+    is_stopping: Cell<bool>,
+    log_limiter: LogLimiter,
+}
+
+/// A policy, and what it is valid for.
+struct CurrentPolicy {
+    policy: ProbePolicy,
+    members_version: u64,
+    until: Instant,
+}
+
+impl StoredInstances {
+    pub(crate) fn new(gateway: Rc<Gateway>, networks: ProbeNetworks) -> Rc<Self> {
+        Rc::new(Self {
+            gateway,
+            listing: RefCell::default(),
+            connection: RefCell::default(),
+            topology: RefCell::default(),
+            unreachable: RefCell::default(),
+            networks,
+            members_version: Cell::default(),
+            has_task: Cell::default(),
+            is_stopping: Cell::default(),
+            log_limiter: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
+        })
+    }
+
+    /// Lists all instances, because the node has no cluster.
+    pub(crate) fn start_standalone(self: &Rc<Self>, meta: &MetaState) {
+        self.set_homes(StoredHomes::default(), meta);
+    }
+
+    pub(crate) fn set_topology(self: &Rc<Self>, topology: &Arc<ClusterTopology>, meta: &MetaState) {
+        let previous = self.topology.replace(Some(Arc::clone(topology)));
+        if previous.is_none_or(|it| it.peers != topology.peers || it.labels != topology.labels) {
+            self.members_version.update(|version| version + 1);
+        }
+        self.update_homes(meta);
+    }
+
+    /// Takes over the instances of the nodes that this node cannot reach. An empty list gives them
+    /// back.
+    pub(crate) fn set_unreachable(self: &Rc<Self>, nodes: &[NodeId], meta: &MetaState) {
+        self.unreachable.replace(nodes.to_vec());
+        self.update_homes(meta);
+    }
+
+    /// Applies a change of the stored value `id`, or of all values if it is `None`.
+    pub(crate) fn on_stored_change(self: &Rc<Self>, id: Option<&DataInfoId>, meta: &MetaState) {
+        let (now, guard) = (Clock::monotonic(), self.gateway.guard().borrow().clone());
+        match id.filter(|id| !AccessKey::is_key_id(id)) {
+            None => self.listing.borrow_mut().reload_all(now, meta, &guard),
+            Some(id) if StoredListing::is_relevant(id) => {
+                self.listing.borrow_mut().reload(now, id, meta, &guard);
+            }
+            Some(_) => return,
+        }
+        self.perform_effects();
+        if !self.listing.borrow().is_empty() && !self.has_task.replace(true) {
+            rt::spawn(Rc::clone(self).run_rounds());
+        }
+    }
+
+    /// Opens no further connection, because the node is shutting down and others take over.
+    pub(crate) fn stop(&self) {
+        self.is_stopping.set(true);
+    }
+
+    fn update_homes(self: &Rc<Self>, meta: &MetaState) {
+        let Some(topology) = self.topology.borrow().clone() else {
+            return;
+        };
+        let sessions = topology.table.sessions().iter().map(|session| session.node);
+        let reachable = sessions.filter(|node| !self.unreachable.borrow().contains(node));
+        let candidates = reachable.map(|node| StoredHomeCandidate {
+            node,
+            is_peer: topology.peers.iter().any(|(peer, ..)| *peer == node),
+            is_stopping: topology.stopping.contains(&node),
+        });
+        self.set_homes(StoredHomes(candidates.collect()), meta);
+    }
+
+    fn set_homes(self: &Rc<Self>, homes: StoredHomes, meta: &MetaState) {
+        let has_changed = self.listing.borrow_mut().set_homes(homes);
+        if has_changed {
+            self.on_stored_change(None, meta);
+        }
+    }
+
+    /// Runs a round every second, for as long as there are instances.
+    async fn run_rounds(self: Rc<Self>) {
+        let mut current: Option<CurrentPolicy> = None;
+        while !self.listing.borrow().is_empty() && !self.is_stopping.get() {
+            rt::sleep(limits::PROBE_ROUND_INTERVAL).await;
+            let is_current = |it: &CurrentPolicy| it.members_version == self.members_version.get();
+            current = current.filter(|it| is_current(it) && Clock::monotonic() < it.until);
+            if current.is_none() && self.listing.borrow().has_probe_targets() {
+                current = self.fetch_policy().await.filter(is_current);
+            }
+            let policy = current.as_ref().map(|it| &it.policy);
+            self.listing
+                .borrow_mut()
+                .run_round(Clock::monotonic(), policy);
+            self.perform_effects();
+        }
+        self.has_task.set(false);
+    }
+
+    async fn fetch_policy(&self) -> Option<CurrentPolicy> {
+        let members_version = self.members_version.get();
+        let response = self.gateway.control.request(ControlRequest::ClusterPorts);
+        let ControlResponse::ClusterPorts(cluster) = response.await? else {
+            return None;
+        };
+        let networks = self.networks.clone();
+        Some(CurrentPolicy {
+            policy: ProbePolicy { networks, cluster },
+            members_version,
+            until: Clock::monotonic() + limits::NODE_PORTS_TTL,
+        })
+    }
+
+    fn perform_effects(self: &Rc<Self>) {
+        let connection = self.connection();
+        let effects = self.listing.borrow_mut().take_effects();
+        for effect in effects {
+            match (effect, &connection) {
+                (ListingEffect::Publish(grant, id, text), Some(connection)) => {
+                    self.publish(connection, grant, id, text);
+                }
+                (ListingEffect::Unpublish(grant, id), Some(connection)) => {
+                    drop(self.gateway.unpublish(connection, &grant, &id));
+                }
+                (ListingEffect::Expire(grant, id), Some(connection)) => {
+                    drop(self.gateway.expire(connection, &grant, &id));
+                }
+                (ListingEffect::Probe(probe), _) => rt::spawn(Rc::clone(self).probe(probe)),
+                (ListingEffect::Skipped(service, address, reason), _) => {
+                    self.log_skipped(&service, address, reason);
+                }
+                (ListingEffect::HealthChanged(service, address, answers), _) => {
+                    let service = service.data_id();
+                    tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers, "health of a persistent instance changed");
+                }
+                // The next connection publishes what is listed then.
+                (_, None) => {}
+            }
+        }
+    }
+
+    /// The open connection. It can be closed like any client's; its successor publishes everything.
+    fn connection(&self) -> Option<Rc<GatewayConnection>> {
+        let mut connection = self.connection.borrow_mut();
+        connection.take_if(|it| it.outbox.is_closed());
+        let mut listing = self.listing.borrow_mut();
+        if connection.is_none() && !listing.is_empty() && !self.is_stopping.get() {
+            match self
+                .gateway
+                .open_connectionless(Endpoints::both(Author::ADDRESS))
+            {
+                Ok(opened) => {
+                    *connection = Some(opened);
+                    listing.republish();
+                }
+                Err(reason) if self.log_limiter.allow().is_some() => {
+                    tracing::warn!(target: "rollcall::nacos::persistent", reason, "cannot publish persistent instances");
+                }
+                Err(_) => {}
+            }
+        }
+        connection.clone()
+    }
+
+    fn publish(
+        self: &Rc<Self>,
+        connection: &Rc<GatewayConnection>,
+        grant: Grant,
+        id: RegisterId,
+        text: String,
+    ) {
+        let response = self.gateway.publish(connection, &grant, &id, &text);
+        let (stored, connection) = (Rc::clone(self), Rc::clone(connection));
+        rt::spawn(async move {
+            let gateway = &stored.gateway;
+            let confirmed = gateway.confirm_publish(&connection, &grant, &id, &text, response);
+            if let Err(error) = confirmed.await
+                && stored.log_limiter.allow().is_some()
+            {
+                let reason = error.to_string();
+                tracing::warn!(target: "rollcall::nacos::persistent", reason, text, "cannot publish a persistent instance");
+            }
+        });
+    }
+
+    async fn probe(self: Rc<Self>, probe: Probe) {
+        let timeout = limits::NACOS_HEALTH_CHECK_TIMEOUT;
+        let is_reachable = match &probe.path {
+            Some(path) => tcp_client::probe_http(probe.address, path, timeout).await,
+            None => tcp_client::probe_tcp(probe.address, timeout).await,
+        };
+        self.listing.borrow_mut().on_probed(&probe, is_reachable);
+        self.perform_effects();
+    }
+
+    fn log_skipped(&self, service: &DataInfoId, address: SocketAddr, reason: SkipReason) {
+        if let Some(unsaid) = self.log_limiter.allow() {
+            let service = service.data_id();
+            tracing::warn!(target: "rollcall::nacos::persistent", %address, service, %reason, unsaid, "persistent instance is not probed");
+        }
+    }
+}

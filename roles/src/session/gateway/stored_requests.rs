@@ -1,0 +1,66 @@
+//! Reads and writes of persistent instances and service settings, from any core. The control
+//! executor carries them out.
+
+use std::net::SocketAddr;
+
+use hyper::HeaderMap;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::stored::StoredChange;
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::protocol::nacos::ServiceSettings;
+
+use crate::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
+
+use super::Gateway;
+use super::control::no_response;
+
+impl Gateway {
+    /// Whether a request comes from this node's host, and not through a proxy on it.
+    pub(crate) fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        self.access.is_local(headers, peer)
+    }
+
+    /// Authorizes and commits a change. `is_local` says whether the caller is on this node's host.
+    pub(crate) async fn store(
+        &self,
+        caller: &Caller,
+        is_local: bool,
+        change: StoredChange,
+    ) -> Result<(), Refusal> {
+        // An instance is listed by the permission of its key, which an operator needs too.
+        let is_exempt = caller.is_operator && !matches!(change, StoredChange::Register(_));
+        match self.authorize(caller, Permission::Publish, &change.service()) {
+            Err(refusal) if !is_exempt || refusal.kind != RefusalKind::Denied => {
+                return Err(refusal);
+            }
+            _ => change.check_size()?,
+        }
+        let mut caller = caller.clone();
+        // The holder of a removed key does not own what a later key of that name stores.
+        if self.owner_tag(&caller).is_none() {
+            caller.principal = None;
+        }
+        let client = caller.peer.ip();
+        let request = ControlRequest::Store(Box::new(StoreRequest {
+            caller,
+            is_local,
+            change,
+        }));
+        match self.control.write(client, request).await? {
+            ControlResponse::Store(stored) => stored,
+            _ => Err(no_response()),
+        }
+    }
+
+    /// The stored settings of the grant's service.
+    pub(crate) async fn settings_of(
+        &self,
+        grant: &Grant,
+    ) -> Result<Option<ServiceSettings>, Refusal> {
+        let request = ControlRequest::Settings(grant.service().clone());
+        match self.control.read(grant.caller().peer.ip(), request).await? {
+            ControlResponse::Settings(settings) => Ok(settings),
+            _ => Err(no_response()),
+        }
+    }
+}
