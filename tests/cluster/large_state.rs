@@ -148,7 +148,7 @@ fn forward(from: &TcpStream, to: &TcpStream, is_slow: Arc<AtomicBool>) {
 #[test]
 fn a_session_node_joins_after_persistent_instances_have_grown_the_state_beyond_a_frame() {
     const WRITERS: usize = 8;
-    const INSTANCES: usize = 250;
+    const INSTANCES: usize = 400;
     let cluster = Cluster::new();
     let meta = Rollcall::with(with_one_meta_node(
         &cluster,
@@ -162,7 +162,7 @@ fn a_session_node_joins_after_persistent_instances_have_grown_the_state_beyond_a
     let store = |number: usize| {
         // A host name is not probed.
         let form = format!(
-            "serviceName=shop-{number}&ip=provider.invalid&port=80&ephemeral=false&clusterName={padding}"
+            "serviceName=shop-{number}&ip=provider.invalid&port=80&ephemeral=false&metadata=padding%3D{padding}"
         );
         eventually("the instance is stored", || {
             http::post_form(nacos, "/nacos/v1/ns/instance", &form).status == 200

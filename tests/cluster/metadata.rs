@@ -1,9 +1,9 @@
 //! Client-supplied text stays text over every API, and no client-supplied value crashes a node.
 
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use rollcall_core::limits;
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::http::{self, Reply};
 use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually};
@@ -77,90 +77,8 @@ fn assert_served(at: SocketAddr, service: &str, metadata: &Json) {
         assert_eq!(deleted.status, 400, "the service has an instance");
     }
     let query = json!({"serviceName": service});
-    let list = Grpc::connect(at).call("ServiceQueryRequest", &query);
+    let list = NacosGrpcClient::connect(at).call("ServiceQueryRequest", &query);
     assert_eq!(list["serviceInfo"]["hosts"][0]["metadata"], *metadata);
-}
-
-/// A gRPC client of Nacos that makes one call at a time. The node accepts gRPC on its HTTP port.
-struct Grpc {
-    socket: TcpStream,
-    next_stream: u32,
-}
-
-impl Grpc {
-    const DATA: u8 = 0;
-    const HEADERS: u8 = 1;
-    const SETTINGS: u8 = 4;
-    const END_STREAM: u8 = 1;
-    const END_HEADERS: u8 = 4;
-
-    fn connect(at: SocketAddr) -> Self {
-        let mut socket = TcpStream::connect(at).expect("the node listens");
-        socket
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a timeout");
-        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-        socket.write_all(preface).expect("the node reads");
-        let mut client = Self {
-            socket,
-            next_stream: 1,
-        };
-        client.send(Self::SETTINGS, 0, 0, &[]);
-        client
-    }
-
-    fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
-        let length = (payload.len() as u32).to_be_bytes();
-        let frame = [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat();
-        self.socket.write_all(&frame).expect("the node reads");
-    }
-
-    fn call(&mut self, kind: &str, body: &Json) -> Json {
-        let stream = self.next_stream;
-        self.next_stream += 2;
-        let headers = b"\x83\x86\x04\x10/Request/request";
-        self.send(Self::HEADERS, Self::END_HEADERS, stream, headers);
-        let metadata = field(2, &field(3, kind.as_bytes()));
-        let payload = [metadata, field(3, &field(2, body.to_string().as_bytes()))].concat();
-        let message = [&[0][..], &(payload.len() as u32).to_be_bytes(), &payload].concat();
-        for chunk in message.chunks(16 << 10) {
-            self.send(Self::DATA, 0, stream, chunk);
-        }
-        self.send(Self::DATA, Self::END_STREAM, stream, &[]);
-        let response = self.receive(stream);
-        // The JSON is the last field of the response.
-        let start = response.windows(13).position(|it| it == b"{\"resultCode\"");
-        serde_json::from_slice(&response[start.expect("a response")..]).expect("JSON")
-    }
-
-    fn receive(&mut self, stream: u32) -> Vec<u8> {
-        let mut data = Vec::new();
-        loop {
-            let mut head = [0; 9];
-            self.socket.read_exact(&mut head).expect("a frame");
-            let [high, middle, low, kind, flags, id @ ..] = head;
-            let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
-            self.socket.read_exact(&mut payload).expect("a frame");
-            match kind {
-                _ if u32::from_be_bytes(id) != stream => {}
-                Self::DATA => data.extend(payload),
-                Self::HEADERS if flags & Self::END_STREAM != 0 => return data,
-                _ => {}
-            }
-        }
-    }
-}
-
-/// A length-delimited protobuf field.
-fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let (mut field, mut length) = (vec![number << 3 | 2], bytes.len());
-    while length >= 0x80 {
-        field.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    field.push(length as u8);
-    field.extend_from_slice(bytes);
-    field
 }
 
 /// Metadata as a client sends it, with the key at the top and in a nested object, and as the node returns it.
@@ -203,7 +121,7 @@ fn any_metadata_key_round_trips_over_every_http_api() {
 fn any_metadata_key_round_trips_in_heartbeats_and_over_grpc() {
     let node = start();
     let at = node.nacos();
-    let mut grpc = Grpc::connect(at);
+    let mut grpc = NacosGrpcClient::connect(at);
     for key in KEYS {
         let (sent, returned) = nested(key);
         let instance = json!({"ip": HOST, "port": 80, "metadata": sent});
@@ -307,29 +225,17 @@ fn a_value_that_looks_like_json_stays_text_over_plain_http_and_dns() {
 }
 
 #[test]
-fn updates_cannot_grow_an_instance_beyond_a_journal_record() {
+fn an_update_with_too_much_metadata_is_refused() {
     let node = start();
     let (at, path) = (node.nacos(), "/nacos/v1/ns/instance");
     let day = [("metadata", "preserved.ip.delete.timeout=86400000")];
     succeeds(&call(at, "POST", path, "shop", &day));
-    // Each `=` takes three bytes in the published text.
-    let value = "=".repeat(limits::HTTP_BODY_BYTES_MAX - 100);
-    let update = |number: usize| {
-        let path = format!("{path}?serviceName=shop&ip={HOST}&port=80");
-        http::request(
-            at,
-            "PUT",
-            &path,
-            Some(&format!("metadata=key{number}={value}")),
-        )
-    };
+    let value = "x".repeat(limits::OVERRIDE_METADATA_BYTES_MAX);
+    let query = format!("{path}?serviceName=shop&ip={HOST}&port=80&metadata=key%3D{value}");
 
-    let mut replies = (0..=limits::JOURNAL_RECORD_BYTES_MAX / (3 * value.len())).map(update);
-    let refused = replies.find(|reply| reply.status != 200);
+    let refused = http::request(at, "PUT", &query, None);
 
-    let refused = refused.expect("a refusal");
-    assert_eq!(refused.status, 400, "{refused:?}");
-    assert!(refused.body.contains("reduce its metadata"), "{refused:?}");
+    assert_eq!(refused.status, 413, "{refused:?}");
     let beat = call(at, "PUT", &format!("{path}/beat"), "shop", &[]);
     assert_eq!(beat.json()["code"], 10_200, "the instance stays registered");
 }
@@ -337,7 +243,7 @@ fn updates_cannot_grow_an_instance_beyond_a_journal_record() {
 #[test]
 fn a_huge_cluster_name_is_refused() {
     let node = start();
-    let mut grpc = Grpc::connect(node.nacos());
+    let mut grpc = NacosGrpcClient::connect(node.nacos());
     let cluster = "%".repeat(limits::GRPC_MESSAGE_BYTES_MAX - 1_000);
     let instance = json!({"ip": HOST, "port": 80, "clusterName": cluster});
 

@@ -1,6 +1,11 @@
 //! The Nacos HTTP APIs and the gRPC port, with raw clients.
 
+mod client;
 mod operators;
+mod persistent;
+mod probes;
+mod requests;
+mod updates;
 
 use std::cell::Cell;
 use std::io::{Read, Write};

@@ -1,6 +1,7 @@
 //! Third-party Nacos clients, among themselves and together with SOFARegistry clients.
 
 mod operators;
+mod updates;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

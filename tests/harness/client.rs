@@ -164,6 +164,14 @@ impl SimClient {
         )
     }
 
+    /// Changes an instance through the Java client's `NamingMaintainService`.
+    pub fn update_instance(&mut self, service: &str, value: &str, enabled: bool, weight: f64) {
+        let fields = format!(
+            r#","dataId":"{service}","value":"{value}","enabled":{enabled},"weight":{weight}"#
+        );
+        self.send_command("update", &fields);
+    }
+
     /// Registers a subscriber under a name.
     pub fn subscribe(&mut self, name: &str, data_id: impl Into<Text>, scope: &str) {
         let data_id = data_id.into().json();

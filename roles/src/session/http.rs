@@ -123,8 +123,7 @@ impl HttpApi {
                     group: query.name("group")?.to_owned(),
                     name: String::new(),
                 };
-                gateway.authorize_listing(caller)?;
-                let names = gateway.list_services(&group).await.map_err(unavailable)?;
+                let names = gateway.list_services(caller, &group).await?;
                 Ok(reply::json(&names))
             }
             (V1Route::Service(name), _) => self.lists.get(&subscribe(name)?, query, request).await,

@@ -111,8 +111,10 @@ impl HttpPort {
         let head = &request.head;
         let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
-        let form = self.gateway.authenticate(form, head);
-        Ok(self.nacos.on_http_request(form, request).await)
+        let caller =
+            self.gateway
+                .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
+        Ok(self.nacos.on_http_request(&caller, form, request).await)
     }
 
     /// Records a refusal, and renders it in the format of the request's API.
@@ -256,7 +258,7 @@ fn allowed_methods(path: &str) -> Option<&'static str> {
     } else if CONSOLE_PATHS.contains(&path) {
         Some("GET, HEAD")
     } else {
-        None
+        nacos::allowed_methods(path)
     }
 }
 

@@ -1,36 +1,40 @@
-//! The Nacos front end of one core: the gRPC and HTTP naming APIs.
+//! The Nacos front end of one core: maps the gRPC and HTTP naming APIs onto the gateway.
 //!
 //! ```text
 //! gRPC call ──► gateway ──► Session ──► Answer ──► gRPC response
 //!                              └──────► Push ────► a waiting call, and the client stream
 //! ```
 //!
-//! Clients that use HTTP hold no connection. The gateway gives each a virtual one, which ends when
-//! its heartbeats or polls stop.
+//! Clients that use HTTP hold no connection, and any core may get any of their requests. Their
+//! instances are leases or stored instances of the gateway.
 
-mod auth;
+mod batches;
 mod grpc_calls;
-mod heartbeats;
 mod home;
 mod http;
-pub(crate) mod persistent;
+mod instance_reads;
+mod instance_writes;
+mod metadata_batches;
 mod polls;
 mod readiness;
-mod service_settings;
+mod routes;
+mod services;
+mod subscriptions;
 mod versions;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, DataInfoId, NodeId};
-use rollcall_core::protocol::nacos::request::NacosStreamMessage;
-use rollcall_core::protocol::nacos::{GrpcMessage, datagram, response, service_info, settings};
+use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
+use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::query::topic::Projection;
 use rollcall_core::session::pushes::PushContent;
@@ -43,11 +47,9 @@ use rollcall_io::tls::PeerCertificate;
 
 use crate::runtime::messages::ClusterTopology;
 use crate::session::gateway::{Gateway, GatewayConnection, GatewayEvent};
-use heartbeats::HeartbeatClients;
-use persistent::PersistentInstances;
 use polls::Pollers;
 
-pub(crate) use http::error_response;
+pub(crate) use http::{allowed_methods, error_response};
 
 /// The Nacos clients of one core.
 pub(crate) struct Nacos {
@@ -56,16 +58,10 @@ pub(crate) struct Nacos {
     traced_clients: Arc<[IpAddr]>,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
-    /// The nodes that this node cannot reach while it is isolated.
-    unreachable: RefCell<Vec<NodeId>>,
     server: RefCell<Option<GrpcServer<Self>>>,
-    heartbeat_clients: HeartbeatClients,
     pollers: Pollers,
-    persistent_instances: PersistentInstances,
-    /// The stored service settings, by service.
-    settings: RefCell<BTreeMap<DataInfoId, settings::ServiceSettings>>,
-    /// Services whose lists must be pushed again because their settings changed.
-    pending_refreshes: RefCell<Vec<DataInfoId>>,
+    /// The instances of batch registrations that the session has yet to answer.
+    batched_instances: Cell<usize>,
 }
 
 impl Nacos {
@@ -74,13 +70,9 @@ impl Nacos {
             gateway,
             traced_clients,
             peers: RefCell::default(),
-            unreachable: RefCell::default(),
             server: RefCell::default(),
-            heartbeat_clients: HeartbeatClients::default(),
             pollers: Pollers::default(),
-            persistent_instances: PersistentInstances::default(),
-            settings: RefCell::default(),
-            pending_refreshes: RefCell::default(),
+            batched_instances: Cell::default(),
         }
     }
 
@@ -151,19 +143,9 @@ impl Nacos {
         connection.outbox.send(response::reset(host, port), None);
     }
 
-    /// Sets the peer nodes. Returns true if the home nodes of connectionless clients may have
-    /// changed.
-    pub(crate) fn set_peers(&self, peers: Arc<ClusterTopology>) -> bool {
-        let previous = self.peers.replace(Some(Arc::clone(&peers)));
-        previous.is_none_or(|previous| {
-            previous.table.sessions() != peers.table.sessions()
-                || previous.stopping != peers.stopping
-        })
-    }
-
-    /// Sets the nodes that cannot be homes. Returns true if they have changed.
-    pub(crate) fn set_unreachable(&self, nodes: &[NodeId]) -> bool {
-        self.unreachable.replace(nodes.to_vec()) != nodes
+    /// Sets the peer nodes, for the server list.
+    pub(crate) fn set_peers(&self, peers: Arc<ClusterTopology>) {
+        self.peers.replace(Some(peers));
     }
 
     /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the
@@ -175,9 +157,8 @@ impl Nacos {
             .is_none_or(|server| server.prepare_sleep(now, deadline))
     }
 
-    /// Closes the gRPC listeners and leaves the persistent instances to other nodes.
+    /// Closes the gRPC listeners.
     pub(crate) fn stop_accepting(&self) {
-        self.release_persistent();
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.stop_accepting();
         }
@@ -191,7 +172,8 @@ impl Nacos {
             // A client that may not subscribe receives an empty list in the Nacos format.
             _ => service_info::encode_empty(&push.key.data_info_id, push.version).into(),
         };
-        if connection.deliver_list(&push.register_ids, &service) {
+        // An empty body stands for a list that is too large to send.
+        if connection.deliver_list(&push.register_ids, &service) || service.is_empty() {
             return self.gateway.acknowledge(connection, number);
         }
         let Some(datagrams) = connection.datagrams.borrow().clone() else {
@@ -208,15 +190,12 @@ impl Nacos {
         }
     }
 
-    /// Checks gRPC timeouts, expires heartbeats and polls, and starts the health checks that are
-    /// due.
+    /// Checks gRPC timeouts and expires polls.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
-        self.expire_heartbeats(now);
         self.expire_pollers(now);
-        self.start_health_checks(now);
     }
 
     /// Restarts the gRPC server's timers after a stall of this core.
@@ -224,6 +203,20 @@ impl Nacos {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.on_stall(now);
         }
+    }
+
+    fn id_of(&self, service: &NacosService) -> DataInfoId {
+        service.data_info_id(&mut self.gateway.names.borrow_mut())
+    }
+
+    fn authorize(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<Grant, Refusal> {
+        self.gateway
+            .authorize(caller, permission, &self.id_of(service))
     }
 }
 
@@ -240,7 +233,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_certificate(&self, connection: &GatewayConnection, certificate: &PeerCertificate) {
-        connection.principal.replace(Some(certificate.name.clone()));
+        self.gateway.on_certificate(connection, certificate);
     }
 
     async fn answer(
@@ -278,7 +271,9 @@ impl grpc::GrpcService for Nacos {
                 match self.gateway.admission.acquire_for_app(&app) {
                     Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
                     Err(reason) => {
-                        tracing::warn!(target: "rollcall::nacos", peer = %connection.peer, %reason, "gRPC connection refused");
+                        let refusal = Refusal::new(RefusalKind::Busy, reason.to_string());
+                        self.gateway
+                            .refuse(Protocol::NacosGrpc, connection.peer, &refusal);
                         connection
                             .outbox
                             .close(SocketEndedBy::Us(CloseReason::Limit));
@@ -302,10 +297,23 @@ impl grpc::GrpcService for Nacos {
                 }
             }
             Err(error) => {
+                // A client whose setup is invalid must not escape the limit of its application.
+                if matches!(error, NacosRequestError::InvalidField(_)) {
+                    self.gateway
+                        .refuse(Protocol::NacosGrpc, connection.peer, &error.into());
+                    return connection
+                        .outbox
+                        .close(SocketEndedBy::Us(CloseReason::Limit));
+                }
                 let connection = connection.id;
                 tracing::debug!(target: "rollcall::nacos", %connection, %error, "ignoring an unrecognized message on a Nacos client stream");
             }
         }
+    }
+
+    fn on_refused(&self, connection: &GatewayConnection, refusal: &Refusal) {
+        self.gateway
+            .refuse(Protocol::NacosGrpc, connection.peer, refusal);
     }
 
     fn sent(&self, connection: &GatewayConnection, number: u32) {

@@ -10,6 +10,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 use super::Gateway;
+use super::control::no_response;
 
 impl Gateway {
     /// Authorizes, commits and audits a change of an instance, whichever protocol registered it.
@@ -32,9 +33,9 @@ impl Gateway {
             address,
             change,
         }));
-        match self.control.request(request).await.ok_or_else(busy)? {
+        match self.control.write(caller.peer.ip(), request).await? {
             ControlResponse::Override(result) => result,
-            _ => Err(busy()),
+            _ => Err(no_response()),
         }
     }
 
@@ -45,9 +46,9 @@ impl Gateway {
         address: Option<InstanceAddress>,
     ) -> Result<Vec<EffectiveInstance>, Refusal> {
         let request = ControlRequest::Instances(grant.service().clone(), address);
-        let response = self.control.request(request).await.ok_or_else(busy)?;
+        let response = self.control.read(grant.caller().peer.ip(), request).await?;
         let ControlResponse::Instances(instances) = response else {
-            return Err(busy());
+            return Err(no_response());
         };
         let is_nacos = matches!(
             grant.caller().protocol,
@@ -58,8 +59,4 @@ impl Gateway {
             .filter_map(|it| it.seen_by(self.visibility, is_nacos))
             .collect())
     }
-}
-
-fn busy() -> Refusal {
-    Refusal::new(RefusalKind::Busy, "the node is too busy; retry")
 }

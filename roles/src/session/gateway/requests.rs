@@ -8,10 +8,8 @@ use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{
     Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
 };
-use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
-use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, RegistrationKind};
 use rollcall_core::session::{RefusalReason, RefusedRegistration};
@@ -21,7 +19,6 @@ use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::connection::{GatewayConnection, GatewayEvent};
-use super::permit::RequestPermit;
 use super::transitional::ToGrant;
 
 /// Receives the session's response to a request.
@@ -195,22 +192,6 @@ impl Gateway {
             None => ClientRequest::Withdraw(info),
         };
         self.submit(connection, request)
-    }
-
-    /// The names of all services of a group that have instances, across the cluster.
-    pub(crate) async fn list_services(&self, group: &NacosService) -> Result<Vec<String>, String> {
-        let _permit =
-            RequestPermit::acquire(&self.service_list_requests, limits::NACOS_SERVICE_SCANS_MAX)
-                .ok_or("too many concurrent service list requests; retry")?;
-        let group_id = group.data_info_id(&mut self.names.borrow_mut());
-        match self
-            .control
-            .request(ControlRequest::Services(group_id))
-            .await
-        {
-            Some(ControlResponse::Services(names)) => Ok(names),
-            _ => Err("service list not available: a node did not respond; retry".to_owned()),
-        }
     }
 
     /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless

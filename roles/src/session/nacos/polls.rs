@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, datagram};
+use rollcall_core::protocol::nacos::{InstanceFilter, datagram};
 use rollcall_io::clock::Clock;
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::net::SocketEndedBy;
@@ -32,7 +33,6 @@ pub(super) struct NacosPoller {
 }
 
 struct PolledSubscription {
-    service: NacosService,
     register_id: RegisterId,
     polled_at: Instant,
 }
@@ -41,23 +41,25 @@ impl Nacos {
     /// Returns the current list. With a UDP `port`, the client also receives changes for a while.
     pub(super) async fn poll(
         self: &Rc<Self>,
+        grant: &Grant,
         endpoints: Endpoints,
         port: u16,
-        service: &NacosService,
         filter: InstanceFilter,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, Refusal> {
         let Endpoints { peer, local } = endpoints;
         let udp_address = SocketAddr::new(peer.ip(), port);
+        let staying = self.check_poller_staying(udp_address);
+        staying.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.1))?;
         let udp_address = if self.may_push_by_udp(udp_address) {
             udp_address
         } else {
             SocketAddr::new(peer.ip(), 0)
         };
-        let poller = self.poller(udp_address, local)?;
+        let poller = self.poller(udp_address, local);
+        let poller = poller.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
         let now = Clock::monotonic();
         poller.polled_at.set(now);
-        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
-        let key = (id, filter.clone());
+        let key = (grant.service().clone(), filter.clone());
         let subscribed = match poller.subscriptions.borrow_mut().get_mut(&key) {
             Some(subscribed) => {
                 subscribed.polled_at = now;
@@ -67,12 +69,11 @@ impl Nacos {
         };
         let connection = &poller.connection;
         if subscribed {
-            return self.query(connection, service, filter).await;
+            return self.query(connection, grant, filter).await;
         }
         let register_id = format!("{}#{}", connection.name, connection.next_number());
         let register_id = RegisterId::new(&register_id);
         let subscribed = PolledSubscription {
-            service: service.clone(),
             register_id: register_id.clone(),
             polled_at: now,
         };
@@ -80,7 +81,7 @@ impl Nacos {
             .subscriptions
             .borrow_mut()
             .insert(key.clone(), subscribed);
-        let list = self.subscribe_and_wait(connection, service, register_id, filter, true);
+        let list = self.subscribe_and_wait(connection, grant, &register_id, filter, true);
         let list = list.await;
         if list.is_err() {
             poller.subscriptions.borrow_mut().remove(&key);
@@ -90,7 +91,7 @@ impl Nacos {
 
     /// Refuses a known poller once while clients are asked to move. Several processes may share an
     /// address, so further polls are served.
-    pub(super) fn check_poller_staying(&self, udp_address: SocketAddr) -> Result<(), HttpError> {
+    fn check_poller_staying(&self, udp_address: SocketAddr) -> Result<(), HttpError> {
         let pollers = self.pollers.borrow();
         pollers.get(&udp_address).map_or(Ok(()), |poller| {
             let previous_at = poller.polled_at.replace(Clock::monotonic());
@@ -110,11 +111,14 @@ impl Nacos {
             connection.mark_active(now);
             subscriptions
                 .borrow_mut()
-                .retain(|(_, filter), subscribed| {
+                .retain(|(service, _), subscribed| {
                     let stays = is_recent(subscribed.polled_at);
                     if !stays {
-                        let id = subscribed.register_id.clone();
-                        drop(self.unsubscribe(connection, &subscribed.service, id, filter.clone()));
+                        drop(self.gateway.unsubscribe(
+                            connection,
+                            service,
+                            &subscribed.register_id,
+                        ));
                     }
                     stays
                 });

@@ -4,26 +4,32 @@
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
+use rollcall_core::gateway::{Refusal, RefusalKind};
 use serde_json::json;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse, NodeReadiness};
-use crate::session::gateway::HttpError;
 
 use super::Nacos;
 use super::versions::NacosHttpResult;
 
+/// The port that Nacos clients assume for a server address without one.
+const DEFAULT_PORT: u16 = 8848;
+
 impl Nacos {
     /// `/console/health/readiness`, for load balancers.
-    pub(super) async fn on_readiness_request(&self) -> Result<NacosHttpResult, HttpError> {
-        match self.readiness().await?.unready_reason {
-            Some(reason) => Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, reason)),
-            None => Ok(text("OK".to_owned())),
-        }
+    pub(super) async fn on_readiness_request(&self) -> Result<NacosHttpResult, Refusal> {
+        Ok(match self.readiness().await?.unready_reason {
+            Some(reason) => NacosHttpResult {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                ..NacosHttpResult::text(reason)
+            },
+            None => NacosHttpResult::text("OK"),
+        })
     }
 
     /// `/ns/operator/metrics`, for client libraries. An isolated node is up, because applications
     /// refuse to start, or fail their own health checks, if the registry is down.
-    pub(super) async fn on_status_request(&self) -> Result<NacosHttpResult, HttpError> {
+    pub(super) async fn on_status_request(&self) -> Result<NacosHttpResult, Refusal> {
         let readiness = self.readiness().await?;
         let reason = readiness.unready_reason.filter(|_| !readiness.is_isolated);
         let (status, body) = match reason {
@@ -35,8 +41,7 @@ impl Nacos {
         };
         Ok(NacosHttpResult {
             status,
-            is_json: true,
-            body: body.to_string().into(),
+            ..NacosHttpResult::json(body.to_string())
         })
     }
 
@@ -44,12 +49,38 @@ impl Nacos {
     pub(super) async fn on_server_list_request(
         &self,
         local: SocketAddr,
-    ) -> Result<NacosHttpResult, HttpError> {
+    ) -> Result<NacosHttpResult, Refusal> {
         let readiness = self.readiness().await?;
-        Ok(text(self.server_list(local, &readiness).join("\r\n")))
+        let servers = self.server_list(local, &readiness);
+        Ok(NacosHttpResult::text(servers.join("\r\n")))
     }
 
-    async fn readiness(&self) -> Result<NodeReadiness, HttpError> {
+    /// The server list for Nacos clients, with this node first, or last if it is not ready. The
+    /// default port is omitted.
+    fn server_list(&self, local: SocketAddr, readiness: &NodeReadiness) -> Vec<String> {
+        let peers = self.peers.borrow();
+        let sessions = peers.iter().flat_map(|peers| {
+            let sessions = peers.table.sessions();
+            let others = peers.peers.iter();
+            let others =
+                others.filter(|(node, ..)| sessions.iter().any(|session| session.node == *node));
+            let others = others.filter(|(node, ..)| !peers.stopping.contains(node));
+            let others = others.filter(|(node, ..)| !readiness.unready_peers.contains(node));
+            others.map(|(_, address, _)| address.rsplit_once(':').map_or(&**address, |it| it.0))
+        });
+        let own = local.ip().to_string();
+        let mut hosts: Vec<_> = std::iter::once(own.as_str()).chain(sessions).collect();
+        if readiness.unready_reason.is_some() {
+            hosts.rotate_left(1);
+        }
+        let port = match local.port() {
+            DEFAULT_PORT => String::new(),
+            port => format!(":{port}"),
+        };
+        hosts.iter().map(|host| format!("{host}{port}")).collect()
+    }
+
+    async fn readiness(&self) -> Result<NodeReadiness, Refusal> {
         match self
             .gateway
             .control
@@ -57,18 +88,10 @@ impl Nacos {
             .await
         {
             Some(ControlResponse::Readiness(readiness)) => Ok(readiness),
-            _ => Err(HttpError(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the node is too busy to respond; retry".to_owned(),
+            _ => Err(Refusal::new(
+                RefusalKind::Busy,
+                "the node is too busy to respond; retry",
             )),
         }
-    }
-}
-
-fn text(body: String) -> NacosHttpResult {
-    NacosHttpResult {
-        status: StatusCode::OK,
-        is_json: false,
-        body: body.into(),
     }
 }

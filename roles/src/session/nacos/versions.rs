@@ -1,6 +1,6 @@
 //! The versions of the Nacos HTTP API.
 //!
-//! The v2 API and the v3 client API offer the operations of v1 under other paths. Requests are
+//! The v2 API, the v3 client API and the v3 admin API for instances offer the operations of v1 under other paths. Requests are
 //! translated to v1, and each response is wrapped:
 //!
 //! ```text
@@ -14,13 +14,14 @@ use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::reply;
+use crate::session::gateway::HttpError;
+
+use super::routes::{HEARTBEAT, INSTANCE_LIST, LOGIN};
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
 pub(super) const HEARTBEAT_UNKNOWN: u32 = 20_404;
 /// The same in v2 and v3, where it also answers a query for an instance that does not exist.
 const NO_INSTANCE: (u32, &str) = (21_003, "instance not found");
-/// The path that lists the instances of a service.
-pub(super) const INSTANCE_LIST: &str = "/nacos/v1/ns/instance/list";
 /// A successful [`Envelope`] up to its data, for data that is already encoded.
 const SUCCESS_PREFIX: &[u8] = br#"{"code":0,"message":"success","data":"#;
 
@@ -46,6 +47,37 @@ pub(super) struct NacosHttpResult {
     pub(super) body: Bytes,
 }
 
+impl NacosHttpResult {
+    /// The response to a write.
+    pub(super) fn ok() -> Self {
+        Self::text("ok")
+    }
+
+    pub(super) fn text(body: impl Into<Bytes>) -> Self {
+        Self {
+            status: StatusCode::OK,
+            is_json: false,
+            body: body.into(),
+        }
+    }
+
+    pub(super) fn json(body: impl Into<Bytes>) -> Self {
+        Self {
+            is_json: true,
+            ..Self::text(body)
+        }
+    }
+}
+
+impl From<HttpError> for NacosHttpResult {
+    fn from(HttpError(status, message): HttpError) -> Self {
+        Self {
+            status,
+            ..Self::text(message)
+        }
+    }
+}
+
 #[derive(Serialize)]
 struct Envelope<'a, T> {
     code: u32,
@@ -62,14 +94,17 @@ impl NacosHttpCall {
         ];
         let mut later = later.into_iter();
         let matched = later.find_map(|(api, prefix)| Some((api, path.strip_prefix(prefix)?)));
-        let is_heartbeat = method == "POST" && form.value("heartBeat") == Some("true");
-        let (api, method, path) = match matched {
-            Some((ApiVersion::V3, rest)) if is_heartbeat => {
-                (ApiVersion::V3, "PUT", format!("/nacos/v1{rest}/beat"))
+        let of_admin = path.strip_prefix("/nacos/v3/admin");
+        let of_admin =
+            of_admin.filter(|it| it.starts_with("/ns/instance") || *it == "/ns/health/instance");
+        let is_heartbeat = method == "POST" && form.boolean("heartBeat") == Ok(Some(true));
+        let (api, method, path) = match matched.or(of_admin.map(|rest| (ApiVersion::V3, rest))) {
+            Some((ApiVersion::V3, "/ns/instance")) if is_heartbeat => {
+                (ApiVersion::V3, "PUT", HEARTBEAT.to_owned())
             }
             Some((api, rest)) => (api, method, format!("/nacos/v1{rest}")),
             None if path == "/nacos/v3/auth/user/login" => {
-                (ApiVersion::V1, method, "/nacos/v1/auth/login".to_owned())
+                (ApiVersion::V1, method, LOGIN.to_owned())
             }
             None => (ApiVersion::V1, method, path.to_owned()),
         };
@@ -118,7 +153,7 @@ impl NacosHttpCall {
             return success(String::from_utf8_lossy(body));
         }
         let data = match (self.api, self.path.as_str()) {
-            (ApiVersion::V3, path) if path.ends_with("/beat") => return heartbeat_response(body),
+            (ApiVersion::V3, HEARTBEAT) => return heartbeat_response(body),
             // Nacos 3 clients get the instances without the service around them.
             (ApiVersion::V3, INSTANCE_LIST) => service_info::hosts(body).unwrap_or(body),
             _ => body,
@@ -128,8 +163,10 @@ impl NacosHttpCall {
 
     fn failure(&self, status: StatusCode) -> (u32, &'static str) {
         match status {
-            StatusCode::BAD_REQUEST => (20_002, "parameter validate error"),
-            StatusCode::FORBIDDEN => (10_001, "access denied"),
+            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => {
+                (20_002, "parameter validate error")
+            }
+            StatusCode::FORBIDDEN | StatusCode::TOO_MANY_REQUESTS => (10_001, "access denied"),
             StatusCode::NOT_FOUND if self.path.ends_with("/instance") => NO_INSTANCE,
             StatusCode::NOT_FOUND => (20_004, "resource not found"),
             _ => (30_000, "server error"),

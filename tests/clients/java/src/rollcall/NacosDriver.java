@@ -2,6 +2,8 @@ package rollcall;
 
 import com.alibaba.nacos.api.exception.NacosException;
 import com.alibaba.nacos.api.naming.NamingFactory;
+import com.alibaba.nacos.api.naming.NamingMaintainFactory;
+import com.alibaba.nacos.api.naming.NamingMaintainService;
 import com.alibaba.nacos.api.naming.NamingService;
 import com.alibaba.nacos.api.naming.listener.EventListener;
 import com.alibaba.nacos.api.naming.listener.NamingEvent;
@@ -20,6 +22,8 @@ public class NacosDriver extends Commanded {
     record Registration(String service, String group, EventListener listener, List<Instance> instances) {}
 
     private final Map<String, Registration> registrations = new ConcurrentHashMap<>();
+    private final Properties properties = new Properties();
+    private NamingMaintainService maintenance;
     NamingService naming;
 
     public static void main(String[] arguments) throws IOException {
@@ -35,6 +39,7 @@ public class NacosDriver extends Commanded {
                 case "republish" -> publish(registration(command), values(command));
                 case "subscribe" -> subscribe(command);
                 case "unregister" -> unregister(registration(command));
+                case "update" -> update(command);
                 case "peek" -> peek(command);
                 case "services" -> services(command);
                 default -> throw new IllegalArgumentException("unknown command " + command.get("do"));
@@ -46,7 +51,6 @@ public class NacosDriver extends Commanded {
     }
 
     private void connect(JsonObject command) throws NacosException {
-        Properties properties = new Properties();
         properties.setProperty("serverAddr", text(command, "host") + ":" + command.get("port").getAsInt());
         if (text(command, "instance") != null) {
             properties.setProperty("namespace", text(command, "instance"));
@@ -78,6 +82,17 @@ public class NacosDriver extends Commanded {
                 naming.deregisterInstance(registration.service, registration.group, former);
             }
         }
+    }
+
+    /** Changes an instance that any client registered, as a release tool does. */
+    private void update(JsonObject command) throws NacosException {
+        if (maintenance == null) {
+            maintenance = NamingMaintainFactory.createMaintainService(properties);
+        }
+        Instance instance = instance(text(command, "value"));
+        instance.setEnabled(command.get("enabled").getAsBoolean());
+        instance.setWeight(command.get("weight").getAsDouble());
+        maintenance.updateInstance(text(command, "dataId"), instance);
     }
 
     private void subscribe(JsonObject command) throws NacosException {

@@ -83,6 +83,7 @@ public final class SpringDriver extends Commanded {
                         "spring.application.name=" + service,
                         "server.address=" + hostAndPort[0],
                         "server.port=" + hostAndPort[1],
+                        "management.endpoints.web.exposure.include=serviceregistry",
                         "spring.cloud.nacos.discovery.ip=" + hostAndPort[0])
                 .run();
     }

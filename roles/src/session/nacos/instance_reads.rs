@@ -1,0 +1,103 @@
+//! The HTTP requests that read the instances of a service.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
+use rollcall_core::protocol::nacos::{Instance, service_info};
+use serde_json::json;
+
+use crate::session::gateway::Endpoints;
+
+use super::Nacos;
+use super::http::{FormRequest, malformed};
+use super::instance_writes::address_of;
+use super::versions::{NacosHttpCall, NacosHttpResult};
+
+impl Nacos {
+    pub(super) async fn list_instances(
+        self: &Rc<Self>,
+        request: &FormRequest<'_>,
+        endpoints: Endpoints,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let (grant, form) = (
+            self.authorize_form(request, Permission::Subscribe)?,
+            request.form,
+        );
+        let clusters = form.value("clusters").or(form.value("clusterName"));
+        let clusters = clusters.unwrap_or_default();
+        check_name("clusters", clusters)?;
+        let only_healthy = form.boolean("healthyOnly").map_err(malformed)?;
+        // The Java client sends -1 if it could not open its UDP socket.
+        let udp_port = form.value("udpPort").filter(|port| *port != "-1");
+        let udp_port = udp_port.map(|_| form.number("udpPort")).transpose();
+        let udp_port = udp_port.map_err(malformed)?.flatten().unwrap_or_default();
+        let filter = self.instance_filter(clusters, only_healthy.unwrap_or_default(), true);
+        let list = self.poll(&grant, endpoints, udp_port, filter).await?;
+        Ok(NacosHttpResult::json(service_info::standalone(&list)))
+    }
+
+    /// One instance, also if it is disabled.
+    pub(super) async fn get_instance(
+        self: &Rc<Self>,
+        call: &NacosHttpCall,
+        request: &FormRequest<'_>,
+        endpoints: Endpoints,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let grant = self.authorize_form(request, Permission::Subscribe)?;
+        let requested = Instance::from_form(request.form).map_err(malformed)?;
+        let found = match self
+            .gateway
+            .instances_of(&grant, Some(address_of(&requested)?))
+            .await
+        {
+            Ok(listed) => {
+                let listed = listed.into_iter();
+                let listed = listed.filter(|it| it.instance.cluster == requested.cluster);
+                let newest = listed.max_by_key(|it| (it.instance.enabled, it.registered_ms));
+                newest.map(|it| it.instance)
+            }
+            // An isolated node cannot ask the owner, but still has a list.
+            Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
+                let list = self.whole_list(&grant, endpoints).await?;
+                service_info::find_host(&list, &requested).map(|host| Instance {
+                    weight: host.weight,
+                    healthy: host.healthy,
+                    enabled: true,
+                    metadata: host.metadata.into_owned(),
+                    ..requested
+                })
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let instance =
+            found.ok_or_else(|| Refusal::new(RefusalKind::NotFound, "instance not found"))?;
+        let Instance {
+            ip, port, cluster, ..
+        } = &instance;
+        let service = format!("{}@@{}", grant.service().group(), grant.service().data_id());
+        let body = json!({
+            call.field_name("service", "serviceName"): service,
+            "ip": ip,
+            "port": port,
+            "clusterName": cluster,
+            "weight": instance.weight,
+            "healthy": instance.healthy,
+            "enabled": instance.enabled,
+            "instanceId": format!("{ip}#{port}#{cluster}#{service}"),
+            "metadata": instance.metadata,
+        });
+        Ok(NacosHttpResult::json(body.to_string()))
+    }
+
+    async fn whole_list(
+        self: &Rc<Self>,
+        grant: &Grant,
+        endpoints: Endpoints,
+    ) -> Result<Bytes, Refusal> {
+        let filter = self.instance_filter("", false, true);
+        let list = self.poll(grant, endpoints, 0, filter).await?;
+        Ok(service_info::standalone(&list))
+    }
+}

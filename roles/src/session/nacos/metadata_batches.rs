@@ -1,0 +1,94 @@
+//! Sets or removes metadata keys on several instances of a service, with one override for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::overrides::OverrideChange;
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::protocol::nacos::batch::BatchTarget;
+use rollcall_core::protocol::nacos::metadata::parse_metadata;
+use serde_json::json;
+
+use super::Nacos;
+use super::http::{FormRequest, malformed};
+use super::versions::NacosHttpResult;
+
+impl Nacos {
+    /// Edits the named instances, or else all that the caller may change. `new_value` maps each value
+    /// of the request to the one to set, or to `None` to remove its key.
+    pub(super) async fn edit_metadata(
+        &self,
+        request: &FormRequest<'_>,
+        new_value: fn(String) -> Option<String>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let (grant, form) = (
+            self.authorize_form(request, Permission::Publish)?,
+            request.form,
+        );
+        let metadata = form.value("metadata");
+        let metadata = metadata.ok_or_else(|| malformed("parameter metadata is missing"))?;
+        let metadata = parse_metadata(metadata).map_err(malformed)?.into_iter();
+        let change = OverrideChange {
+            metadata: metadata
+                .map(|(key, value)| (key, new_value(value)))
+                .collect(),
+            ..OverrideChange::default()
+        };
+        let named = form
+            .value("instances")
+            .map(BatchTarget::parse_list)
+            .transpose();
+        let named: BTreeSet<_> = named.map_err(malformed)?.into_iter().flatten().collect();
+        let listed = self.gateway.instances_of(&grant, None).await?.into_iter();
+        let selected =
+            listed.filter(|it| named.is_empty() || named.contains(&target(&it.instance)));
+        let selected: BTreeMap<_, _> = selected
+            .map(|it| (it.address, describe(&it.instance)))
+            .collect();
+        if selected.len() > limits::HTTP_ADDRESSES_MAX {
+            let (count, limit) = (selected.len(), limits::HTTP_ADDRESSES_MAX);
+            let message = format!("a batch of {count} instances: limit is {limit}");
+            return Err(Refusal::new(RefusalKind::TooLarge, message));
+        }
+        let mut updated = Vec::new();
+        for (address, description) in selected {
+            let (caller, service) = (request.caller, grant.service());
+            match self
+                .gateway
+                .change_override(caller, service, address, change.clone())
+                .await
+            {
+                Ok(()) => updated.push(description),
+                Err(refusal) if refusal.kind == RefusalKind::NotFound => {}
+                Err(refusal) if refusal.kind == RefusalKind::Denied && named.is_empty() => {}
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Ok(NacosHttpResult::json(
+            json!({"updated": updated}).to_string(),
+        ))
+    }
+}
+
+fn target(instance: &Instance) -> BatchTarget {
+    BatchTarget {
+        ip: instance.ip.clone(),
+        port: instance.port,
+        cluster: instance.cluster.clone(),
+    }
+}
+
+/// An entry of the response, as Nacos writes it.
+fn describe(instance: &Instance) -> String {
+    let Instance {
+        ip, port, cluster, ..
+    } = instance;
+    let kind = if instance.ephemeral {
+        "ephemeral"
+    } else {
+        "persist"
+    };
+    format!("{ip}:{port}:localhost:{cluster}:{kind}")
+}

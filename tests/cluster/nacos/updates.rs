@@ -1,0 +1,96 @@
+//! The Nacos instance API changes instances of every protocol.
+
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::{Registration, Rollcall, eventually};
+use serde_json::{Value as Json, json};
+
+use super::client::HttpClient;
+use super::node;
+
+const ADDRESS: &str = "ip=10.0.0.7&port=80";
+
+fn register(node: &Rollcall, port: u16) -> NacosGrpcClient {
+    let mut provider = NacosGrpcClient::connect(node.nacos_grpc());
+    let instance = json!({"ip": "10.0.0.7", "port": port, "metadata": {"version": "1"}});
+    assert_eq!(provider.register("shop", &instance)["success"], true);
+    provider
+}
+
+fn field(client: &HttpClient, name: &str) -> Vec<Json> {
+    let hosts = client.hosts().into_iter();
+    hosts.map(|mut host| host[name].take()).collect()
+}
+
+#[test]
+fn every_api_version_disables_a_grpc_instance_which_can_still_be_read() {
+    let node = node(2);
+    let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
+    eventually("it is listed", || client.ports() == [80]);
+
+    for (method, path) in [
+        ("PUT", "v1/ns/instance"),
+        ("PATCH", "v1/ns/instance"),
+        ("PUT", "v2/ns/instance"),
+        ("PUT", "v3/client/ns/instance"),
+        ("PUT", "v3/admin/ns/instance"),
+        ("PUT", "v3/admin/ns/instance/partial"),
+    ] {
+        for (enabled, ports) in [("False", &[][..]), ("true", &[80])] {
+            let reply = client.send(method, path, &format!("{ADDRESS}&enabled={enabled}"));
+
+            assert_eq!(reply.status, 200, "{method} {path}: {reply:?}");
+            eventually("the list follows", || client.ports() == ports);
+            let instance = client.ok("GET", "instance", ADDRESS).json();
+            assert_eq!(instance["enabled"], !ports.is_empty());
+        }
+    }
+}
+
+#[test]
+fn an_update_keeps_omitted_fields_and_replaces_earlier_metadata_edits() {
+    let node = node(1);
+    let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
+    eventually("it is listed", || client.ports() == [80]);
+
+    client.ok(
+        "PUT",
+        "instance",
+        &format!("{ADDRESS}&weight=3&metadata=a%3D1"),
+    );
+    client.ok("PATCH", "instance", &format!("{ADDRESS}&metadata=b%3D2"));
+
+    eventually("the edit lies over the registered metadata", || {
+        field(&client, "metadata") == [json!({"version": "1", "b": "2"})]
+    });
+    assert_eq!(field(&client, "weight"), [json!(3.0)]);
+    let unknown = "ip=10.0.0.7&port=81&weight=2";
+    assert_eq!(client.status("PUT", "instance", unknown), 404);
+}
+
+#[test]
+fn a_batch_edits_the_metadata_of_all_or_some_instances() {
+    let node = node(1);
+    let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
+    let mut bolt = node.client();
+    let registration = Registration::new("shop", "one");
+    bolt.register_ok(&registration.publish(Some(&["10.0.0.7:81".into()])));
+    eventually("both are listed", || client.ports() == [80, 81]);
+    let batch = "instance/metadata/batch";
+
+    let all = client.ok("PUT", batch, "metadata=a%3D1,b%3D2").json();
+    let some = r#"metadata=a%3D&instances=[{"ip":"10.0.0.7","port":"81"},{"ip":"x","port":1}]"#;
+    let some = client.ok("DELETE", batch, some).json();
+
+    assert_eq!(all["updated"].as_array().map(Vec::len), Some(2));
+    let updated = json!(["10.0.0.7:81:localhost:DEFAULT:ephemeral"]);
+    assert_eq!(some["updated"], updated);
+    let expected = [
+        json!({"version": "1", "a": "1", "b": "2"}),
+        json!({"b": "2"}),
+    ];
+    eventually("both are edited", || field(&client, "metadata") == expected);
+    assert_eq!(
+        client.status("PUT", batch, "metadata=a%3D1&instances=x"),
+        400
+    );
+}
