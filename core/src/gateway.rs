@@ -9,16 +9,20 @@
 //! allows.
 
 pub mod dns;
+mod fair_queue;
 mod grants;
 mod guard;
 pub mod homes;
 mod identity;
 pub mod leases;
+pub mod probes;
 mod refusal;
 mod refusal_limiter;
 mod revocation;
+pub mod stored;
 mod throttle;
 
+pub use fair_queue::FairQueue;
 pub use grants::{GrantTable, HeldRegistration, ListFormat};
 #[cfg(test)]
 pub(crate) use guard::tests;

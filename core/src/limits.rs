@@ -20,6 +20,7 @@ mod overrides;
 mod raft;
 mod session;
 mod state_transfer;
+mod stored;
 
 pub use admin::*;
 pub use client::*;
@@ -38,6 +39,7 @@ pub use overrides::*;
 pub use raft::*;
 pub use session::*;
 pub use state_transfer::*;
+pub use stored::*;
 
 const _: () = {
     assert!(GRPC_RESPONSE_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);

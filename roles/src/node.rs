@@ -122,7 +122,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
             .map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
-    let (data, bolt) = (directory.path(), ports.bolt[0]);
+    let (data, bolt, addresses) = (directory.path(), ports.bolt[0], listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, data, &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(ClusterSetup::start_raft);
@@ -142,6 +142,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         config,
         bolt: ports.bolt,
         other_listeners: ports.other_listeners,
+        addresses,
         http: ports.http,
         client_handoff: ports.client_handoff,
         mesh: control_mesh,
@@ -160,6 +161,16 @@ pub fn run(config: Config) -> Result<(), StartError> {
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(served?);
     join_all(cores)
+}
+
+fn listening_addresses(ports: &BoundPorts) -> Vec<SocketAddr> {
+    let others = ports.other_listeners.iter().map(|&(_, address)| address);
+    let http = ports.http.iter().flat_map(|(_, listeners)| listeners);
+    let links = ports.links.iter().flatten();
+    let all = ports.bolt.iter().copied().chain(others);
+    let all = all.chain(http.map(HttpListener::local_addr));
+    all.chain(links.filter_map(|it| it.local_addr().ok()))
+        .collect()
 }
 
 /// Connects the cores and the control executor. Returns the cores' meshes, then the control
@@ -305,7 +316,6 @@ impl CorePlan {
         persisted: PersistedState,
     ) -> Self {
         let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
-        let node = NodeId(1);
         let session = &config.session;
         let visibility = Visibility {
             is_isolated: !config.nacos.shares_services,
@@ -314,7 +324,7 @@ impl CorePlan {
         let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
         Self {
             cores,
-            node,
+            node: control::STANDALONE_NODE,
             incarnation: random(),
             local: None,
             seed: Seed(random()),
@@ -340,6 +350,7 @@ impl CorePlan {
                 zone: Name::from(config.node.zone.as_str()),
                 visibility,
                 traced_clients: config.nacos.traced.0.clone().into(),
+                probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
                 access: AccessPolicy::from_config(config).with_root(persisted.root),
             },
@@ -386,6 +397,8 @@ struct ControlInputs {
     config: Config,
     bolt: Vec<SocketAddr>,
     other_listeners: Vec<(&'static str, SocketAddr)>,
+    /// The addresses of all listeners.
+    addresses: Vec<SocketAddr>,
     http: Vec<(Role, Vec<HttpListener>)>,
     /// Hands HTTP connections to the core that serves the `/v1` API, if the node serves clients.
     client_handoff: Option<HandoffChannel>,
@@ -408,6 +421,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         config,
         bolt,
         other_listeners,
+        addresses,
         http,
         client_handoff,
         mesh,
@@ -431,7 +445,14 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
     let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state);
-    let control = Control::new(cores, settings, facts, config.session.drain, tls);
+    let control = Control::new(
+        cores,
+        settings,
+        facts,
+        config.session.drain,
+        tls,
+        addresses.into(),
+    );
     let member =
         cluster.map(|cluster| cluster.start(control.local_node(), standalone.unwrap_or_default()));
     let member = member.transpose().map_err(StartError::unavailable)?;

@@ -33,11 +33,20 @@ pub const NACOS_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 pub const NACOS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between checks for silent Nacos connections.
 pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of concurrent requests per core for the list of all services. Each scans every
-/// service.
+/// Maximum number of clients' queries, such as scans of every service, that one core has in progress
+/// at the control executor. Further ones wait.
 pub const NACOS_SERVICE_SCANS_MAX: usize = 16;
-/// Maximum number of pending requests from one core's Nacos clients to the control executor.
+/// Maximum number of one core's requests other than queries and writes that are in progress there.
 pub const NACOS_CONTROL_REQUESTS_MAX: usize = 1_024;
+/// How long a gRPC call waits for its connection's stream, which some clients open concurrently.
+pub const NACOS_STREAM_WAIT: Duration = Duration::from_millis(200);
+/// Maximum size of a gRPC call that waits for that stream.
+pub const NACOS_EARLY_CALL_BYTES_MAX: usize = 4 << 10;
+/// Maximum number of instances per core in batch registrations that await the session's response: the
+/// largest batch.
+pub const NACOS_BATCHED_INSTANCES_MAX: usize = super::session::REGISTRATIONS_PER_CONNECTION_MAX;
+/// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
+pub const NACOS_METADATA_ENTRIES_MAX: usize = super::codec::BOXES_PER_PUBLISHER_MAX;
 /// Minimum grace period for the instances of a Nacos client whose connection we closed. Some
 /// clients register again only 30 s after reconnecting.
 pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
@@ -55,9 +64,6 @@ pub const NACOS_PERSISTENT_WRITES_MAX: usize = 16;
 pub const NACOS_LABELS_MAX: usize = 16;
 /// Maximum size of one stored label of a Nacos client.
 pub const NACOS_LABEL_BYTES_MAX: usize = 256;
-/// Delay before clients are notified of changed service settings. By then all nodes have the
-/// change.
-pub const NACOS_SETTINGS_PUSH_DELAY: Duration = Duration::from_secs(1);
 /// Interval between health checks of one persistent instance.
 pub const NACOS_HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of one health check.

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use serde::Serialize;
+use rollcall_core::gateway::probes::ProbeNetworks;
+use serde::{Serialize, Serializer};
 
 use super::items;
 use super::listen::{Listen, ListenOrOff};
@@ -24,6 +25,26 @@ pub struct NacosConfig {
     pub clusters_are_zones: bool,
     /// The clients whose requests are all logged.
     pub traced: TracedAddresses,
+    /// The networks to which health probes are restricted.
+    pub probe_networks: ProbeNetworkList,
+}
+
+/// A list of networks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProbeNetworkList(pub ProbeNetworks);
+
+impl FromStr for ProbeNetworkList {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        ProbeNetworks::parse(items(text)).map(Self).ok_or(())
+    }
+}
+
+impl Serialize for ProbeNetworkList {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.texts())
+    }
 }
 
 /// A list of IP addresses.
@@ -53,6 +74,12 @@ impl NacosConfig {
                 "traced",
                 TracedAddresses::default(),
                 "must be a list of addresses, such as [\"10.0.0.7\"]",
+            ),
+            probe_networks: settings.parsed(
+                "nacos",
+                "probe_networks",
+                ProbeNetworkList::default(),
+                "must be a list of networks, such as [\"10.0.0.0/8\"]",
             ),
         }
     }

@@ -5,10 +5,13 @@
 //! by querying the cores, so admin requests stay off their hot path.
 
 mod admin_node;
+mod cluster_ports;
 mod core_health;
 mod core_requests;
+mod stored_writes;
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,9 +31,12 @@ use crate::runtime::log;
 use crate::runtime::messages::{ToControl, ToCore};
 use crate::runtime::systemd;
 use crate::runtime::tls::NodeTls;
+use cluster_ports::PeerPorts;
 use core_health::CoreHealth;
+use stored_writes::StoredWrites;
 
 pub(crate) use admin_node::initial_facts;
+pub(crate) use cluster_ports::STANDALONE_NODE;
 
 /// How often a stopping node checks on its cluster, whose changes do not wake the main loop.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -58,6 +64,10 @@ pub(crate) struct Control {
     whole_answer: LargeResponsePermit,
     /// The changes of the admin settings that exceeded a limit.
     refused_settings: Rc<Cell<u64>>,
+    stored: StoredWrites,
+    /// The addresses of all of this node's listeners.
+    listeners: Rc<[SocketAddr]>,
+    peer_ports: RefCell<PeerPorts>,
     tls: Rc<NodeTls>,
     /// Set in cluster mode, where Raft orders the admin commands.
     member: OnceCell<Rc<ClusterMember>>,
@@ -70,6 +80,7 @@ impl Control {
         facts: NodeFacts,
         drain: Duration,
         tls: Rc<NodeTls>,
+        listeners: Rc<[SocketAddr]>,
     ) -> Rc<Self> {
         Rc::new(Self {
             cores,
@@ -82,6 +93,9 @@ impl Control {
             probed_at: Cell::default(),
             whole_answer: LargeResponsePermit::default(),
             refused_settings: Rc::default(),
+            stored: StoredWrites::default(),
+            listeners,
+            peer_ports: RefCell::default(),
             tls,
             member: OnceCell::new(),
         })
@@ -92,6 +106,7 @@ impl Control {
         LocalNode {
             cores: Rc::downgrade(&self.cores),
             settings: Rc::downgrade(&self.settings),
+            listeners: Rc::clone(&self.listeners),
             admin: Rc::<Self>::downgrade(self),
         }
     }

@@ -161,7 +161,7 @@ impl Worker {
         self.reload_centers();
         self.load_keys();
         if self.transport.links.is_none() {
-            self.reload_nacos_values(None);
+            self.update_stored(|instances, meta| instances.start_standalone(meta));
         }
         while !self.is_stopped() {
             if self.turn(wakeup.shares_cpu()) {

@@ -1,7 +1,7 @@
 //! The messages between the executors of one process.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +10,15 @@ use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
 use rollcall_core::gateway::leases::LeaseMessage;
+use rollcall_core::gateway::probes::ClusterPorts;
+use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::Form;
+use rollcall_core::protocol::nacos::{Form, ServiceSettings};
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
 use serde::{Deserialize, Serialize};
@@ -140,9 +142,12 @@ pub(crate) enum ControlRequest {
     Resolve(Vec<NameSearch>),
     /// Forward a Nacos request to this node.
     Forward(NodeId, ForwardedRequest),
-    /// Store a persistent instance for the client at this address, or remove it if the value is
-    /// `None`.
-    Store(IpAddr, DataInfoId, Option<Arc<str>>),
+    /// Change a persistent instance or the settings of a service.
+    Store(Box<StoreRequest>),
+    /// Read the settings of a service.
+    Settings(DataInfoId),
+    /// Find the ports of all nodes.
+    ClusterPorts,
     /// Report which nodes can serve clients.
     Readiness,
     /// Change the override of an instance.
@@ -161,13 +166,26 @@ pub(crate) enum ControlResponse {
     /// The peer's response as it arrived on the link.
     Forward(Vec<u8>),
     /// Whether the change was committed, or why not.
-    Store(Result<(), String>),
+    Store(Result<(), Refusal>),
+    /// The settings, if any are stored.
+    Settings(Option<ServiceSettings>),
+    /// The ports, as far as they are known.
+    ClusterPorts(ClusterPorts),
     /// The readiness of this node and its peers.
     Readiness(NodeReadiness),
     /// Whether the override is as requested, or why not.
     Override(Result<(), Refusal>),
     /// The instances, including the disabled ones.
     Instances(Result<Vec<EffectiveInstance>, Refusal>),
+}
+
+/// A change of a stored value by a caller that is an operator, or may publish the service.
+#[derive(Debug)]
+pub(crate) struct StoreRequest {
+    pub(crate) caller: Caller,
+    /// Whether the caller is on this node's host.
+    pub(crate) is_local: bool,
+    pub(crate) change: StoredChange,
 }
 
 /// A change of an override by a caller that is an operator, or may publish the service.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Name};
@@ -22,7 +23,7 @@ use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::admin::AccessPolicy;
 
-use super::gateway::{Gateway, GatewayOptions};
+use super::gateway::{Gateway, GatewayOptions, StoredInstances};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
@@ -38,6 +39,8 @@ pub(crate) struct ApiOptions {
     pub(crate) visibility: Visibility,
     /// The client addresses whose Nacos requests are logged.
     pub(crate) traced_clients: Arc<[IpAddr]>,
+    /// The networks to which health probes are restricted.
+    pub(crate) probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
     pub(crate) admin_port: u16,
     /// The access policy, shared with the admin ports.
@@ -56,6 +59,8 @@ pub(crate) struct ApiListeners {
 pub(crate) struct ClientApis {
     pub(crate) gateway: Rc<Gateway>,
     pub(crate) nacos: Rc<Nacos>,
+    /// Only the first core publishes and probes persistent instances.
+    pub(crate) stored: Option<Rc<StoredInstances>>,
     http: Rc<HttpApi>,
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
@@ -79,7 +84,9 @@ impl ClientApis {
             admission,
         };
         let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
+        let stored = || StoredInstances::new(Rc::clone(&gateway), options.probe_networks);
         Rc::new(Self {
+            stored: (core == CoreId(0)).then(stored),
             nacos: Rc::new(Nacos::new(Rc::clone(&gateway), options.traced_clients)),
             http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
             gateway,
@@ -116,6 +123,9 @@ impl ClientApis {
     /// Closes the listeners, at the start of a drain.
     pub(crate) fn stop_accepting(&self) {
         self.nacos.stop_accepting();
+        if let Some(stored) = &self.stored {
+            stored.stop();
+        }
         self.gateway.on_lease_event(LeaseEvent::Stopping);
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {
@@ -142,7 +152,7 @@ impl ClientApis {
 
     /// Whether nothing is queued for the worker.
     pub(crate) fn is_idle(&self) -> bool {
-        self.gateway.is_idle() && !self.nacos.has_refreshes()
+        self.gateway.is_idle()
     }
 
     /// Returns whether the core may sleep. If it may, any further client input wakes it.
@@ -169,7 +179,7 @@ impl ClientApis {
         }
     }
 
-    /// Handles the leases that are due, and runs the periodic sweep if it is due: health checks and
+    /// Handles the leases that are due, and runs the periodic sweep if it is due: polls and
     /// liveness probes.
     pub(crate) fn sweep(&self, now: Instant) {
         self.gateway.handle_lease_timeouts(now);

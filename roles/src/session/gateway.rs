@@ -18,6 +18,9 @@ mod overrides;
 mod permit;
 pub(crate) mod requests;
 mod revocation;
+mod service_lists;
+mod stored;
+mod stored_requests;
 mod transitional;
 mod watcher;
 
@@ -48,12 +51,13 @@ use crate::admin::AccessPolicy;
 use crate::session::permissions::SharedGuard;
 use control::ControlClient;
 use leases::LeaseDriver;
+use service_lists::ServiceScans;
 
 pub(crate) use connection::{Endpoints, GatewayConnection, GatewayEvent};
 pub(crate) use http_error::HttpError;
 pub(crate) use leases::LeaseRoute;
 pub(crate) use list::{ListSink, ListUpdate};
-pub(crate) use permit::RequestPermit;
+pub(crate) use stored::StoredInstances;
 pub(crate) use watcher::ListWatcher;
 
 /// The most events of one connection that are handled before other connections get their turn.
@@ -91,8 +95,7 @@ pub(crate) struct Gateway {
     next_generation: Cell<u32>,
     /// Connections with queued events, each at most once.
     ready: RefCell<VecDeque<Rc<GatewayConnection>>>,
-    /// The number of service list requests in progress.
-    service_list_requests: Cell<usize>,
+    service_scans: ServiceScans,
     /// The number of malformed or refused requests.
     refused_count: Cell<u64>,
     /// When this core last resumed after a stall. A client that disconnects soon afterwards may
@@ -124,7 +127,7 @@ impl Gateway {
             connections: RefCell::default(),
             next_generation: Cell::default(),
             ready: RefCell::default(),
-            service_list_requests: Cell::default(),
+            service_scans: ServiceScans::default(),
             refused_count: Cell::default(),
             stalled_at: Cell::default(),
             asked_to_move_at: Cell::default(),

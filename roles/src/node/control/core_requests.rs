@@ -1,18 +1,13 @@
 //! Serves the requests that a data core cannot answer alone, because they need other cores or other
 //! nodes.
 
-use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use rollcall_core::meta::MetaCommand;
-use rollcall_core::model::names::DataInfoId;
-use rollcall_io::clock::Clock;
+use rollcall_core::protocol::nacos::ServiceSettings;
 
 use super::Control;
 use crate::admin;
 use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
-use crate::session::nacos::persistent;
 
 impl Control {
     /// Serves one request. Returns `None` if no response is available.
@@ -30,8 +25,14 @@ impl Control {
             ControlRequest::Forward(home, forwarded) => {
                 ControlResponse::Forward(self.member.get()?.forward_request(home, forwarded).await?)
             }
-            ControlRequest::Store(client, id, value) => {
-                ControlResponse::Store(self.store_persistent(client, id, value).await)
+            ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
+            ControlRequest::Settings(service) => {
+                let meta = self.settings.state();
+                let stored = meta.value(&ServiceSettings::id(&service));
+                ControlResponse::Settings(stored.map(|_| ServiceSettings::load(&service, &meta)))
+            }
+            ControlRequest::ClusterPorts => {
+                ControlResponse::ClusterPorts(self.cluster_ports().await)
             }
             ControlRequest::Override(request) => {
                 let OverrideRequest {
@@ -50,36 +51,5 @@ impl Control {
             }
             ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
         })
-    }
-
-    /// Stores or removes a persistent Nacos instance, with a version above the stored one.
-    async fn store_persistent(
-        &self,
-        client: IpAddr,
-        id: DataInfoId,
-        value: Option<Arc<str>>,
-    ) -> Result<(), String> {
-        let stored = {
-            let meta = self.settings.state();
-            persistent::check_client(&meta, client)?;
-            persistent::check_room(&meta, &id, value.as_deref())
-                .inspect_err(|_| self.refused_settings.update(|count| count + 1))?;
-            meta.provided(&id).map(|stored| stored.version)
-        };
-        let now = i64::try_from(Clock::now().wall_ms).unwrap_or(i64::MAX);
-        let version = stored.map_or(now, |stored| now.max(stored.saturating_add(1)));
-        let command = match value {
-            Some(value) => MetaCommand::Put {
-                data_info_id: id,
-                version,
-                value,
-            },
-            None => MetaCommand::Remove {
-                data_info_id: id,
-                version,
-            },
-        };
-        let proposed = admin::AdminNode::propose(self, command).await;
-        proposed.map(drop).map_err(|why| why.to_string())
     }
 }

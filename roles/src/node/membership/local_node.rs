@@ -1,6 +1,7 @@
 //! The parts of the node that the cluster membership acts on.
 
-use std::rc::Weak;
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
 
 use rollcall_core::meta::balance::ShedRound;
 use rollcall_core::model::names::CoreId;
@@ -15,6 +16,8 @@ use crate::runtime::messages::{ClientMove, ClientsToMove, ForwardedRequest, ToCo
 pub(crate) struct LocalNode {
     pub(crate) cores: Weak<CoreClient>,
     pub(crate) settings: Weak<AdminSettings>,
+    /// The addresses of all of this node's listeners.
+    pub(crate) listeners: Rc<[SocketAddr]>,
     /// Answers the admin queries of peers.
     pub(crate) admin: Weak<dyn admin::AdminNode>,
 }

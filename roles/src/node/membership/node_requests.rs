@@ -8,11 +8,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::limits;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::executor::rt;
+use rollcall_io::interfaces;
 use serde::{Deserialize, Serialize};
 
 use super::member::ClusterMember;
@@ -56,15 +58,27 @@ enum NodeRequestKind {
     /// A Nacos request for an instance whose heartbeats the recipient tracks. The response is JSON.
     #[serde(rename = "Visit")]
     Forwarded(ForwardedRequest),
+    /// The response is [`NodePorts`].
+    Ports,
 }
 
 impl NodeRequestKind {
+    /// The lowest link protocol that has this request.
+    fn protocol(&self) -> u8 {
+        match self {
+            Self::AdminQuery(query) => query.protocol(),
+            Self::Ports => 3,
+            _ => 1,
+        }
+    }
+
     fn timeout(&self) -> Duration {
         match self {
             Self::Counts | Self::Clients => COUNT_TIMEOUT,
             Self::AdminQuery(_) => peer_queries::TIMEOUT,
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
             Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
+            Self::Ports => limits::NODE_PORTS_TIMEOUT,
         }
     }
 }
@@ -74,6 +88,13 @@ impl ClusterMember {
     /// is polled.
     pub(crate) fn counts_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<CoreCounts>> {
         let response = self.request(node, NodeRequestKind::Counts);
+        Box::pin(async move { decode(&response.await?) })
+    }
+
+    /// The ports of a node; `None` if it does not report them. The request is sent before the future
+    /// is polled.
+    pub(crate) fn ports_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<NodePorts>> {
+        let response = self.request(node, NodeRequestKind::Ports);
         Box::pin(async move { decode(&response.await?) })
     }
 
@@ -139,6 +160,13 @@ impl ClusterMember {
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
             NodeRequestKind::Forwarded(forwarded) => self.node.execute_forwarded(forwarded).await,
+            NodeRequestKind::Ports => {
+                let interfaces = interfaces::all_addresses();
+                Some(encode(&NodePorts::of_node(
+                    &self.node.listeners,
+                    &interfaces,
+                )))
+            }
         }
     }
 
@@ -166,12 +194,8 @@ impl ClusterMember {
     }
 
     async fn send_request(&self, node: NodeId, request: &NodeRequest) -> Option<Vec<u8>> {
-        if let NodeRequestKind::AdminQuery(query) = &request.kind
-            && self
-                .links
-                .protocol(node)
-                .is_some_and(|it| it < query.protocol())
-        {
+        let protocol = self.links.protocol(node);
+        if protocol.is_some_and(|it| it < request.kind.protocol()) {
             return None;
         }
         let (body, timeout) = (encode(request), request.kind.timeout());

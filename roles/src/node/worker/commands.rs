@@ -30,9 +30,8 @@ impl Worker {
             ToCore::Topology(topology) => {
                 self.on_topology(&topology);
                 self.set_lease_nodes(&topology);
-                if self.frontends.apis.nacos.set_peers(topology) {
-                    self.reload_nacos_values(None);
-                }
+                self.update_stored(|instances, meta| instances.set_topology(&topology, meta));
+                self.frontends.apis.nacos.set_peers(topology);
             }
             ToCore::Command(ticket, admin_command) => {
                 let (clients, takes_offline) =
@@ -55,7 +54,7 @@ impl Worker {
             ToCore::Unreachable(nodes) => {
                 self.handler.engine.set_unreachable(&nodes);
                 self.set_unreachable_for_leases(&nodes);
-                self.set_unreachable_for_clients(&nodes);
+                self.update_stored(|instances, meta| instances.set_unreachable(&nodes, meta));
             }
             ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self

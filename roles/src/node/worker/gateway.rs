@@ -5,18 +5,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::auth::AccessKey;
-use rollcall_core::data;
 use rollcall_core::gateway::Revocation;
+use rollcall_core::meta::MetaState;
 use rollcall_core::meta::centers::Center;
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId};
-use rollcall_core::protocol::nacos::ServiceSettings;
+use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::session::Event;
 use rollcall_core::session::response::ReplyTo;
 use rollcall_io::net::{FrameService, SocketEndedBy};
 
 use crate::session::bolt::{Bolt, ClientHandler};
-use crate::session::gateway::GatewayEvent;
-use crate::session::nacos::persistent::is_nacos_value;
+use crate::session::gateway::{GatewayEvent, StoredInstances};
 
 use super::Worker;
 
@@ -33,11 +31,6 @@ impl Worker {
             self.send_to_control(message);
         }
         self.send_lease_messages();
-        for service in apis.nacos.take_refreshes() {
-            self.handler
-                .engine
-                .handle_data_event(data::Event::Renew(service));
-        }
         for connection in apis.gateway.take_ready() {
             apis.gateway.drain_events(&connection, |event| {
                 self.handler.on_gateway_event(connection.id, event)
@@ -75,10 +68,7 @@ impl Worker {
         if stored.is_none_or(AccessKey::is_key_id) {
             self.reload_keys();
         }
-        if let Some(service) = stored.and_then(ServiceSettings::service) {
-            self.frontends.apis.nacos.schedule_refresh(service);
-        }
-        self.reload_nacos_values(stored);
+        self.update_stored(|instances, meta| instances.on_stored_change(stored, meta));
     }
 
     /// Loads the access keys at startup, when nothing is registered under earlier ones.
@@ -111,25 +101,10 @@ impl Worker {
             .set_centers(Center::all(operators));
     }
 
-    /// Reloads one stored Nacos value, or all of them if `stored` is `None`. Only the first core
-    /// keeps them.
-    pub(super) fn reload_nacos_values(&mut self, stored: Option<&DataInfoId>) {
-        let operators = self.handler.engine.session().settings();
-        match stored {
-            _ if self.core != CoreId(0) => {}
-            Some(id) if is_nacos_value(id) => {
-                self.frontends.apis.nacos.reload_stored(id, operators)
-            }
-            Some(_) => {}
-            None => self.frontends.apis.nacos.reload_all_stored(operators),
-        }
-    }
-
-    /// Takes over the heartbeats and persistent instances of the nodes that this node cannot reach.
-    /// An empty list gives them back.
-    pub(super) fn set_unreachable_for_clients(&mut self, nodes: &[NodeId]) {
-        if self.frontends.apis.nacos.set_unreachable(nodes) {
-            self.reload_nacos_values(None);
+    /// Passes a change to the persistent instances, if this core lists them.
+    pub(super) fn update_stored(&mut self, update: impl FnOnce(&Rc<StoredInstances>, &MetaState)) {
+        if let Some(instances) = &self.frontends.apis.stored {
+            update(instances, self.handler.engine.session().settings());
         }
     }
 
