@@ -18,6 +18,7 @@ mod door;
 mod drain;
 mod founding;
 mod grpc;
+mod guards;
 mod health;
 mod http;
 mod idle;
