@@ -294,10 +294,13 @@ mod tests {
                 let scale = ListScale::new(&service);
 
                 for encoding in [Encoding::Bolt, Encoding::Json, Encoding::Nacos] {
-                    let less = built_bytes(encoding, &service, &publisher) - 1;
-                    let fits = scale.fits(encoding, std::iter::once(&publisher), less);
-                    assert!(!fits, "{encoding:?} {name:?} {fill:?}");
-                    assert!(scale.encoded(encoding, &publisher) <= scale.size(&publisher));
+                    let built = built_bytes(encoding, &service, &publisher);
+                    let measured = scale.encoded(encoding, &publisher);
+                    assert!(
+                        scale.room(built) <= measured,
+                        "{encoding:?} {name:?} {fill:?}"
+                    );
+                    assert!(measured <= scale.size(&publisher));
                 }
                 assert!(scale.size(&publisher) <= scale.estimate(&publisher));
             }

@@ -273,8 +273,8 @@ fn a_key_changes_only_its_own_and_keyless_registrations() {
 #[test]
 fn a_key_cannot_end_the_operators_override_of_another_key() {
     let attempts: [fn(&mut Shop); 3] = [
-        |shop| drop(shop.change(&key("b"), lift())),
-        |shop| drop(shop.change(&key("b"), enabled(true))),
+        |shop| assert!(shop.change(&key("b"), lift()).is_ok()),
+        |shop| assert!(shop.change(&key("b"), enabled(true)).is_ok()),
         |shop| shop.deregister("b"),
     ];
     for (attempt, is_early) in attempts.iter().flat_map(|it| [(it, true), (it, false)]) {

@@ -1,8 +1,12 @@
 //! Overrides in a cluster whose nodes apply them at different times, or are cut off.
 
+use std::collections::BTreeMap;
+
 use crate::limits;
+use crate::meta::MetaCommand;
+use crate::model::names::{NodeId, mix};
 use crate::session::ClosedBy;
-use crate::session::tests::overrides::offline;
+use crate::session::tests::overrides::{offline, put_override};
 
 use super::cluster::{A, B, C, Client, TestCluster, replicated};
 
@@ -90,5 +94,77 @@ fn only_an_owner_that_is_not_isolated_ends_an_override() {
         cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
 
         assert_eq!(cluster.ending_nodes, expected);
+    }
+}
+
+/// The changes of the settings, and how many of them each node has applied.
+#[derive(Default)]
+struct Log {
+    commands: Vec<MetaCommand>,
+    applied: BTreeMap<NodeId, usize>,
+}
+
+impl Log {
+    /// Has a node apply its next change. Returns false if it has them all.
+    fn advance(&mut self, cluster: &mut TestCluster, node: NodeId) -> bool {
+        let applied = self.applied.entry(node).or_default();
+        let next = self.commands.get(*applied).cloned();
+        *applied += usize::from(next.is_some());
+        next.map(|command| cluster.apply(node, command)).is_some()
+    }
+}
+
+#[test]
+fn after_any_mix_of_changes_delays_and_outages_every_subscriber_has_the_overridden_list() {
+    const ADDRESSES: [&str; 3] = ["a:1", "b:1", "c:1"];
+    for seed in 0..100 {
+        let (mut cluster, publisher, subscribers) = watching();
+        let (mut subscribers, mut log) = (subscribers.to_vec(), Log::default());
+        let (mut published, mut disabled) = ([true, true, false], [false; 3]);
+        let mut is_isolated = false;
+        for step in 2..40 {
+            let random = mix(seed * 100 + step);
+            let (index, version) = ((random >> 8) as usize % 3, step.cast_signed());
+            let (node, address) = ([A, B, C][index], ADDRESSES[index]);
+            match random % 10 {
+                0..3 => {
+                    disabled[index] ^= true;
+                    let edits = format!(r#"{{"enabled":{}}}"#, !disabled[index]);
+                    let author = r#""operator""#;
+                    log.commands
+                        .push(put_override(address, version, author, &edits));
+                }
+                3..7 => _ = log.advance(&mut cluster, node),
+                7 => {
+                    published[index] ^= true;
+                    if published[index] {
+                        cluster.publish(publisher, address, version);
+                    } else {
+                        cluster.unpublish(publisher, address, version);
+                    }
+                }
+                8 => subscribers.push(cluster.subscribe(node)),
+                _ => {
+                    is_isolated ^= true;
+                    if is_isolated {
+                        cluster.isolate(A);
+                    } else {
+                        cluster.heal(A);
+                    }
+                }
+            }
+        }
+
+        cluster.heal(A);
+        for node in [C, B, A] {
+            while log.advance(&mut cluster, node) {}
+        }
+        cluster.advance(2 * limits::DEGRADED_AGREEMENT_TIMEOUT);
+
+        let listed = (0..3).filter(|&index| published[index] && !disabled[index]);
+        let expected: Vec<_> = listed.map(|index| ADDRESSES[index]).collect();
+        for subscriber in subscribers {
+            assert_eq!(cluster.list(subscriber), expected, "seed {seed}");
+        }
     }
 }
