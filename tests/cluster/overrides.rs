@@ -392,7 +392,7 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     });
     nodes[2].restart();
     let is_current = |list: &List| {
-        assert!(list.strings().iter().all(|it| *it != Text::from(changed)));
+        assert!(list.strings().iter().all(|it| *it != changed));
         list.strings() == [Text::from("10.0.0.2:80?weight=3&k=v")]
     };
     subscribe(&nodes[2], &services[0], "zone").list_until(is_current);
