@@ -35,6 +35,7 @@ mod metadata;
 mod nacos;
 mod openness;
 mod operating;
+mod overrides;
 mod plain;
 mod pushes;
 mod recorded;

@@ -9,7 +9,7 @@ pub const REGISTRATIONS_PER_CONNECTION_MAX: usize = 100_000;
 /// Maximum number of connections that claim one registration id at a time. A client that reconnects
 /// every second leaves half-open connections behind.
 pub const CLAIMS_PER_REGISTRATION_MAX: usize = 128;
-/// Default limit on the encoded size of one service's list in a push.
+/// Default limit on the size of one service's list, in any encoding.
 pub const LIST_BYTES_DEFAULT: usize = 64 << 20;
 /// The highest list size limit that the configuration may set.
 pub const LIST_BYTES_CONFIGURABLE_MAX: usize = 1 << 30;
