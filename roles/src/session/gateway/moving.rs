@@ -13,7 +13,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_io::clock::Clock;
 
-use super::{Gateway, HttpError};
+use super::Gateway;
 
 impl Gateway {
     /// Starts refusing the repeated requests of connectionless clients.
@@ -24,30 +24,20 @@ impl Gateway {
 
     /// Refuses a repeated request while clients are asked to move.
     pub(crate) fn refuse_if_moving(&self) -> Result<(), Refusal> {
-        if !self.was_asked_to_move_since(Clock::monotonic()) {
+        let asked_at = self.asked_to_move_at.get();
+        if asked_at.is_none_or(|at| Clock::monotonic() >= at + limits::HTTP_MOVE_PERIOD) {
             return Ok(());
         }
         let reason = "this node is not ready; use another node";
         Err(Refusal::new(RefusalKind::Unavailable, reason))
     }
 
-    /// The error for a repeated request, while clients are asked to move.
-    pub(crate) fn check_staying(&self) -> Result<(), HttpError> {
-        Ok(self.refuse_if_moving()?)
-    }
-
-    /// Like [`Self::check_staying`], but refuses only the first request after the ask. The client's
-    /// previous request came at `previous_at`.
-    pub(crate) fn check_staying_once(&self, previous_at: Instant) -> Result<(), HttpError> {
+    /// Like [`Self::refuse_if_moving`], but refuses only the first request after the ask. The
+    /// client's previous request came at `previous_at`.
+    pub(crate) fn refuse_once_if_moving(&self, previous_at: Instant) -> Result<(), Refusal> {
         match self.asked_to_move_at.get() {
-            Some(asked_at) if previous_at < asked_at => self.check_staying(),
+            Some(asked_at) if previous_at < asked_at => self.refuse_if_moving(),
             _ => Ok(()),
         }
-    }
-
-    /// Whether requests were refused at `at` or later.
-    pub(crate) fn was_asked_to_move_since(&self, at: Instant) -> bool {
-        let asked_at = self.asked_to_move_at.get();
-        asked_at.is_some_and(|asked_at| at < asked_at + limits::HTTP_MOVE_PERIOD)
     }
 }
