@@ -323,6 +323,7 @@ impl Worker {
             (_, MeshMessage::Lease(message)) => {
                 apis.gateway.on_lease_event(LeaseEvent::Message(message))
             }
+            (_, MeshMessage::Poll(message)) => apis.nacos.on_poll_message(*message),
             (_, MeshMessage::ToCore(command)) => commands.push(command),
             (from, message) => unreachable!("unexpected {message:?} from {from:?} to a data core"),
         });

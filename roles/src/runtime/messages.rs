@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_channel::oneshot;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
@@ -12,13 +14,13 @@ use rollcall_core::data::OwnerReport;
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::{Form, ServiceSettings};
+use rollcall_core::protocol::nacos::{Form, InstanceFilter, ServiceSettings};
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
 use serde::{Deserialize, Serialize};
@@ -34,10 +36,38 @@ pub(crate) enum MeshMessage {
     Linked(NodeId),
     /// Between data cores: a request or a response about a lease.
     Lease(Box<LeaseMessage>),
+    /// Between data cores: a poll of a Nacos client with UDP pushes, or its response.
+    Poll(Box<PollMessage>),
     /// From the control executor to a data core.
     ToCore(ToCore),
     /// From a data core to the control executor.
     ToControl(ToControl),
+}
+
+/// A Nacos HTTP client's request for a list.
+#[derive(Debug)]
+pub(crate) struct NacosPoll {
+    pub(crate) grant: Grant,
+    /// Where changes are pushed. The port is 0 if the client wants none.
+    pub(crate) udp_address: SocketAddr,
+    /// The address of this node that the client connected to.
+    pub(crate) local: SocketAddr,
+    pub(crate) filter: InstanceFilter,
+}
+
+/// Takes a poll to the core that pushes to its client, and the list back. `reply` travels both
+/// ways, so that the waiting task is woken on its own core.
+#[derive(Debug)]
+pub(crate) enum PollMessage {
+    Request {
+        from: CoreId,
+        poll: NacosPoll,
+        reply: oneshot::Sender<Result<Bytes, Refusal>>,
+    },
+    Response {
+        list: Result<Bytes, Refusal>,
+        reply: oneshot::Sender<Result<Bytes, Refusal>>,
+    },
 }
 
 /// Matches a core's reply to the control executor's request.

@@ -152,7 +152,7 @@ impl ClientApis {
 
     /// Whether nothing is queued for the worker.
     pub(crate) fn is_idle(&self) -> bool {
-        self.gateway.is_idle()
+        self.gateway.is_idle() && !self.nacos.has_poll_messages()
     }
 
     /// Returns whether the core may sleep. If it may, any further client input wakes it.

@@ -359,10 +359,4 @@ impl Gateway {
             connection.mark_active(now);
         }
     }
-
-    /// When this core last resumed after a stall. Heartbeat and lease timeouts count from then at
-    /// the earliest.
-    pub(crate) fn last_stall(&self) -> Instant {
-        self.stalled_at.get()
-    }
 }

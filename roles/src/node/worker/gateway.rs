@@ -11,8 +11,10 @@ use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::session::Event;
 use rollcall_core::session::response::ReplyTo;
+use rollcall_io::mesh::MeshAddress;
 use rollcall_io::net::{FrameService, SocketEndedBy};
 
+use crate::runtime::messages::MeshMessage;
 use crate::session::bolt::{Bolt, ClientHandler};
 use crate::session::gateway::{GatewayEvent, StoredInstances};
 
@@ -31,6 +33,10 @@ impl Worker {
             self.send_to_control(message);
         }
         self.send_lease_messages();
+        for (core, message) in apis.nacos.take_poll_messages() {
+            let message = MeshMessage::Poll(message);
+            self.transport.mesh.send(MeshAddress::Core(core), message);
+        }
         for connection in apis.gateway.take_ready() {
             apis.gateway.drain_events(&connection, |event| {
                 self.handler.on_gateway_event(connection.id, event)
