@@ -1,7 +1,6 @@
 //! Parses request parameters from a query string or a form, and the ids and addresses in them.
 
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -74,11 +73,6 @@ impl Params {
 
     pub(crate) fn required(&self, name: &'static str) -> Result<&str, ApiError> {
         self.value(name).ok_or(ApiError::missing(name))
-    }
-
-    /// The value of an integer parameter, if there is one.
-    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
-        self.typed(name, parameters::number)
     }
 
     /// The value of a parameter that is a finite number, if there is one.
@@ -216,7 +210,7 @@ mod tests {
     fn a_typed_parameter_is_missing_valid_or_refused() {
         let params = Params::from_query(Some("a=null&b=7&c=maybe&d=1&d=0"));
 
-        assert_eq!(params.number::<u8>("a"), Ok(None));
+        assert_eq!(params.decimal("a"), Ok(None));
         assert_eq!(params.decimal("b"), Ok(Some(7.0)));
         assert!(params.boolean("c").is_err() && params.boolean("d").is_err());
     }

@@ -155,10 +155,9 @@ fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
     let usual = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
     let memory = MemoryShares::new(config, memory_bytes(), cores);
     HttpCapacity::from(HttpLimits {
-        connections: match config.session.connections_max {
-            0 => usual.connections,
-            configured => usual.connections.min(configured as usize),
-        },
+        connections: usual
+            .connections
+            .min(config.session.connections_max as usize),
         partial_bytes: (memory.partial / cores).max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
         unsent_bytes: memory.unsent,
         ..usual

@@ -86,11 +86,6 @@ impl NacosService {
 
 impl ServicePage {
     /// The page that a form requests.
-    pub fn from_form(form: &Form) -> Self {
-        Self::requested_by(form).unwrap_or_else(|_| RequestFields::default().page())
-    }
-
-    /// The page that a form requests.
     pub fn requested_by(form: &Form) -> Result<Self, ParameterError> {
         let fields = RequestFields {
             page_no: form.number("pageNo")?,
