@@ -12,7 +12,7 @@ use rollcall_tests::program::free_port;
 use rollcall_tests::{Certificates, Options, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
-use clients::{Action, Client, Entry, Ports, Target};
+use clients::{Action, Client, Entry, Ports, Received, Target};
 
 const TOKEN: &str = "the-token-of-these-tests";
 
@@ -336,9 +336,9 @@ fn only_its_own_key_and_operators_can_change_a_registration() {
 }
 
 #[test]
-fn narrowing_and_removing_a_key_ends_exactly_what_it_no_longer_allows() {
+fn narrowing_and_removing_a_key_ends_exactly_the_registrations_that_it_no_longer_allows() {
     let mut registry = Registry::start(Options::cores(2));
-    let key = registry.add_key("team", "publish=*&subscribe=*");
+    let key = registry.add_key("team", "publish=*");
     let mut providers = Vec::new();
     for (_, entry) in entries_with(Action::Publish) {
         let (mut client, port) = (registry.client(entry, Some(&key)), registry.provider());
@@ -348,80 +348,69 @@ fn narrowing_and_removing_a_key_ends_exactly_what_it_no_longer_allows() {
         }
         providers.push((entry, client, port));
     }
-    let watch = |service| {
-        Vec::from_iter(Entry::all().filter_map(|(_, entry)| {
-            Some((entry, registry.client(entry, Some(&key)).watch(service)?))
-        }))
-    };
-    let (lost, kept) = (watch("lost"), watch("kept"));
-    let has = |received: &clients::Received, port: u16| {
-        received
-            .lock()
-            .expect("no panic")
-            .contains(&port.to_string())
-    };
-    for (entry, received) in lost.iter().chain(&kept) {
-        eventually(&format!("{entry:?} has a list"), || {
-            has(received, providers[0].2)
-        });
-    }
 
-    registry.add_key("team", "publish=kept&subscribe=kept");
+    registry.add_key("team", "publish=kept");
 
     for (entry, client, port) in &mut providers {
-        registry.wait_until_listed(Target::new("lost", *port), false);
-        assert!(
-            client
-                .perform(Action::Publish, Target::new("lost", *port))
-                .is_err(),
-            "{entry:?}"
-        );
+        let lost = Target::new("lost", *port);
+        registry.wait_until_listed(lost, false);
+        assert!(client.perform(Action::Publish, lost).is_err(), "{entry:?}");
     }
-    let mut later = registry.client(Entry::Bolt, Some(&registry.observer));
-    for service in ["lost", "kept"] {
-        later.perform_ok(
-            Action::Publish,
-            Target {
-                note: "published-later",
-                ..Target::new(service, registry.provider())
-            },
-        );
-        registry.settle(service);
-    }
-    let has_later = |received: &clients::Received| {
-        received
-            .lock()
-            .expect("no panic")
-            .contains("published-later")
-    };
-    for (entry, received) in &kept {
-        eventually(&format!("{entry:?} still gets changes"), || {
-            has_later(received)
-        });
-    }
-    for (entry, received) in &lost {
-        assert!(!has_later(received), "{entry:?}");
-    }
+    registry.settle("kept");
     for (entry, _, port) in &providers {
-        assert_eq!(
-            registry.listings(Target::new("kept", *port)),
-            [true; 2],
-            "{entry:?}"
-        );
+        let kept = Target::new("kept", *port);
+        assert_eq!(registry.listings(kept), [true; 2], "{entry:?}");
     }
 
     registry.administer("/api/access/remove?name=team");
     // A new key of the same name inherits nothing.
-    registry.add_key("team", "publish=*&subscribe=*");
+    registry.add_key("team", "publish=*");
 
     for (entry, client, port) in &mut providers {
-        registry.wait_until_listed(Target::new("kept", *port), false);
-        assert!(
-            client
-                .perform(Action::Publish, Target::new("kept", *port))
-                .is_err(),
-            "{entry:?}"
-        );
+        let kept = Target::new("kept", *port);
+        registry.wait_until_listed(kept, false);
+        // The node has closed a Bolt connection that has nothing left.
+        if *entry == Entry::Bolt {
+            *client = registry.client(*entry, Some(&key));
+        }
+        assert!(client.perform(Action::Publish, kept).is_err(), "{entry:?}");
+    }
+}
+
+#[test]
+fn narrowing_a_key_ends_exactly_the_watches_that_it_no_longer_allows() {
+    let mut registry = Registry::start(Options::cores(2));
+    let key = registry.add_key("team", "subscribe=*");
+    let mut provider = registry.client(Entry::Bolt, Some(&registry.observer));
+    let mut publish = |registry: &mut Registry, note| {
+        for service in ["lost", "kept"] {
+            let target = Target::new(service, registry.provider());
+            provider.perform_ok(Action::Publish, Target { note, ..target });
+            registry.settle(service);
+        }
+    };
+    publish(&mut registry, "earlier");
+    let [lost, kept] = ["lost", "kept"].map(|service| {
+        let watch = |(_, entry)| Some((entry, registry.client(entry, Some(&key)).watch(service)?));
+        Vec::from_iter(Entry::all().filter_map(watch))
+    });
+    let has = |received: &Received, note| received.lock().expect("no panic").contains(note);
+    for (entry, received) in lost.iter().chain(&kept) {
+        eventually(&format!("{entry:?} has a list"), || {
+            has(received, "earlier")
+        });
+    }
+
+    registry.add_key("team", "subscribe=kept");
+
+    publish(&mut registry, "later");
+    for (entry, received) in &kept {
+        eventually(&format!("{entry:?} gets changes"), || {
+            has(received, "later")
+        });
+    }
+    for (entry, received) in &lost {
+        assert!(!has(received, "later"), "{entry:?}");
     }
 }
 
