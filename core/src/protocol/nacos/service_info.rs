@@ -218,11 +218,6 @@ pub fn hosts(service: &[u8]) -> Option<&[u8]> {
     service[start..].strip_suffix(b"}")
 }
 
-/// Whether a service from [`standalone`] lists any instance.
-pub fn has_hosts(service: &[u8]) -> bool {
-    hosts(service).is_some_and(|hosts| hosts != b"[]")
-}
-
 /// The entry with the address and cluster of `instance` in a service from [`standalone`]. Metadata
 /// is decoded as text and not interpreted.
 pub fn find_host(service: &[u8], instance: &Instance) -> Option<NacosHost<'static>> {
@@ -427,8 +422,6 @@ mod tests {
         );
         let empty = standalone(&encode_empty(&service, version).into());
 
-        assert!(has_hosts(&full));
-        assert!(!has_hosts(&empty));
         assert_eq!(hosts(&empty), Some(&b"[]"[..]));
         let found = find_host(&full, &instance).expect("the instance");
         assert_eq!(*found.metadata, instance.metadata);
