@@ -141,8 +141,9 @@ fn truncated_answers_are_full_and_reach_every_provider() {
 
 #[test]
 fn the_name_server_of_a_wildcard_listener_is_the_queried_address() {
-    let port = free_port(Ipv4Addr::UNSPECIFIED).port();
-    for listen in [format!("0.0.0.0:{port}"), format!("[::]:{port}")] {
+    for wildcard in ["0.0.0.0", "[::]"] {
+        let port = free_port(Ipv4Addr::UNSPECIFIED).port();
+        let listen = format!("{wildcard}:{port}");
         let _node = Rollcall::with(
             Options::cores(1)
                 .set("dns.listen", listen)
