@@ -779,3 +779,22 @@ fn the_number_and_the_memory_of_cached_services_are_bounded() {
     }
     assert_eq!(world.server.resolver.lists.len(), limits::DNS_NAMES_MAX);
 }
+
+#[test]
+fn pipelined_queries_share_one_search() {
+    let mut world = World::new();
+    let names = ["a", "b", "c"];
+    // The connection announces its queue whenever a query has to wait.
+    for _ in 0..2 {
+        for query in names.map(|name| query(name, A)) {
+            let access = access(world.is_visible);
+            world
+                .server
+                .prefetch(world.now, &access, world.client, &query);
+        }
+        world.deliver_lists();
+    }
+
+    assert_eq!(names.map(|it| world.negative(it)), [NXDomain; 3]);
+    assert_eq!(world.search_count, 1);
+}
