@@ -1,6 +1,6 @@
 //! Lists the instances of a service, and sets, lifts and lists their overrides.
 //!
-//! The JSON has the same form as in the `/v1` API, which serves the keys that own instances.
+//! The `/v1` API, which serves the keys that own instances, shares the JSON that is defined here.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::ApiCall;
 use crate::admin::endpoint::OverrideAction;
 use crate::admin::node::AdminNode;
 use crate::admin::overrides;
-use crate::admin::params::{self, Params};
+use crate::admin::params::Params;
 use crate::admin::reply::{self, ApiError, ChangedService};
 
 /// An instance as consumers see it.
@@ -54,15 +54,21 @@ impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
     }
 }
 
-/// The JSON body of a change.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+/// The JSON body of a change. An omitted field keeps its value, so a misspelled one is refused.
+#[derive(Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct ChangeJson {
     enabled: Option<bool>,
     weight: Option<f64>,
-    #[serde(default)]
+    /// `null` removes a key.
     metadata: BTreeMap<String, Option<String>>,
     pinned: Option<bool>,
+}
+
+/// The response that lists instances.
+pub(crate) fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
+    let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
+    reply::json(&BTreeMap::from([("instances", instances)]))
 }
 
 /// The service that the parameters `service`, `instanceId` and `group` name.
@@ -86,8 +92,7 @@ pub(in crate::admin) async fn list(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let instances = overrides::instances_of(node, &service(&call.params)?, None).await?;
-    let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
-    Ok(reply::json(&BTreeMap::from([("instances", instances)])))
+    Ok(instances_response(&instances))
 }
 
 /// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
@@ -121,7 +126,9 @@ pub(in crate::admin) async fn change(
 ) -> Result<HttpResponse, ApiError> {
     let (service, address) = (service(&call.params)?, address(&call.params)?);
     let change = match action {
-        OverrideAction::Set => change_from_json(call)?,
+        OverrideAction::Set => {
+            parse_override_change(&call.request.body).map_err(|why| ApiError::Invalid { why })?
+        }
         OverrideAction::SetFromForm => {
             change_from_form(&Params::from_form(call.headers(), &call.request.body)?)?
         }
@@ -145,11 +152,19 @@ pub(in crate::admin) async fn change(
     Ok(response)
 }
 
-fn change_from_json(call: &ApiCall) -> Result<OverrideChange, ApiError> {
-    let body = params::json_body(call.headers(), &call.request.body)?;
-    let body: ChangeJson = serde_json::from_value(body).map_err(|error| ApiError::Body {
-        why: format!("is not a valid override: {error}"),
-    })?;
+/// Parses the body of a change. It is JSON whatever its declared type, because `curl -d` declares a
+/// form.
+pub(crate) fn parse_override_change(body: &[u8]) -> Result<OverrideChange, String> {
+    let expected = "the body must be a JSON object with enabled, weight, metadata or pinned";
+    // serde would also read the fields from an array.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(expected.to_owned());
+    }
+    let body = serde_json::from_slice::<ChangeJson>(body);
+    let body = body.map_err(|error| format!("{expected}: {:.200}", error.to_string()))?;
+    if body == ChangeJson::default() {
+        return Err(expected.to_owned());
+    }
     Ok(OverrideChange {
         enabled: body.enabled,
         weight: body.weight,
