@@ -190,16 +190,15 @@ fn a_name_stops_resolving_with_the_right_and_hidden_services_do_not_show() {
     }
     let names = ["shop.rollcall", "SHOP.rollcall", "_shop._tcp.rollcall"];
     assert_eq!(names.map(|it| dns.records(it, A).len()), [1; 3]);
-    let allow = |patterns: &[&str]| {
-        let flags = patterns.iter().flat_map(|it| ["--subscribe", it]);
+    let allow = |patterns: &str| {
         add_key(
             &node,
             "anonymous",
-            &flags.chain(["--publish", "*"]).collect::<Vec<_>>(),
+            &["--subscribe", patterns, "--publish", "*"],
         );
     };
 
-    allow(&["com.*", "end"]);
+    allow("com.*,end");
 
     assert_eq!(names.map(|it| dns.code(it)), [Refused; 3]);
     eventually("they are counted", || refusals(&node, "denied") >= 3);
@@ -210,7 +209,7 @@ fn a_name_stops_resolving_with_the_right_and_hidden_services_do_not_show() {
     let update = Registration::new("shop", "other").publish(Some(&[Text::from("10.0.0.2:80")]));
     client.register_ok(&update);
 
-    allow(&["*"]);
+    allow("*");
 
     for name in names {
         eventually(name, || dns.records(name, A) == ["10.0.0.1", "10.0.0.2"]);

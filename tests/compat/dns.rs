@@ -156,6 +156,7 @@ fn who_asks_is_told_what_the_anonymous_may_see() {
 
     let mut key = Command::new(binary());
     key.args(["access", "add-key", "anonymous", "--subscribe", "shop"]);
+    key.args(["--publish", "*"]);
     let key = key
         .args(["--http", &node.addresses.meta.to_string()])
         .output();

@@ -147,7 +147,7 @@ fn haproxy_fills_a_server_template_from_srv_records() {
                     "timeout resolve 100ms\nhold obsolete 1s"
                 ),
         );
-        let haproxy = Program::start("haproxy", &["-db", "-f", "conf"], &configuration);
+        let haproxy = Program::start("haproxy", &["-db", "-q", "-f", "conf"], &configuration);
 
         for (step, count) in [(1, 2), (2, 40), (3, 1)] {
             let mut values = addresses(count);
