@@ -45,6 +45,10 @@ fn only_its_key_or_an_operator_removes_or_marks_a_persistent_instance() {
     });
     operator.ok("DELETE", "instance", &at);
     eventually("it is gone", || owner.ports() == [81]);
+    eventually("the removal is audited", || {
+        let mut changes = node.logged("admin change").into_iter();
+        changes.any(|line| line.to_string().contains("remove persistent instance"))
+    });
 }
 
 #[test]

@@ -2,13 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 
-use rollcall_core::gateway::stored::{Author, StoredWrite, StoredWriter, WriteStep};
+use rollcall_core::auth::AccessKey;
+use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 
 use super::Control;
-use crate::admin::{AdminNode, ProposalError};
+use crate::admin::{AdminNode, ProposalError, audit_change};
 use crate::runtime::messages::StoreRequest;
 
 /// The writer, and the version of the access keys that it has loaded.
@@ -19,6 +20,7 @@ pub(super) struct StoredWrites {
 }
 
 impl Control {
+    /// Commits a change. An operator's is audited if it can affect what other keys have stored.
     pub(super) async fn store(&self, request: StoreRequest) -> Result<(), Refusal> {
         let write = StoredWrite {
             author: Author {
@@ -29,9 +31,25 @@ impl Control {
             address: request.caller.peer.ip(),
             change: request.change,
         };
+        self.commit_stored(&write).await?;
+        if write.author.is_operator
+            && AccessKey::any_exists(&self.settings.state())
+            && let Some((action, params)) = describe(&write.change)
+        {
+            let who = match &write.author.principal {
+                Some(principal) => format!("key {}", principal.name),
+                None => "operator".to_owned(),
+            };
+            let who = format!("{who} over {}", request.caller.protocol.as_str());
+            audit_change(action, &params, &who, Some(request.caller.peer), None);
+        }
+        Ok(())
+    }
+
+    async fn commit_stored(&self, write: &StoredWrite) -> Result<(), Refusal> {
         let mut is_caught_up = self.member.get().is_none();
         for _ in 0..limits::STORED_WRITE_STEPS_MAX {
-            let (command, is_last) = match self.next_step(&write) {
+            let (command, is_last) = match self.next_step(write) {
                 Ok(WriteStep::Finish(command)) => (command, true),
                 Ok(WriteStep::Prepare(command)) => (command, false),
                 // The client's previous write may have gone through another node.
@@ -71,4 +89,24 @@ impl Control {
         }
         writer.step(write, &meta)
     }
+}
+
+/// The action and the parameters for the audit log. A registration replaces only the caller's own
+/// instance, and has none.
+fn describe(change: &StoredChange) -> Option<(&'static str, String)> {
+    let (action, instance) = match change {
+        StoredChange::Register(_) => return None,
+        StoredChange::Deregister(it) => ("remove persistent instance", Some(&it.instance)),
+        StoredChange::Edit(it, _) => ("change persistent instance", Some(&it.instance)),
+        StoredChange::EditSettings(..) => ("change service settings", None),
+        StoredChange::RemoveSettings(_) => ("remove service settings", None),
+    };
+    let service = change.service();
+    let (name, group, tenant) = (service.data_id(), service.group(), service.instance_id());
+    let address = instance.map(|it| format!("ip={}&port={}&", it.ip, it.port));
+    let address = address.unwrap_or_default();
+    Some((
+        action,
+        format!("{address}service={name}&group={group}&instanceId={tenant}"),
+    ))
 }
