@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::GrpcMessage;
-use super::request::{ConfigRequest, NacosRequestError};
+use super::request::ConfigRequest;
 
 /// The response to a call.
 #[derive(Clone, Debug)]
@@ -46,15 +46,6 @@ pub enum NacosResponse {
         /// The reason, for people.
         message: String,
     },
-}
-
-impl From<NacosRequestError> for NacosResponse {
-    fn from(error: NacosRequestError) -> Self {
-        Self::Refused {
-            code: error.code(),
-            message: error.to_string(),
-        }
-    }
 }
 
 #[derive(Serialize)]
