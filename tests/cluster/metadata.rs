@@ -297,17 +297,17 @@ fn extreme_numbers_are_clamped_or_refused() {
 }
 
 #[test]
-fn the_nacos_port_redirects_to_the_console_whatever_the_host_header_holds() {
+fn the_nacos_port_redirects_to_the_console_with_or_without_a_host_header() {
     let node = start();
     let at = node.nacos();
-    let location = |path: &str, host: &str| {
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+    let location = |path: &str, headers: &str| {
+        let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n");
         let reply = http::exchange(at, &request);
         assert_eq!(reply.status, 303, "{reply:?}");
         reply.header("location").expect("a location").to_owned()
     };
 
-    let fallback = location("/", "not a h\u{f6}st");
+    let fallback = location("/", "");
 
     let console = fallback
         .strip_prefix("http://")
@@ -321,6 +321,6 @@ fn the_nacos_port_redirects_to_the_console_whatever_the_host_header_holds() {
         ("/nacos/", "registry"),
     ] {
         let expected = format!("http://{host}:{}/console", console.port());
-        assert_eq!(location(path, &format!("{host}:8848")), expected);
+        assert_eq!(location(path, &format!("Host: {host}:8848\r\n")), expected);
     }
 }

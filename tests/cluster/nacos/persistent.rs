@@ -101,8 +101,9 @@ fn an_instance_that_an_earlier_release_stored_stays_listed() {
     let restored = http::post(node.addresses.meta, "/api/operators", &backup.to_string());
     assert_eq!(restored.json()["success"], true, "{restored:?}");
 
-    let client = client_with_key(&node, "first");
+    let key = Key::add(&node, "first", &[&SHOP[..], &["--anyway"]].concat());
 
+    let client = HttpClient::new(&node).with_key(&key);
     client.ok("POST", "instance", &instance(81));
     eventually("both are listed", || client.ports() == [80, 81]);
     client.ok("DELETE", "instance", &instance(80));
