@@ -1,7 +1,9 @@
 //! Instance overrides: every consumer obeys them, and they last as long as they should.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
+use std::time::Duration;
 
 use rollcall_tests::access::{Key, add_key, run_access_ok};
 use rollcall_tests::cluster_checks::wait_until_settled;
@@ -17,6 +19,7 @@ const A: &str = "10.0.0.1:80";
 const B: &str = "10.0.0.2:80";
 const C: &str = "10.0.0.3:80";
 const D: &str = "10.0.0.4:80";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 fn publish(client: &mut RawClient, service: &str, value: &str) {
     client.register_ok(&Registration::new(service, value).publish(Some(&[Text::from(value)])));
@@ -152,6 +155,8 @@ struct Providers {
     bolt: RawClient,
     registration: Registration,
     grpc: NacosGrpcClient,
+    /// Heartbeats for `C` are sent until this is dropped.
+    _heartbeats: mpsc::Sender<()>,
 }
 
 impl Providers {
@@ -165,7 +170,15 @@ impl Providers {
         let path = format!("/v1/services/shop/{D}?ttl=600");
         let reply = http::request(node.addresses.session, "PUT", &path, None);
         assert!(reply.status < 300, "{reply:?}");
+        let ((_heartbeats, stopped), server) = (mpsc::channel(), node.nacos());
+        thread::spawn(move || {
+            let path = "/nacos/v1/ns/instance/beat?serviceName=shop&ip=10.0.0.3&port=80";
+            while stopped.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                http::request(server, "PUT", path, None);
+            }
+        });
         Self {
+            _heartbeats,
             bolt,
             registration,
             grpc,
@@ -218,7 +231,7 @@ on_one_and_two_cores! {
         let reweighted = [A, B, C, D].map(|it| format!("{it}?weight=2"));
         let reweighted = reweighted.each_ref().map(String::as_str);
 
-        drop(providers);
+        drop((providers.bolt, providers.grpc));
         wait_for_list(&node, "shop", &reweighted[2..]);
         let providers = Providers::register(&node);
         wait_for_list(&node, "shop", &reweighted);
@@ -237,9 +250,17 @@ on_one_and_two_cores! {
 fn text_consumers_get_unhealthy_instances_only_at_the_protect_threshold() {
     let (node, dns) = node_with_dns(1);
     let mut bolt = subscribe(&node, "shop", "zone");
-    for (address, state) in [(B, "healthy=false"), (C, "enabled=false"), (A, "")] {
-        assert_eq!(nacos(&node, "POST", "shop", address, state), 200);
-    }
+    let states = [(B, false, true), (C, true, false), (A, true, true)];
+    let _providers = states.map(|(address, is_healthy, is_enabled)| {
+        let (mut client, mut instance) = (
+            NacosGrpcClient::connect(node.nacos_grpc()),
+            instance(address),
+        );
+        instance["healthy"] = is_healthy.into();
+        instance["enabled"] = is_enabled.into();
+        assert_eq!(client.register("shop", &instance)["resultCode"], 200);
+        client
+    });
     bolt.list_of(&[A]);
     wait_for_list(&node, "shop", &[A]);
     let mut consumers = Consumers::of(&node, dns);
