@@ -100,7 +100,7 @@ pub(crate) struct Gateway {
     refused_count: Cell<u64>,
     /// When this core last resumed after a stall. A client that disconnects soon afterwards may
     /// have timed out because of it.
-    stalled_at: Cell<Instant>,
+    stalled_at: Cell<Option<Instant>>,
     /// When connectionless clients were last asked to move to another node.
     asked_to_move_at: Cell<Option<Instant>>,
 }
@@ -165,10 +165,9 @@ impl Gateway {
 
     /// Queues the end of a connection for the session.
     pub(crate) fn on_closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
+        let is_recent = |at: Instant| Clock::monotonic() < at + limits::CATCH_UP_MAX;
         let ended_by = match ended_by {
-            SocketEndedBy::Peer
-                if Clock::monotonic() < self.stalled_at.get() + limits::CATCH_UP_MAX =>
-            {
+            SocketEndedBy::Peer if self.stalled_at.get().is_some_and(is_recent) => {
                 SocketEndedBy::PeerDuringStall
             }
             // The client obeyed a redirect and will register on another node.
@@ -354,7 +353,7 @@ impl Gateway {
     /// Restarts all idle timers after a stall, during which this core could not read from its
     /// clients.
     pub(crate) fn on_stall(&self, now: Instant) {
-        self.stalled_at.set(now);
+        self.stalled_at.set(Some(now));
         for (_, connection) in &*self.connections.borrow() {
             connection.mark_active(now);
         }
