@@ -69,7 +69,7 @@ on_one_and_two_cores! {
         assert_eq!((without.status, without.header("www-authenticate")), (401, Some("Bearer")), "{without:?}");
         assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
         assert!(!cancels(&mut node.client()), "nor over Bolt");
-        assert_eq!(get_with(meta, path, &format!("Host: any.example\r\nAuthorization: Bearer {TOKEN}\r\n")).status, 200);
+        assert_eq!(get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status, 200);
         assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "closed");
     }
 

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use hyper::header::{
     CONNECTION, EXPECT, HOST, HeaderValue, RETRY_AFTER, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS,
 };
-use hyper::{Method, StatusCode, Version};
+use hyper::{Method, StatusCode};
 
 use super::{HttpRefusal, HttpResponse, RequestHead};
 
@@ -53,10 +53,10 @@ pub(super) fn is_server_options(head: &RequestHead) -> bool {
     head.method == Method::OPTIONS && head.uri.path() == "*"
 }
 
+/// A missing `Host` is accepted, because the health checks of load balancers often omit it.
 fn check_host(head: &mut RequestHead) -> Result<(), &'static str> {
     let mut hosts = head.headers.get_all(HOST).iter();
     match (hosts.next(), hosts.next()) {
-        (None, _) if head.version != Version::HTTP_10 => return Err("the Host header is missing"),
         (Some(_), Some(_)) => return Err("the Host header is repeated"),
         (Some(host), _) if !is_host(host.as_bytes()) => return Err("the Host header is invalid"),
         _ => {}

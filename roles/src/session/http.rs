@@ -27,9 +27,7 @@ mod subscription;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use hyper::header::{
-    CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING, WWW_AUTHENTICATE,
-};
+use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use hyper::{Method, StatusCode};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol};
@@ -83,8 +81,7 @@ impl HttpApi {
         let credentials = query.credentials();
         let caller = self
             .gateway
-            .authenticate_http(Protocol::V1, head, peer, &credentials);
-        let caller = caller.map_err(|refusal| ask_for_credentials(refusal.into()))?;
+            .authenticate_http(Protocol::V1, head, peer, &credentials)?;
         let call = V1Call {
             route,
             query,
@@ -94,8 +91,7 @@ impl HttpApi {
         let is_exempt = call.caller.is_operator && matches!(call.route, V1Route::Override(..));
         if head.method == Method::PUT && !is_exempt {
             let name = call.route.service().unwrap_or_default();
-            let checked = self.authorize(&call, Permission::Publish, name);
-            checked.map_err(|error| call.explain(error))?;
+            self.authorize(&call, Permission::Publish, name)?;
         }
         check_body(head)?;
         Ok(call)
@@ -107,11 +103,6 @@ impl HttpApi {
         call: &V1Call,
         request: &HttpRequest,
     ) -> Result<HttpResponse, HttpError> {
-        let result = self.route(call, request).await;
-        result.map_err(|error| call.explain(error))
-    }
-
-    async fn route(&self, call: &V1Call, request: &HttpRequest) -> Result<HttpResponse, HttpError> {
         let (gateway, caller, query) = (&self.gateway, &call.caller, &call.query);
         let id = |name| query.service_id(gateway, name);
         let subscribe = |name| self.authorize(call, Permission::Subscribe, name);
@@ -159,24 +150,6 @@ impl HttpApi {
     }
 }
 
-impl V1Call {
-    /// Tells a client without credentials that it needs some.
-    fn explain(&self, error: HttpError) -> HttpError {
-        if self.caller.principal.is_none() && !self.caller.is_operator {
-            ask_for_credentials(error)
-        } else {
-            error
-        }
-    }
-}
-
-fn ask_for_credentials(error: HttpError) -> HttpError {
-    match error {
-        HttpError(StatusCode::FORBIDDEN, reason) => HttpError(StatusCode::UNAUTHORIZED, reason),
-        error => error,
-    }
-}
-
 /// Refuses a body that cannot be used. Only PUT has one, and a long poll must not hold a long one.
 fn check_body(head: &RequestHead) -> Result<(), HttpError> {
     let headers = &head.headers;
@@ -197,12 +170,7 @@ fn check_body(head: &RequestHead) -> Result<(), HttpError> {
 
 /// Renders an error of this API.
 pub(super) fn error_response(HttpError(status, reason): HttpError) -> HttpResponse {
-    let mut response = reply::json_with(status, &json!({"success": false, "message": reason}));
-    if status == StatusCode::UNAUTHORIZED {
-        let challenge = HeaderValue::from_static("Bearer");
-        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
-    }
-    response
+    reply::json_with(status, &json!({"success": false, "message": reason}))
 }
 
 fn success() -> HttpResponse {

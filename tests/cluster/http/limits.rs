@@ -108,14 +108,8 @@ fn a_stranger_is_refused_before_its_body_is_sent() {
 
     for port in [node.nacos(), node.addresses.session] {
         let stranger = begin_put(port, "");
-        let challenge = stranger.header("www-authenticate");
-        assert_eq!(
-            (stranger.status, challenge),
-            (401, Some("Bearer")),
-            "{stranger:?}"
-        );
-        eventually("a known key is forbidden", || {
-            begin_put(port, &key.bearer()).status == 403
-        });
+        assert_eq!(stranger.status, 403, "{stranger:?}");
+        let reader = begin_put(port, &key.bearer());
+        assert_eq!(reader.status, 403, "{reader:?}");
     }
 }

@@ -26,9 +26,10 @@ fn the_value_of_a_provider_stays_text_whatever_its_type() {
     }
 
     eventually("all are in the default group", || {
-        let list = http::send(node.nacos(), "GET", SHOP, FORM, "group=blue").json();
-        values(&list["providers"]) == [value; 3]
+        values(&http::get(node.nacos(), SHOP).json()["providers"]) == [value; 3]
     });
+    let list = http::send(node.nacos(), "GET", SHOP, FORM, "group=blue").json();
+    assert_eq!(list["group"], "DEFAULT_GROUP");
 }
 
 #[test]

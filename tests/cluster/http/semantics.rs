@@ -111,7 +111,6 @@ fn every_port_refuses_an_invalid_head_with_the_same_status() {
     ];
 
     for (head, expected) in [
-        ("GET / HTTP/1.1", 400),
         ("GET / HTTP/1.1\r\nHost: localhost\r\nHost: localhost", 400),
         (&format!("GET /{long} HTTP/1.1\r\nHost: localhost"), 414),
         ("GET / HTTP/1.1\r\nHost: localhost\r\nExpect: much", 417),
