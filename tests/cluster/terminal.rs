@@ -5,11 +5,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{Addresses, binary};
+use rollcall_tests::program::{Addresses, binary, signal};
 use rollcall_tests::text::Text;
 use rollcall_tests::{
     Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
 };
+use serde_json::json;
 
 /// A service name with all the usual special characters.
 const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
@@ -162,7 +163,13 @@ fn node_with_hostile_text() -> (Rollcall, RawClient) {
 #[test]
 fn no_command_prints_a_clients_control_characters_or_fails_on_a_closed_pipe() {
     let (node, _client) = node_with_hostile_text();
-    node.put_config("setting", 1, "\u{9b}\u{202e}FORGED");
+    let setting =
+        json!({"dataId": "a", "instanceId": "i", "group": "g", "version": 1, "data": HOSTILE});
+    http::post(
+        node.addresses.meta,
+        "/persistentData/put",
+        &setting.to_string(),
+    );
 
     for line in [
         "show shop",
@@ -250,11 +257,15 @@ fn both_log_formats_escape_control_characters() {
             .args(["--http", &addresses.meta.to_string()])
             .output();
         let is_added = added.is_ok_and(|output| output.status.success());
-        let line = is_added.then(|| log.find(|line| line.contains("opens the registry")));
-        node.kill().expect("it is ours");
+        // The node writes its whole log before it exits.
+        signal(node.id(), "TERM");
+        let lines: Vec<_> = log.collect();
         node.wait().expect("it ends");
 
         assert!(is_ready && is_added, "{format}");
-        assert_plain(&line.flatten().expect("a warning"));
+        let line = lines
+            .iter()
+            .find(|line| line.contains("opens the registry"));
+        assert_plain(line.expect("a warning"));
     }
 }

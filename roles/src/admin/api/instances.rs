@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
-use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange, all_overrides};
+use rollcall_core::meta::MetaState;
+use rollcall_core::meta::overrides::{EffectiveInstance, Override, OverrideChange, all_overrides};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
@@ -95,6 +96,15 @@ pub(in crate::admin) async fn list(
     Ok(instances_response(&instances))
 }
 
+/// All overrides, by service name and address.
+pub(in crate::admin) fn sorted_overrides(
+    meta: &MetaState,
+) -> Vec<(DataInfoId, InstanceAddress, Override)> {
+    let mut all: Vec<_> = all_overrides(meta).collect();
+    all.sort_by_cached_key(|(service, address, _)| (service.to_string(), address.clone()));
+    all
+}
+
 /// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
 pub(in crate::admin) fn list_overrides(
     node: &dyn AdminNode,
@@ -103,7 +113,7 @@ pub(in crate::admin) fn list_overrides(
     let wanted = call.params.raw("service").map(|_| service(&call.params));
     let wanted = wanted.transpose()?;
     let mut rows = Vec::new();
-    for (service, address, stored) in all_overrides(&node.meta()) {
+    for (service, address, stored) in sorted_overrides(&node.meta()) {
         if wanted.as_ref().is_some_and(|wanted| *wanted != service) {
             continue;
         }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::{EffectiveInstance, all_overrides};
+use rollcall_core::meta::overrides::EffectiveInstance;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
@@ -218,7 +218,7 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
 
 /// The section of the admin page that lists all overrides, including pinned ones without an instance.
 pub(super) fn overrides_pane(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
-    let all: Vec<_> = all_overrides(meta_state).collect();
+    let all = api::sorted_overrides(meta_state);
     let content = html! {
         @if all.is_empty() { p.none { "None." } } @else { div.wide { table {
             thead { tr {
