@@ -17,6 +17,7 @@ mod idle;
 mod journal;
 mod latency;
 mod nacos;
+mod overrides;
 mod plain;
 mod refusals;
 mod restart;

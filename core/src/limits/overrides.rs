@@ -23,9 +23,9 @@ pub const OVERRIDE_CATCH_UP_INTERVAL: Duration = Duration::from_millis(5);
 pub const LIST_REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// That time grows by 1 ms for this many publishers, so that refreshing a list takes a bounded
 /// share of its core.
-pub const LIST_REFRESH_PUBLISHERS_PER_MS: usize = 20;
+pub const LIST_REFRESH_PUBLISHERS_PER_MS: usize = 5;
 /// The limit of that time.
-pub const LIST_REFRESH_INTERVAL_MAX: Duration = Duration::from_millis(500);
+pub const LIST_REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Maximum size of the instances in one listing that includes the disabled ones, such as that of
 /// `rollcall instance`.
 pub const INSTANCE_LISTING_BYTES_MAX: usize = 16 << 20;
