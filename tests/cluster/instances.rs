@@ -206,12 +206,17 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
         let output = run("instance list shop", nodes[index].addresses.session, None);
         row(&String::from_utf8_lossy(&output.stdout), A).join(" ")
     };
+    // A change is refused while the service's slot moves to another node.
+    let change = |line: &str, index: usize| {
+        eventually(line, || {
+            run(line, nodes[index].addresses.meta, None)
+                .status
+                .success()
+        });
+    };
     eventually("the instance is listed", || !state(1).is_empty());
 
-    printed(
-        &format!("instance offline shop {A} --pin"),
-        nodes[1].addresses.meta,
-    );
+    change(&format!("instance offline shop {A} --pin"), 1);
     provider.register_ok(&Registration::new("shop", A).version(2).publish(None));
 
     let overrides = || printed("instance overrides", nodes[2].addresses.meta);
@@ -225,9 +230,8 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
             state(index).contains("offline healthy 1 pinned")
         });
     }
-    printed(
-        &format!("instance online shop {A}"),
-        nodes[2].addresses.meta,
-    );
-    assert_eq!(overrides().lines().count(), 1);
+    change(&format!("instance online shop {A}"), 2);
+    eventually("the override has ended", || {
+        overrides().lines().count() == 1
+    });
 }
