@@ -216,12 +216,14 @@ fn length_of(bytes: &[u8]) -> [u8; 4] {
     length.to_be_bytes()
 }
 
-/// `POST`, `http`, the path and the content type, with names from HPACK's static table.
+/// The HEADERS frame of a call, with names from HPACK's static table.
 pub fn head(stream: u32, path: &str) -> Vec<u8> {
     let literal = |text: &str| [&length_of(text.as_bytes())[3..], text.as_bytes()].concat();
     let block = [
         &[0x83, 0x86, 0x04][..],
         &literal(path),
+        &[0x01],
+        &literal("localhost"),
         &[0x0f, 0x10],
         &literal("application/grpc"),
     ];
