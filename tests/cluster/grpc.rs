@@ -188,7 +188,11 @@ fn incomplete_messages_count_against_the_limit_of_the_core() {
     let part = [0; 16 << 10];
     let rounds = limits::PARTIAL_BYTES_PER_CORE_MAX / part.len() / calls.len() + 1;
 
-    for _ in 0..rounds {
+    for round in 0..rounds {
+        if round.is_multiple_of(16) {
+            // Only complete messages show that the client is alive.
+            client.start_call("HealthCheckRequest", &json!({}));
+        }
         calls.iter().for_each(|&id| client.send(DATA, 0, id, &part));
     }
 
@@ -214,6 +218,7 @@ fn a_client_that_reads_nothing_holds_one_list_however_often_it_queries() {
         let list = NacosGrpcClient::connect(node.nacos_grpc()).call("ServiceQueryRequest", &query);
         list["serviceInfo"]["hosts"][0].is_object()
     });
+    eventually("that list is sent", || node.metric(UNSENT) == 0);
     let mut client = FrameClient::connect(node.nacos_grpc(), ZERO_WINDOW);
     let first = client.start_call("ServiceQueryRequest", &query);
     eventually("the unread list is counted", || {

@@ -55,9 +55,12 @@ fn the_grpc_port_passes_every_case_of_h2spec() {
 fn the_http_port_passes_every_case_of_h2spec_that_starts_with_the_preface() {
     let node = Rollcall::with(Options::cores(2).with_nacos());
 
+    let mut failed = failures(node.nacos(), "/");
+
     // This port takes anything but the preface for HTTP/1.1, and answers 400 before it closes.
-    let excepted = ["2: Sends invalid connection preface"];
-    assert_eq!(failures(node.nacos(), "/"), excepted);
+    // h2spec reads that as a truncated frame, unless a reset overtakes it.
+    failed.retain(|name| name != "2: Sends invalid connection preface");
+    assert_eq!(failed, [""; 0]);
 }
 
 #[test]
