@@ -187,12 +187,12 @@ impl Leases {
     }
 
     /// Counts one node's part of a deregistration as done.
-    fn on_end_settled(&mut self, ticket: Option<u64>, was_held: bool, out: &mut Effects) {
+    fn on_end_settled(&mut self, ticket: Option<u64>, is_ended: bool, out: &mut Effects) {
         let Some((ticket, ending)) = ticket.and_then(|it| Some((it, self.endings.get_mut(&it)?)))
         else {
             return;
         };
-        if was_held {
+        if is_ended {
             ending.reply = LeaseReply::Ended;
         }
         ending.waiting -= 1;
@@ -312,7 +312,8 @@ impl Leases {
                 write,
                 resends_left,
             } => {
-                self.on_end_settled(ticket, false, out);
+                // A slow node may hold the lease, and will end it, so the reply is not `Unknown`.
+                self.on_end_settled(ticket, true, out);
                 self.resend_end(now, node, write, resends_left, out);
             }
             Call::Offer { key, state } => {

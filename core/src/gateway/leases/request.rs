@@ -186,7 +186,7 @@ pub enum LeaseReply {
         /// How often the client should renew.
         interval_ms: u32,
     },
-    /// The lease existed, and was ended.
+    /// The lease was ended, or will be by a node that has not responded yet.
     Ended,
     /// The caller has no such lease.
     Unknown,

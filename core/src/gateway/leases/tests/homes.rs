@@ -181,6 +181,17 @@ fn a_deregistration_reaches_a_home_that_its_node_does_not_know_yet() {
 }
 
 #[test]
+fn a_lease_is_not_reported_as_unknown_while_a_node_is_slow() {
+    let mut cluster = TestCluster::new(3);
+    cluster.silent = vec![NodeId(2)];
+
+    assert!(cluster.request(1, &caller(None), delete()).is_none());
+    cluster.wait(1_000);
+
+    assert_eq!(cluster.reply, Some(Ok(LeaseReply::Ended)));
+}
+
+#[test]
 fn a_deregistration_is_sent_again_but_spares_a_later_registration() {
     for registers_again in [false, true] {
         let (mut cluster, home) = with_provider();
