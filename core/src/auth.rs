@@ -26,7 +26,7 @@ use sha2::Sha256;
 use crate::cluster::link::Secret;
 use crate::limits;
 use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, Owner, OwnerTag};
+use crate::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
 use crate::protocol::sofa::Credentials;
 
 pub use admin_role::AdminRole;
@@ -160,7 +160,7 @@ pub struct AccessKeys {
     is_required: bool,
     by_name: BTreeMap<Box<str>, LoadedKey>,
     /// The owner of each key's registrations, and the key's name.
-    by_tag: BTreeMap<OwnerTag, (Owner, Box<str>)>,
+    by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
 }
 
 struct LoadedKey {
@@ -201,7 +201,7 @@ impl AccessKeys {
             return None;
         }
         let owners = keys.iter().map(|(name, key)| {
-            let owner = Owner::new(name, Some(key.born_ms));
+            let owner = RegistrationOwner::new(name, Some(key.born_ms));
             (owner.tag(), (owner, name.clone()))
         });
         let by_tag = owners.collect();
@@ -224,14 +224,9 @@ impl AccessKeys {
     }
 
     /// Returns the name of the key whose permissions this owner has.
-    pub fn name_of(&self, owner: Owner) -> Option<&str> {
+    pub fn name_of(&self, owner: RegistrationOwner) -> Option<&str> {
         let (current, name) = self.by_tag.get(&owner.tag())?;
         (owner.is_certificate() || owner == *current).then_some(&**name)
-    }
-
-    /// To be replaced by the scope of a grant.
-    pub fn owner(&self, name: &str) -> Option<Owner> {
-        Some(Owner::new(name, self.find(name).map(|key| key.born_ms)))
     }
 
     /// Returns whether access control is off.

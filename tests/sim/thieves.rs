@@ -9,7 +9,7 @@ use std::time::Duration;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern};
 use rollcall_core::gateway::{Guard, KeyChange, Revocation};
 use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::model::names::{Owner, RegisterId};
+use rollcall_core::model::names::{RegisterId, RegistrationOwner};
 use rollcall_core::session::Event;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
@@ -69,8 +69,9 @@ fn removal_of_thief_key() -> Event {
 
 impl SimWorld {
     /// The owner of regular registrations. `None` if the planted bug disables ownership.
-    pub(crate) fn owner_of_clients(&self) -> Option<Owner> {
-        (!self.is_planted(PlantedBug::AnybodyUnregisters)).then(|| Owner::new(HONEST, Some(1)))
+    pub(crate) fn owner_of_clients(&self) -> Option<RegistrationOwner> {
+        (!self.is_planted(PlantedBug::AnybodyUnregisters))
+            .then(|| RegistrationOwner::new(HONEST, Some(1)))
     }
 
     /// Now and then makes one client unregister the publisher of another, with a version above all
@@ -98,11 +99,11 @@ impl SimWorld {
                     .to_string(),
             ),
             1 => (
-                Some(Owner::new(HONEST, Some(0))),
+                Some(RegistrationOwner::new(HONEST, Some(0))),
                 one.register_id.to_string(),
             ),
             _ => (
-                Some(Owner::new(THIEF, Some(1))),
+                Some(RegistrationOwner::new(THIEF, Some(1))),
                 one.register_id.to_string(),
             ),
         };
@@ -121,7 +122,7 @@ impl SimWorld {
         let at = self.now.monotonic + Duration::from_millis(10);
         if let Some(connection) = self.connections.get_mut(&key) {
             connection.send_to_server(at, event);
-            if key_of_thief == Some(Owner::new(THIEF, Some(1))) {
+            if key_of_thief == Some(RegistrationOwner::new(THIEF, Some(1))) {
                 connection.send_to_server(at, removal_of_thief_key());
             }
         }

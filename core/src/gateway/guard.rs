@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Permission};
 use crate::limits;
 use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, Owner, OwnerTag, RegisterId};
+use crate::model::names::{DataInfoId, OwnerTag, RegisterId, RegistrationOwner};
 use crate::protocol::sofa::Credentials;
 
 use super::identity::{Caller, Principal};
@@ -61,7 +61,7 @@ pub struct Grant(Arc<GrantedRight>);
 #[derive(Debug)]
 struct GrantedRight {
     caller: Caller,
-    owner: Option<Owner>,
+    owner: Option<RegistrationOwner>,
     permission: Permission,
     service: DataInfoId,
     /// No change of the keys ends it.
@@ -101,7 +101,7 @@ impl Grant {
 
     /// The tag of the caller's registrations, or `None` if it has no credentials.
     pub fn owner_tag(&self) -> Option<OwnerTag> {
-        self.0.owner.map(Owner::tag)
+        self.0.owner.map(RegistrationOwner::tag)
     }
 
     /// Whether it is for a stored instance that an earlier release has accepted.
@@ -272,14 +272,6 @@ impl Guard {
             || self.allows(principal, Permission::Subscribe, service)
             || self.allows(principal, Permission::Publish, service)
             || self.admin_role(principal) >= AdminRole::Read
-    }
-}
-
-impl std::ops::Deref for Guard {
-    type Target = AccessKeys;
-
-    fn deref(&self) -> &AccessKeys {
-        &self.keys
     }
 }
 

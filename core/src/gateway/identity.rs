@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{Owner, OwnerTag};
+use crate::model::names::{OwnerTag, RegistrationOwner};
 
 /// An authenticated access key or certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,8 +30,8 @@ impl Principal {
     }
 
     /// The owner of this principal's registrations.
-    pub fn owner(&self) -> Owner {
-        Owner::new(&self.name, self.generation)
+    pub fn owner(&self) -> RegistrationOwner {
+        RegistrationOwner::new(&self.name, self.generation)
     }
 
     /// The tag that the ids of its registrations reveal.
@@ -120,7 +120,7 @@ impl Caller {
 #[derive(Debug, Default)]
 pub struct ConnectionIdentity {
     /// The latest one is last.
-    principals: Vec<(Principal, Owner)>,
+    principals: Vec<(Principal, RegistrationOwner)>,
     /// The connection's credentials are ignored until then.
     ignored_until: Instant,
 }
@@ -132,7 +132,7 @@ impl ConnectionIdentity {
     }
 
     /// The owner of the connection's next registration.
-    pub fn owner(&self) -> Option<Owner> {
+    pub fn owner(&self) -> Option<RegistrationOwner> {
         self.principals.last().map(|&(_, owner)| owner)
     }
 

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::Owner;
+use crate::model::names::RegistrationOwner;
 
 /// The secret that a credential claims to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub enum GuessTarget {
     /// The admin token.
     AdminToken,
     /// The secret of an existing access key.
-    Key(Owner),
+    Key(RegistrationOwner),
     /// The secret of a key that does not exist.
     UnknownKey,
 }
@@ -157,7 +157,7 @@ mod tests {
     const NOW: Instant = Instant(1);
 
     fn key(name: &str) -> GuessTarget {
-        GuessTarget::Key(Owner::new(name, Some(1)))
+        GuessTarget::Key(RegistrationOwner::new(name, Some(1)))
     }
 
     fn right(target: GuessTarget) -> Attempt {

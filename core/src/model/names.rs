@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 mod address;
 pub(crate) mod brief;
 mod interner;
+mod legacy_scope;
 mod owner;
 mod uuid;
 
 pub use address::CompactAddress;
 pub use interner::Interner;
-pub use owner::{Owner, OwnerTag};
+pub use legacy_scope::Owner;
+pub use owner::{OwnerTag, RegistrationOwner};
 pub use uuid::Uuid;
 
 /// The instance id of a client that does not set one.
@@ -267,12 +269,6 @@ impl RegisterId {
             Some(uuid) => Self::Uuid(uuid),
             None => Self::Text(text.into()),
         }
-    }
-
-    /// To be replaced by [`Self::scoped_to`].
-    #[must_use]
-    pub fn owned_by(&self, owner: Owner) -> Self {
-        self.scoped_to(Some(owner))
     }
 
     /// Returns a pseudonym for clients that must not learn the id. It cannot be used to remove the

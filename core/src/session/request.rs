@@ -2,7 +2,7 @@
 //! types.
 
 use crate::model::names::{
-    DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default,
+    DataInfoId, Interner, Name, RegisterId, RegistrationOwner, Scope, is_blank, or_default,
 };
 use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
 use crate::protocol::nacos::InstanceFilter;
@@ -195,7 +195,7 @@ impl ClientRequest {
     /// Scopes the id of a publisher to its owner, so that no other client can name it. Returns the
     /// client's id if that differs.
     #[inline]
-    pub fn scope_id(&mut self, owner: Option<Owner>) -> Option<RegisterId> {
+    pub fn scope_id(&mut self, owner: Option<RegistrationOwner>) -> Option<RegisterId> {
         match self {
             Self::Publisher { info, .. } if owner.is_some() || info.register_id.looks_scoped() => {
                 let scoped = info.register_id.scoped_to(owner);

@@ -21,7 +21,6 @@ mod revocation;
 mod service_lists;
 mod stored;
 mod stored_requests;
-mod transitional;
 mod watcher;
 
 use std::cell::{Cell, RefCell};

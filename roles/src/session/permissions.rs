@@ -9,7 +9,7 @@ use std::sync::Arc;
 use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
 use rollcall_core::limits;
-use rollcall_core::model::names::{ConnectId, Owner, RegisterId, Uuid};
+use rollcall_core::model::names::{ConnectId, RegisterId, RegistrationOwner, Uuid};
 use rollcall_core::protocol::bolt::Frame;
 use rollcall_core::protocol::sofa::Credentials;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
@@ -34,7 +34,7 @@ pub(crate) struct BoltPermissions {
 struct BoltClient {
     identity: ConnectionIdentity,
     /// The owners under which the connection published before it authenticated as another.
-    former_owners: Vec<Option<Owner>>,
+    former_owners: Vec<Option<RegistrationOwner>>,
     /// The client's own id and the number of unanswered requests, by request id and scoped id.
     /// Bounded by the requests that the session has yet to answer.
     client_ids: BTreeMap<(u32, RegisterId), (RegisterId, usize)>,

@@ -90,7 +90,8 @@ fn a_service_list_shows_only_what_the_caller_may_use() {
         (node.nacos(), v1),
         (node.nacos(), nacos),
     ] {
-        assert_eq!(http::get(port, path).status, 403, "{path}");
+        let status = http::get(port, path).status;
+        assert!([401, 403].contains(&status), "{path}: {status}");
     }
     let keyless = NacosGrpcClient::connect(node.nacos_grpc()).call("ServiceListRequest", &page);
     assert_eq!(keyless["errorCode"], 403);

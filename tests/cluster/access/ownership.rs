@@ -1,6 +1,6 @@
 //! No client can remove or replace the registration of another key.
 
-use rollcall_core::model::names::{Owner, RegisterId};
+use rollcall_core::model::names::{RegisterId, RegistrationOwner};
 use rollcall_tests::access::Key;
 use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
 use serde_json::json;
@@ -27,7 +27,7 @@ fn a_bolt_client_cannot_name_the_publisher_of_another_key() {
         let response = client.register(&own.publish(Some(&["10.0.0.1:80".into()])));
         assert_eq!(response.regist_id, Some(id.into()));
         let stored = stored_id(&node);
-        let tag = Owner::new("owner", None).tag();
+        let tag = RegistrationOwner::new("owner", None).tag();
         assert_eq!(RegisterId::new(&stored).owner_tag(), Some(tag));
 
         for named in [id, &stored] {

@@ -1,7 +1,7 @@
 //! A change of the keys ends exactly what it no longer allows.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 
 use rollcall_core::limits;
 use rollcall_tests::access::{Key, run_access_ok};
@@ -111,6 +111,32 @@ fn narrowing_a_key_leaves_its_other_registrations_alone_and_widening_it_causes_a
 
     bolt.until_closed(CLOSE_TIMEOUT);
     assert_eq!(grpc.next_push(), None);
+}
+
+#[test]
+fn a_udp_poller_is_subscribed_again_when_its_permission_returns() {
+    let node = Rollcall::with(Options::cores(1).with_nacos());
+    let key = Key::add(&node, "orders", ALL);
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let port = socket.local_addr().expect("an address").port();
+    let poll = |service: &str| {
+        let path = format!("/nacos/v1/ns/instance/list?serviceName={service}&udpPort={port}");
+        assert_eq!(send(&node, &key, "GET", &path).status, 200);
+    };
+    // The other subscription must not expire meanwhile.
+    let has_subscribers = |count| {
+        poll("kept");
+        node.metric("rollcall_subscribers") == count
+    };
+    poll("lost");
+    eventually("both are subscribed", || has_subscribers(2));
+
+    Key::add(&node, "orders", &["--subscribe", "kept"]);
+    eventually("one is left", || has_subscribers(1));
+    Key::add(&node, "orders", ALL);
+
+    poll("lost");
+    eventually("both are subscribed again", || has_subscribers(2));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::data::journal::Durability;
 use crate::data::{DataReport, Event};
 use crate::limits;
 use crate::model::clients::ClientSelector;
-use crate::model::names::{Owner, RegisterId};
+use crate::model::names::{RegisterId, RegistrationOwner};
 
 #[test]
 fn a_killed_node_serves_the_same_lists_under_the_same_versions() {
@@ -312,7 +312,7 @@ fn a_client_that_returns_under_another_id_replaces_its_predecessor() {
 #[test]
 fn a_predecessor_is_replaced_only_by_its_owner_unless_its_id_reveals_none() {
     let owned = |id: &str, owner: Option<&str>| {
-        let owner = owner.map(|name| Owner::new(name, Some(1)));
+        let owner = owner.map(|name| RegistrationOwner::new(name, Some(1)));
         let id = RegisterId::new(id).scoped_to(owner).to_string();
         publisher(&id, 1, 1, "same")
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::{MetaRefusal, MetaState};
-use crate::model::names::{DataInfoId, Owner, RegisterId};
+use crate::model::names::{DataInfoId, RegisterId, RegistrationOwner};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
 use crate::protocol::instance_text::InstanceAddress;
@@ -46,7 +46,8 @@ fn key(name: &str) -> Author {
 }
 
 fn id_of(owner: &str) -> RegisterId {
-    RegisterId::new("id").scoped_to((!owner.is_empty()).then(|| Owner::new(owner, Some(1))))
+    RegisterId::new("id")
+        .scoped_to((!owner.is_empty()).then(|| RegistrationOwner::new(owner, Some(1))))
 }
 
 fn enabled(is_enabled: bool) -> OverrideChange {

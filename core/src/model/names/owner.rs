@@ -49,13 +49,13 @@ impl fmt::Display for OwnerTag {
 
 /// A certificate, or one generation of an access key, as a registration id reveals it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Owner {
+pub struct RegistrationOwner {
     tag: OwnerTag,
     /// A remainder of the key's creation time, or 0 for a certificate.
     generation: u16,
 }
 
-impl Owner {
+impl RegistrationOwner {
     /// Returns the owner with this name. `generation` is the creation time of a key, and `None`
     /// for a certificate.
     pub fn new(name: &str, generation: Option<u64>) -> Self {
@@ -90,7 +90,7 @@ impl RegisterId {
     /// Returns the id under which nodes store this registration of `owner`. It differs from the ids
     /// of every other owner, whatever ids clients choose. An ordinary keyless id stays as it is.
     #[must_use]
-    pub fn scoped_to(&self, owner: Option<Owner>) -> Self {
+    pub fn scoped_to(&self, owner: Option<RegistrationOwner>) -> Self {
         let bits = match owner {
             Some(owner) => owner.to_bits(),
             None if self.looks_scoped() => KEYLESS,
@@ -118,11 +118,11 @@ impl RegisterId {
     }
 
     /// Returns the owner of a stored registration, or `None` if it was made without a key.
-    pub fn owner(&self) -> Option<Owner> {
+    pub fn owner(&self) -> Option<RegistrationOwner> {
         if !self.looks_scoped() {
             return None;
         }
-        Owner::from_bits(match self {
+        RegistrationOwner::from_bits(match self {
             Self::Uuid(uuid) => uuid.halves().1 >> 8,
             Self::Text(text) => {
                 let (digits, rest) = text.get(1..)?.split_at_checked(OWNER_DIGITS)?;
@@ -134,7 +134,7 @@ impl RegisterId {
 
     /// Returns the tag of [`Self::owner`].
     pub fn owner_tag(&self) -> Option<OwnerTag> {
-        self.owner().map(Owner::tag)
+        self.owner().map(RegistrationOwner::tag)
     }
 }
 
@@ -151,13 +151,13 @@ mod tests {
         "~ü",
     ];
 
-    fn owners() -> [Option<Owner>; 5] {
+    fn owners() -> [Option<RegistrationOwner>; 5] {
         [
             None,
-            Some(Owner::new("orders", None)),
-            Some(Owner::new("orders", Some(0))),
-            Some(Owner::new("orders", Some(u64::MAX - 1))),
-            Some(Owner::new("shop", Some(0))),
+            Some(RegistrationOwner::new("orders", None)),
+            Some(RegistrationOwner::new("orders", Some(0))),
+            Some(RegistrationOwner::new("orders", Some(u64::MAX - 1))),
+            Some(RegistrationOwner::new("shop", Some(0))),
         ]
     }
 

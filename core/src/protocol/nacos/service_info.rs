@@ -273,7 +273,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::model::names::{Owner, RegisterId};
+    use crate::model::names::{RegisterId, RegistrationOwner};
 
     fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
         Publisher {
@@ -338,7 +338,9 @@ mod tests {
     fn a_newer_registration_does_not_hide_that_of_another_key() {
         let of_key = |key, stamp, text| {
             let mut publisher = publisher(stamp, &[text]);
-            publisher.register_id = publisher.register_id.scoped_to(Some(Owner::new(key, None)));
+            publisher.register_id = publisher
+                .register_id
+                .scoped_to(Some(RegistrationOwner::new(key, None)));
             publisher
         };
         let publishers = [

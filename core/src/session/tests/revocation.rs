@@ -7,7 +7,7 @@ use super::node::{TestSessionNode, ZONE};
 use crate::auth::ANONYMOUS;
 use crate::gateway::tests::{caller, guard, key};
 use crate::gateway::{Guard, KeyChange, Revocation};
-use crate::model::names::{ConnectId, Owner, RegisterId};
+use crate::model::names::{ConnectId, RegisterId, RegistrationOwner};
 use crate::session::{ClosedBy, Event};
 
 /// Keys in which `a` may publish and subscribe to these services.
@@ -34,7 +34,7 @@ fn change(node: &mut TestSessionNode, clients: &[ConnectId], keys: [Guard; 2]) {
 }
 
 fn publish(node: &mut TestSessionNode, client: ConnectId, service: &str) {
-    let id = RegisterId::new("p").scoped_to(Some(Owner::new("a", Some(1))));
+    let id = RegisterId::new("p").scoped_to(Some(RegistrationOwner::new("a", Some(1))));
     node.publish_as(&id.to_string(), ZONE, client, service, 1, "here");
 }
 

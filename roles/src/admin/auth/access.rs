@@ -18,7 +18,7 @@ use rollcall_core::auth::{AccessKey, AccessKeys, AdminRole};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::Owner;
+use rollcall_core::model::names::RegistrationOwner;
 use rollcall_io::http::{OverTls, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
@@ -342,7 +342,10 @@ impl AccessPolicy {
         };
         let is_right = MaskedString::new(key.secret(root, name)).matches(secret);
         let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-        (GuessTarget::Key(Owner::new(name, Some(key.born_ms))), grant)
+        (
+            GuessTarget::Key(RegistrationOwner::new(name, Some(key.born_ms))),
+            grant,
+        )
     }
 
     fn grant(

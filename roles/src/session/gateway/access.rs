@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hyper::{Method, StatusCode};
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{
-    Caller, Credential, Grant, Guard, Principal, Protocol, Refusal, RefusalKind,
+    Caller, Credential, Grant, Principal, Protocol, Refusal, RefusalKind,
 };
 use rollcall_core::model::names::{DataInfoId, OwnerTag};
 use rollcall_core::protocol::nacos::Form;
@@ -22,7 +22,6 @@ use crate::session::permissions::SharedGuard;
 use super::Gateway;
 use super::connection::GatewayConnection;
 use super::http_error::HttpError;
-pub(crate) use super::transitional::{PRINCIPAL_PARAMETER, principal_of};
 
 /// The token that a login returns while access control is off.
 const OPEN_TOKEN: &str = "no-rights-are-checked";
@@ -177,13 +176,13 @@ impl Gateway {
     }
 
     /// Checks the names of a service, and the caller's permission on it.
-    pub(crate) fn authorize<A: super::transitional::Authorized>(
+    pub(crate) fn authorize(
         &self,
-        caller: &A,
+        caller: &Caller,
         permission: Permission,
         service: &DataInfoId,
-    ) -> A::Outcome {
-        caller.authorize(&self.guard.borrow(), permission, service)
+    ) -> Result<Grant, Refusal> {
+        self.guard.borrow().authorize(caller, permission, service)
     }
 
     /// Checks that a caller may ask for something that names no service.
@@ -196,17 +195,6 @@ impl Gateway {
         let guard = self.guard.borrow();
         let service = || DataInfoId::new(name, group.instance_id(), group.group());
         guard.is_open() || guard.is_visible(caller, &service())
-    }
-
-    /// Whether a grant is still valid.
-    pub(crate) fn still_allows(&self, grant: &Grant) -> bool {
-        self.guard.borrow().still_allows(grant)
-    }
-
-    /// Allows the node to publish a stored instance whose key was never recorded.
-    pub(crate) fn grant_unowned(&self, service: &DataInfoId) -> Grant {
-        let node = Caller::anonymous(([0, 0, 0, 0], 0).into(), Protocol::NacosHttp);
-        Guard::grant_unowned(&node, service)
     }
 
     /// The tag of the registrations that a caller may replace or remove as their owner. The holder

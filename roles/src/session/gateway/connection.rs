@@ -1,7 +1,7 @@
-//! One virtual connection: its queued events, its pending requests and its published instances.
+//! One virtual connection: its queued events, its pending requests and its grants.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::gateway::{ConnectionIdentity, GrantTable};
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, DataInfoId, Name, RegisterId};
+use rollcall_core::model::names::{ConnectId, Name, RegisterId};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
@@ -70,8 +70,6 @@ pub(crate) struct GatewayConnection {
     /// The unique connection id that is reported to the client.
     pub(crate) name: String,
     pub(crate) app: RefCell<Name>,
-    /// The name of the key or certificate that the client authenticated with.
-    pub(crate) principal: RefCell<Option<Box<str>>>,
     /// The keys and the certificate that a gRPC client has authenticated with.
     pub(super) identity: RefCell<ConnectionIdentity>,
     pub(super) has_operator_certificate: Cell<bool>,
@@ -104,8 +102,6 @@ pub(crate) struct GatewayConnection {
     pending_responses: RefCell<BTreeMap<u32, oneshot::Sender<ClientResponse>>>,
     /// The calls that await the first list of a subscription.
     pending_lists: RefCell<BTreeMap<RegisterId, PendingList>>,
-    /// The instances that the connection publishes, by service.
-    published: RefCell<BTreeMap<DataInfoId, BTreeSet<RegisterId>>>,
 }
 
 struct PendingList {
@@ -126,7 +122,6 @@ impl GatewayConnection {
             peer,
             name: format!("{}_{}_{}", now.wall_ms, peer.ip(), peer.port()),
             app: RefCell::new(Name::from("")),
-            principal: RefCell::default(),
             identity: RefCell::default(),
             has_operator_certificate: Cell::default(),
             grants: RefCell::default(),
@@ -145,7 +140,6 @@ impl GatewayConnection {
             last_number: Cell::default(),
             pending_responses: RefCell::default(),
             pending_lists: RefCell::default(),
-            published: RefCell::default(),
         }
     }
 
@@ -191,21 +185,6 @@ impl GatewayConnection {
     pub(super) fn put_back(&self, event: GatewayEvent) {
         // Bounded by the previous length: the event was just taken from this queue.
         self.events.borrow_mut().push_front(event);
-    }
-
-    /// Records the connection's instances of a service, and returns the previous ones.
-    pub(crate) fn replace_instances(
-        &self,
-        service: &DataInfoId,
-        instances: BTreeSet<RegisterId>,
-    ) -> BTreeSet<RegisterId> {
-        let mut published = self.published.borrow_mut();
-        let previous = if instances.is_empty() {
-            published.remove(service)
-        } else {
-            published.insert(service.clone(), instances)
-        };
-        previous.unwrap_or_default()
     }
 
     /// Returns a receiver for the session's response to request `number`.

@@ -19,7 +19,6 @@ use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::connection::{GatewayConnection, GatewayEvent};
-use super::transitional::ToGrant;
 
 /// Receives the session's response to a request.
 pub(crate) type PendingResponse = oneshot::Receiver<ClientResponse>;
@@ -31,13 +30,6 @@ pub(crate) enum RegistrationError {
     Refused(RefusalReason),
     #[error("the connection is closed")]
     Closed,
-}
-
-impl RegistrationError {
-    /// Whether the session keeps the registration, and passes it on when its owner answers.
-    pub(crate) fn is_kept(&self) -> bool {
-        matches!(self, Self::Refused(RefusalReason::Unconfirmed))
-    }
 }
 
 impl From<RegistrationError> for Refusal {
@@ -54,11 +46,11 @@ impl Gateway {
     pub(crate) fn publish(
         &self,
         connection: &Rc<GatewayConnection>,
-        grant: &impl ToGrant,
+        grant: &Grant,
         id: &RegisterId,
         text: &str,
     ) -> PendingResponse {
-        let held = HeldRegistration::publisher(&grant.to_grant(self), id);
+        let held = HeldRegistration::publisher(grant, id);
         self.register(connection, id, held, |info| ClientRequest::Publisher {
             info,
             boxes: Some([text].into_iter().collect()),
@@ -69,7 +61,7 @@ impl Gateway {
     pub(crate) async fn confirm_publish(
         &self,
         connection: &Rc<GatewayConnection>,
-        grant: &impl ToGrant,
+        grant: &Grant,
         id: &RegisterId,
         text: &str,
         response: PendingResponse,
@@ -88,13 +80,10 @@ impl Gateway {
     pub(crate) fn unpublish(
         &self,
         connection: &Rc<GatewayConnection>,
-        grant: &impl ToGrant,
+        grant: &Grant,
         id: &RegisterId,
     ) -> PendingResponse {
-        let held = connection
-            .grants
-            .borrow_mut()
-            .remove_publisher(&grant.to_grant(self), id);
+        let held = connection.grants.borrow_mut().remove_publisher(grant, id);
         held.map_or_else(|| done(id), |held| self.withdraw(connection, held, true))
     }
 
@@ -173,7 +162,7 @@ impl Gateway {
         let info = self.registration(connection, held.grant.service(), held.session_id.clone());
         let number = connection.next_number();
         let replaced = connection.grants.borrow_mut().insert(number, id, held);
-        let response = self.submit_as(connection, number, request(info));
+        let response = self.submit(connection, number, request(info));
         drop(replaced.map(|held| self.withdraw(connection, held, false)));
         response
     }
@@ -191,7 +180,7 @@ impl Gateway {
             None if is_asked_by_provider => ClientRequest::Deregister(info),
             None => ClientRequest::Withdraw(info),
         };
-        self.submit(connection, request)
+        self.submit(connection, connection.next_number(), request)
     }
 
     /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless
@@ -203,7 +192,7 @@ impl Gateway {
         }
     }
 
-    pub(crate) fn registration(
+    fn registration(
         &self,
         connection: &GatewayConnection,
         data_info_id: &DataInfoId,
@@ -222,16 +211,8 @@ impl Gateway {
         }
     }
 
-    /// Queues a request for the session and returns a receiver for the response.
-    pub(crate) fn submit(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        request: ClientRequest,
-    ) -> oneshot::Receiver<ClientResponse> {
-        self.submit_as(connection, connection.next_number(), request)
-    }
-
-    fn submit_as(
+    /// Queues request `number` for the session.
+    fn submit(
         &self,
         connection: &Rc<GatewayConnection>,
         number: u32,

@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use rollcall_core::gateway::{Grant, ListFormat};
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::session::request::ClientRequest;
 use rollcall_io::net::SocketEndedBy;
 
 use super::Gateway;
@@ -36,28 +35,13 @@ impl ListWatcher {
     /// Subscribes to a service. If a change of the keys ends the grant, the whole watcher closes.
     pub(crate) fn subscribe(&self, grant: &Grant, id: &RegisterId) {
         // The response is not needed: callers have their own timeout for a list that never comes.
-        drop(
-            self.gateway
-                .subscribe(&self.connection, grant, id, ListFormat::Json),
-        );
+        let format = ListFormat::Json;
+        drop(self.gateway.subscribe(&self.connection, grant, id, format));
     }
 
     /// Ends a subscription.
     pub(crate) fn unsubscribe(&self, service: &DataInfoId, id: &RegisterId) {
         drop(self.gateway.unsubscribe(&self.connection, service, id));
-    }
-
-    /// Subscribes to a service, or unsubscribes if `registers` is false.
-    pub(crate) fn set_subscribed(&self, service: &DataInfoId, id: &RegisterId, registers: bool) {
-        let registration = self
-            .gateway
-            .registration(&self.connection, service, id.clone());
-        let request = ClientRequest::Json {
-            info: registration,
-            registers,
-        };
-        // The response is not needed: callers have their own timeout for a list that never comes.
-        drop(self.gateway.submit(&self.connection, request));
     }
 }
 
