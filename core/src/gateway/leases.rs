@@ -292,7 +292,7 @@ impl Leases {
         if let Some(Call::End { ticket, .. }) = self.calls.get_mut(number) {
             // It is sent again at its deadline, but the client does not wait for that.
             let ticket = ticket.take();
-            self.on_end_settled(ticket, false, out);
+            self.on_end_settled(ticket, true, out);
         } else if let Some(call) = self.calls.take(number) {
             self.on_unanswered(now, call, out);
         }
