@@ -120,6 +120,7 @@ pub enum Query {
         /// If set, selects only the publishers of this instance.
         address: Option<InstanceAddress>,
         /// The bytes that an override is about to add to each of their values at that address.
+        /// Without an address, the bytes of a new instance; a query with any selects no publishers.
         metadata_bytes: usize,
     },
 }

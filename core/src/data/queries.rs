@@ -59,6 +59,11 @@ impl Data {
         let Some(datum) = self.datum(service) else {
             return listed;
         };
+        let available = self.state.capacity.available_in_list(service);
+        if address.is_none() && metadata_bytes > 0 {
+            listed.has_room = datum.has_room(service, metadata_bytes, available);
+            return listed;
+        }
         let mut values = 0;
         for publisher in datum.publishers().iter() {
             let count = address.map(|address| address.count_in(publisher));
@@ -68,7 +73,6 @@ impl Data {
             }
         }
         let growth = values.saturating_mul(metadata_bytes);
-        let available = self.state.capacity.available_in_list(service);
         listed.has_room = growth == 0 || datum.has_room(service, growth, available);
         listed
     }

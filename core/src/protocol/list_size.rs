@@ -5,7 +5,7 @@
 //! to the largest encoding. Measuring reads every byte. Most lists are far below the limit, and an
 //! estimate from the lengths alone proves that.
 
-use crate::model::names::DataInfoId;
+use crate::model::names::{DEFAULT_ZONE, DataInfoId};
 use crate::model::publisher::Publisher;
 
 use super::nacos::instance::{CLUSTER, DEFAULT_CLUSTER, InstanceText, decoded};
@@ -85,6 +85,13 @@ impl ListScale {
         let encoded = |encoding| self.encoded(encoding, publisher);
         let as_text = encoded(Encoding::Bolt).max(encoded(Encoding::Json));
         (as_text + publisher.boxes.count() * WEIGHT_BYTES).max(encoded(Encoding::Nacos))
+    }
+
+    /// What an instance counts toward the limit, before it has a publisher.
+    pub(crate) fn instance_size(self, text: &str) -> usize {
+        let zone = DEFAULT_ZONE.len();
+        let as_nacos = InstanceText::parse(text).map_or(0, |text| self.nacos_entry(text, zone));
+        as_nacos.max(JSON_ENTRY_BYTES + zone + json_bytes(text) + WEIGHT_BYTES)
     }
 
     /// An upper bound of [`Self::size`] that reads no text.

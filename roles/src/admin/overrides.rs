@@ -23,6 +23,7 @@ use super::node::{AdminNode, ProposalError};
 use listing::Occupancy;
 
 pub(super) use listing::answer;
+pub(crate) use listing::has_room;
 
 /// The action under which changes outside the admin API appear in the audit log.
 const AUDIT_ACTION: &str = "instance override";

@@ -48,6 +48,8 @@ pub enum OverrideQuery {
     Publishers(DataInfoId, Option<InstanceAddress>),
     /// To the leader: the version of a stored value.
     Version(DataInfoId),
+    /// To the owner of a service: whether its list has room for an instance of this size.
+    Room(DataInfoId, usize),
 }
 
 /// The kinds of registrations to include.

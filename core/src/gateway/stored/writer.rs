@@ -10,6 +10,7 @@ use crate::gateway::{Guard, Refusal, RefusalKind, check_name};
 use crate::limits;
 use crate::meta::{MetaCommand, MetaState, RegistrationSide};
 use crate::model::names::DataInfoId;
+use crate::protocol::list_size::ListScale;
 use crate::protocol::nacos::settings::SettingsEdit;
 use crate::protocol::nacos::{InstanceEdit, PersistentInstance, ServiceSettings};
 
@@ -107,6 +108,19 @@ impl StoredWriter {
             data_info_id: DataInfoId::new("barrier", "", PersistentInstance::STORAGE_GROUP),
             version: 0,
         }
+    }
+
+    /// The bytes that a registration adds to the list of its service. Other writes add none.
+    pub fn list_growth(&self, write: &StoredWrite, meta: &MetaState) -> usize {
+        let StoredChange::Register(persistent) = &write.change else {
+            return 0;
+        };
+        let scale = ListScale::new(&persistent.service.id());
+        let size = |it: &PersistentInstance| scale.instance_size(&it.instance.to_string());
+        let id = AddressRecords::load(persistent, meta).id_for(&write.author, &self.guard);
+        let replaced = id.ok().and_then(|id| InstanceRecord::load(&id, meta));
+        let replaced = replaced.filter(|record| !record.is_dormant(&self.guard));
+        size(persistent).saturating_sub(replaced.map_or(0, |record| size(&record.persistent)))
     }
 
     /// Decides the next step of a write.

@@ -64,6 +64,20 @@ pub(super) async fn publishers(
     }
 }
 
+/// Whether the list of a service can grow by `bytes`. It can unless its owner says otherwise.
+pub(crate) async fn has_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize) -> bool {
+    let Some(owner) = remote_owner(node, service) else {
+        return has_local_room(node, service, bytes).await;
+    };
+    let query = OverrideQuery::Room(service.clone(), bytes);
+    ask(node, owner, query).await.unwrap_or(true)
+}
+
+async fn has_local_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize) -> bool {
+    let listed = local(node, service, None, bytes).await;
+    listed.ok().is_none_or(|listed| listed.has_room)
+}
+
 /// The version of a stored value on the Raft leader, if that is another node and has one.
 pub(super) async fn version_at_leader(node: &dyn AdminNode, id: &DataInfoId) -> Option<i64> {
     let cluster = node.cluster()?;
@@ -85,6 +99,7 @@ pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: OverrideQuery)
             let listed = local(node, &service, address.as_ref(), 0).await;
             encode(&listed.and_then(|listed| within_peer_limit(listed.publishers)))
         }
+        OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
         OverrideQuery::Version(id) => encode(&stored_version(node, &id)),
     }
 }
@@ -146,7 +161,9 @@ async fn local(
     for answer in answers.collect::<Vec<_>>() {
         let answer = answer.await.map_err(|it| unavailable(&it.to_string()))?;
         match answer {
-            QueryResult::Listed(listed) if !listed.publishers.is_empty() => return Ok(listed),
+            QueryResult::Listed(listed) if !listed.publishers.is_empty() || !listed.has_room => {
+                return Ok(listed);
+            }
             QueryResult::Listed(listed) if listed.is_complete => empty = Some(listed),
             _ => {}
         }

@@ -1,6 +1,6 @@
 //! Commits clients' changes of persistent instances and service settings.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 
 use super::Control;
-use crate::admin::{AdminNode, ProposalError, audit_change};
+use crate::admin::{AdminNode, ProposalError, audit_change, overrides};
 use crate::runtime::messages::StoreRequest;
 
 /// The writer, and the version of the access keys that it has loaded.
@@ -31,6 +31,7 @@ impl Control {
             address: request.caller.peer.ip(),
             change: request.change,
         };
+        self.check_list_room(&write).await?;
         self.commit_stored(&write).await?;
         if write.author.is_operator
             && AccessKey::any_exists(&self.settings.state())
@@ -44,6 +45,17 @@ impl Control {
             audit_change(action, &params, &who, Some(request.caller.peer), None);
         }
         Ok(())
+    }
+
+    /// Refuses an instance that would be stored but never listed.
+    async fn check_list_room(&self, write: &StoredWrite) -> Result<(), Refusal> {
+        let growth = self.writer().list_growth(write, &self.settings.state());
+        if growth == 0 || overrides::has_room(self, &write.change.service(), growth).await {
+            return Ok(());
+        }
+        let message = "with this instance, the list of the service would exceed its size limit; \
+                       see [session] list_bytes_max";
+        Err(Refusal::new(RefusalKind::TooLarge, message))
     }
 
     async fn commit_stored(&self, write: &StoredWrite) -> Result<(), Refusal> {
@@ -82,12 +94,17 @@ impl Control {
     }
 
     fn next_step(&self, write: &StoredWrite) -> Result<WriteStep, Refusal> {
-        let (meta, mut writer) = (self.settings.state(), self.stored.writer.borrow_mut());
+        self.writer().step(write, &self.settings.state())
+    }
+
+    /// The writer, with the current access keys.
+    fn writer(&self) -> RefMut<'_, StoredWriter> {
+        let mut writer = self.stored.writer.borrow_mut();
         let keys_version = Some(self.settings.keys_version());
         if self.stored.keys_version.replace(keys_version) != keys_version {
-            writer.reload_keys(&meta);
+            writer.reload_keys(&self.settings.state());
         }
-        writer.step(write, &meta)
+        writer
     }
 }
 
