@@ -154,6 +154,13 @@ impl LeaseWorld {
             ..HomeCandidate::default()
         };
         self.members.insert(node, member);
+        // A node serves no client before it knows the members.
+        for core in (0..CORES).map(CoreId) {
+            let members = self.members.values().copied().collect();
+            let homes = Homes::new(NodeCore { node, core }, CORES, members);
+            let inbox = &mut self.nodes.get_mut(&node).expect("it runs").inbox;
+            inbox.push_back(NodeInput::Lease(core, LeaseEvent::Homes(homes)));
+        }
         self.announce_members();
         self.send(DATA_NODE, node, NodeInput::Linked(DATA_NODE));
         self.send(node, DATA_NODE, NodeInput::Linked(node));
