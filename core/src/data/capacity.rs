@@ -48,8 +48,16 @@ impl ShardCapacity {
     /// The part of a list's size limit that its publishers may use.
     #[inline]
     pub(super) fn available_in_list(&self, service: &DataInfoId) -> usize {
-        let reserved = self.reserved_in_lists.get(service).copied();
-        self.list_bytes_max.saturating_sub(reserved.unwrap_or(0))
+        if self.reserved_in_lists.is_empty() {
+            return self.list_bytes_max;
+        }
+        self.list_bytes_max
+            .saturating_sub(self.reserved_in_list(service))
+    }
+
+    #[inline(never)]
+    fn reserved_in_list(&self, service: &DataInfoId) -> usize {
+        self.reserved_in_lists.get(service).copied().unwrap_or(0)
     }
 
     /// Reserves memory for a publisher that awaits its client.
