@@ -62,7 +62,12 @@ impl Proxy {
     }
 
     /// Runs `program` in a directory that has `config` in a file of that name.
-    pub(crate) fn start(program: &str, arguments: &[&str], config: &str, address: SocketAddr) -> Self {
+    pub(crate) fn start(
+        program: &str,
+        arguments: &[&str],
+        config: &str,
+        address: SocketAddr,
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("config"), config).expect("a file");
         let mut command = Command::new(program);
