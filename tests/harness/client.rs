@@ -167,7 +167,7 @@ impl SimClient {
     /// Changes an instance through the Java client's `NamingMaintainService`.
     pub fn update_instance(&mut self, service: &str, value: &str, enabled: bool, weight: f64) {
         let fields = format!(
-            r#","dataId":"{service}","value":"{value}","enabled":{enabled},"weight":{weight}"#
+            r#""dataId":"{service}","value":"{value}","enabled":{enabled},"weight":{weight}"#
         );
         self.send_command("update", &fields);
     }
