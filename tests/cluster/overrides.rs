@@ -110,7 +110,7 @@ impl<'a> Consumers<'a> {
         }
     }
 
-    /// Waits until all are told of these values, which must differ from their previous ones.
+    /// Waits until all have received these values, which must differ from their previous ones.
     fn receive(&mut self, expected: &[&str]) {
         let addresses = expected.iter().filter_map(|it| it.split('?').next());
         let addresses: Vec<_> = addresses.collect();

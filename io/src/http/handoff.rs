@@ -84,7 +84,7 @@ impl HandoffChannel {
     }
 }
 
-/// A connection that belongs to whoever takes it first.
+/// A connection that belongs to the server that takes it first.
 #[derive(Clone)]
 struct Offer(Arc<Mutex<Option<Box<TransferredConnection>>>>);
 

@@ -51,7 +51,7 @@ pub(super) enum Resolution {
     Waiting(Awaited),
 }
 
-/// When and for whom a name is looked up.
+/// The time and the client of a lookup.
 #[derive(Clone, Copy)]
 pub(super) struct Lookup<'a> {
     pub(super) now: Instant,

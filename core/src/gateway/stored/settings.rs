@@ -2,7 +2,7 @@
 //!
 //! A health check can mark an instance unhealthy, and a lower protect threshold can drop it from
 //! lists. Neither may happen to one key's instance because of another key. A check therefore applies
-//! only to its author's instances and to keyless ones, and a threshold belongs to whoever set it.
+//! only to its author's instances and to keyless ones, and a threshold belongs to the key that set it.
 
 use std::sync::Arc;
 

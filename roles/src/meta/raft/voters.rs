@@ -151,7 +151,7 @@ impl<P: RaftPeers> RaftNode<P> {
         promoted.map(drop).map_err(|_| Declined::Unknown)
     }
 
-    /// Waits until a majority has acknowledged this leader anew. The lease is not enough: it outlasts the loss of the majority, and a
+    /// Waits until a majority has acknowledged this leader again. The lease is not enough: it outlasts the loss of the majority, and a
     /// learner that got the log in that time could not be promoted, and would be excluded by the recovery that follows.
     async fn confirm_majority(&self) -> Result<(), Declined> {
         let started_at = Instant::now();
