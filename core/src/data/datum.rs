@@ -2,6 +2,7 @@
 //! changes that they have not been sent yet.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use crate::cluster::exchange::{DatumChange, OwnerLimit, Removal, ToSession};
@@ -29,14 +30,15 @@ pub struct Datum {
     meter: ListMeter,
     /// `None` while no session is interested.
     interests: Option<Box<DatumInterests>>,
-    /// When this empty datum may be dropped.
-    pub(super) expires_at: Option<Instant>,
+    /// The `Instant` at which this empty datum may be dropped, in half the size of its `Option`.
+    pub(super) expires_at: Option<NonZeroU64>,
     /// The number of publishers that await their client after a restart.
     pub(super) awaited_count: u32,
     /// The datum had awaited publishers, and none is left.
     pub(super) has_recovered: bool,
-    /// The time and length of the longest list seen at a recent connection close.
-    pub(super) peak: (Instant, usize),
+    /// The length of the longest list seen at a recent connection close, and when that was.
+    pub(super) peak_len: u32,
+    pub(super) peak_at: Instant,
     /// State that few datums need, boxed to keep the others small.
     extras: Option<Box<DatumExtras>>,
 }
@@ -93,7 +95,8 @@ impl Default for Datum {
             expires_at: None,
             awaited_count: 0,
             has_recovered: false,
-            peak: (Instant::default(), 0),
+            peak_len: 0,
+            peak_at: Instant::default(),
             extras: None,
         }
     }

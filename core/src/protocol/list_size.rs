@@ -37,7 +37,7 @@ pub(crate) enum Encoding {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ListScale {
     /// The size of the service's names in JSON.
-    name_bytes: u32,
+    name_bytes: u16,
 }
 
 impl ListScale {
@@ -45,14 +45,14 @@ impl ListScale {
         let names = [service.data_id(), service.group(), service.instance_id()];
         let bytes: usize = names.into_iter().map(json_bytes).sum();
         Self {
-            name_bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            name_bytes: u16::try_from(bytes).unwrap_or(u16::MAX),
         }
     }
 
     /// A scale for estimates, which assumes that every byte of the names is escaped.
     fn rough(service: &DataInfoId) -> Self {
         Self {
-            name_bytes: u32::try_from(service.len() * ESCAPE_BYTES).unwrap_or(u32::MAX),
+            name_bytes: u16::try_from(service.len() * ESCAPE_BYTES).unwrap_or(u16::MAX),
         }
     }
 
@@ -103,7 +103,7 @@ impl ListScale {
     }
 
     fn repeated_name_bytes(self) -> usize {
-        2 * self.name_bytes as usize
+        2 * usize::from(self.name_bytes)
     }
 
     fn encoded(self, encoding: Encoding, publisher: &Publisher) -> usize {
@@ -138,8 +138,9 @@ impl ListScale {
     }
 }
 
-/// The running size of a list that changes.
+/// The running size of a list that changes. It is packed, because every service has one.
 #[derive(Clone, Copy, Debug, Default)]
+#[repr(Rust, packed(4))]
 pub(crate) struct ListMeter {
     bytes: usize,
     scale: ListScale,

@@ -2,6 +2,7 @@
 //! clients still hold lists of them and ignore any version that is not higher.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 
 use crate::limits;
 use crate::machine::Instant;
@@ -32,14 +33,14 @@ impl EmptyDatums {
         self.cancel(data_info_id, datum);
         if datum.publishers().is_empty() && !datum.was_never_published() {
             let deadline = now + limits::EMPTY_DATUM_TTL;
-            datum.expires_at = Some(deadline);
+            datum.expires_at = NonZeroU64::new(deadline.0);
             self.insert(deadline, data_info_id);
         }
     }
 
     pub(in crate::data) fn cancel(&mut self, data_info_id: &DataInfoId, datum: &mut Datum) {
         if let Some(deadline) = datum.expires_at.take() {
-            self.remove(deadline, data_info_id);
+            self.remove(Instant(deadline.get()), data_info_id);
         }
     }
 

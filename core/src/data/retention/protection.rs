@@ -51,14 +51,13 @@ impl ListProtection {
             return false;
         }
         let listed = datum.publishers().len();
-        let (peak_at, peak) = datum.peak;
-        if now.since(peak_at) > self.interval || listed > peak {
-            datum.peak = (now, listed);
+        if now.since(datum.peak_at) > self.interval || listed > datum.peak_len as usize {
+            (datum.peak_at, datum.peak_len) = (now, u32::try_from(listed).unwrap_or(u32::MAX));
         }
         if datum.held_until().is_some() {
             return true;
         }
-        if (listed - 1) * 2 >= datum.peak.1 {
+        if (listed - 1) * 2 >= datum.peak_len as usize {
             return false;
         }
         self.start_hold(now, data_info_id, datum);
