@@ -71,17 +71,18 @@ fn a_node_with_a_stalled_core_leaves_the_cluster_until_the_core_resumes() {
 #[test]
 fn a_standalone_node_is_unready_while_a_core_is_stalled() {
     let node = Rollcall::with(Options::cores(2).with_nacos());
-    let server_status = || http::get(node.nacos(), "/nacos/v1/ns/operator/metrics").json();
-    assert_eq!(http::get(node.nacos(), READINESS).body, "OK");
+    let get = |path| http::get_from_running_core(node.nacos(), path);
+    let server_status = || get("/nacos/v1/ns/operator/metrics").json();
+    assert_eq!(get(READINESS).body, "OK");
 
     let stalled = StalledCore::of(&node, 1);
     cpu::release();
 
     wait_for_fault(&node, &["core 1"]);
     assert_unready(&node, "core 1");
-    assert_eq!(http::get(node.nacos(), READINESS).status, 503);
+    assert_eq!(get(READINESS).status, 503);
     assert_eq!(server_status()["status"], "DOWN");
-    let liveness = http::get(node.nacos(), "/nacos/v1/console/health/liveness");
+    let liveness = get("/nacos/v1/console/health/liveness");
     assert_eq!(liveness.status, 200);
     assert_eq!(named_servers(&node), [node.addresses.bolt.to_string()]);
 

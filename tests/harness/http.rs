@@ -3,6 +3,7 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use crate::WAIT_TIMEOUT;
 
@@ -37,6 +38,17 @@ impl Reply {
 /// Sends a GET request.
 pub fn get(server: SocketAddr, path: &str) -> Reply {
     request(server, "GET", path, None)
+}
+
+/// Sends a GET request to a port with a stalled core. A connection that gets no response in time is
+/// replaced, because the kernel may have assigned it to that core.
+pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
+    let mut replies =
+        (0..100).filter_map(|_| exchange_within(server, &request, Duration::from_secs(1)));
+    replies
+        .next()
+        .unwrap_or_else(|| panic!("no core answers {path}"))
 }
 
 /// Sends a POST request with a JSON body.
@@ -125,6 +137,10 @@ pub fn exchange(server: SocketAddr, request: &str) -> Reply {
 
 /// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
+    exchange_within(server, request, WAIT_TIMEOUT)
+}
+
+fn exchange_within(server: SocketAddr, request: &str, timeout: Duration) -> Option<Reply> {
     let mut bytes = Vec::new();
     // A server that rejects a partly read request resets the connection. A response received before
     // the reset still counts.
