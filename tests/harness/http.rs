@@ -141,10 +141,11 @@ pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
 }
 
 fn exchange_within(server: SocketAddr, request: &str, timeout: Duration) -> Option<Reply> {
-    let mut bytes = Vec::new();
+    let (mut stream, mut bytes) = (begin(server, request.as_bytes()), Vec::new());
+    stream.set_read_timeout(Some(timeout)).expect("a socket");
     // A server that rejects a partly read request resets the connection. A response received before
     // the reset still counts.
-    let _ = begin(server, request.as_bytes()).read_to_end(&mut bytes);
+    let _ = stream.read_to_end(&mut bytes);
     bytes
         .windows(4)
         .any(|window| window == HEAD_END)
