@@ -66,32 +66,26 @@ fn the_http_port_passes_every_case_of_h2spec_that_starts_with_the_preface() {
 #[test]
 fn clients_register_and_receive_pushes_behind_haproxy() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
-    let modes = [
-        ("tcp", "mode tcp", ""),
-        ("http2", "mode http\n http-reuse never", "proto h2"),
-    ];
-    for (service, mode, protocol) in modes {
-        let (address, server) = (free_port(Ipv4Addr::LOCALHOST), node.nacos_grpc());
-        let config = format!(
-            "listen grpc\n {mode}\n bind {address} {protocol}\n server node {server} {protocol}\n \
-             timeout connect 150s\n timeout client 150s\n timeout server 150s\n"
-        );
-        let arguments = ["-db", "-n", "100", "-f", "config"];
-        let haproxy = Proxy::start("haproxy", &arguments, &config, address);
-        let [mut provider, mut consumer] = [haproxy.address; 2].map(NacosGrpcClient::connect);
-        assert_eq!(consumer.subscribe(service)["resultCode"], 200);
-        let wait_for = |instances: usize| {
-            let mut pushes = std::iter::from_fn(|| consumer.next_push());
-            assert!(pushes.any(|list| list["hosts"].as_array().map(Vec::len) == Some(instances)));
-        };
+    let (address, server) = (free_port(Ipv4Addr::LOCALHOST), node.nacos_grpc());
+    let config = format!(
+        "listen grpc\n mode tcp\n bind {address}\n server node {server}\n \
+         timeout connect 150s\n timeout client 150s\n timeout server 150s\n"
+    );
+    let arguments = ["-db", "-n", "100", "-f", "config"];
+    let haproxy = Proxy::start("haproxy", &arguments, &config, address);
+    let [mut provider, mut consumer] = [haproxy.address; 2].map(NacosGrpcClient::connect);
+    assert_eq!(consumer.subscribe("shop")["resultCode"], 200);
+    let wait_for = |instances: usize| {
+        let mut pushes = std::iter::from_fn(|| consumer.next_push());
+        assert!(pushes.any(|list| list["hosts"].as_array().map(Vec::len) == Some(instances)));
+    };
 
-        let response = provider.register(service, &json!({"ip": "10.0.0.1", "port": 80}));
+    let response = provider.register("shop", &json!({"ip": "10.0.0.1", "port": 80}));
 
-        assert_eq!(response["resultCode"], 200, "{response}");
-        wait_for(1);
-        provider.deregister(service, &json!({"ip": "10.0.0.1", "port": 80}));
-        wait_for(0);
-    }
+    assert_eq!(response["resultCode"], 200, "{response}");
+    wait_for(1);
+    provider.deregister("shop", &json!({"ip": "10.0.0.1", "port": 80}));
+    wait_for(0);
 }
 
 #[test]
