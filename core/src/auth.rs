@@ -1,5 +1,5 @@
-//! Access keys: who may publish, subscribe and run admin commands. While no key exists, everything
-//! is allowed.
+//! Access keys: who may publish, subscribe, use configuration entries and run admin commands. While
+//! no key exists, everything is allowed.
 //!
 //! ```text
 //! root secret of the nodes ──────┐
@@ -42,13 +42,17 @@ const STORE_GROUP: &str = "ACCESS_KEY";
 const SECRET_LABEL: &str = "rollcall access key";
 const TOKEN: &str = "token";
 
-/// An action on a service that needs permission.
+/// An action on a service or a configuration entry that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// Register as a publisher.
     Publish,
     /// Receive the list of publishers.
     Subscribe,
+    /// Read a configuration entry, listen to it and see it in lists.
+    ReadConfig,
+    /// Publish or remove a configuration entry.
+    WriteConfig,
 }
 
 /// The permissions of an access key, as stored in the admin settings.
@@ -58,6 +62,12 @@ pub struct AccessKey {
     pub publish: Vec<Pattern>,
     /// The services that the key may subscribe to.
     pub subscribe: Vec<Pattern>,
+    /// The configuration entries that the key may read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_config: Vec<Pattern>,
+    /// The configuration entries that the key may publish and remove.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub write_config: Vec<Pattern>,
     /// The role on the admin ports. Older builds store only `operates`, which means the highest
     /// role.
     #[serde(default)]
@@ -79,9 +89,31 @@ impl AccessKey {
         Self {
             publish,
             subscribe,
+            read_config: Vec::new(),
+            write_config: Vec::new(),
             power: Some(power),
             operates: power == AdminRole::Administer,
             born_ms,
+        }
+    }
+
+    /// Sets the configuration entries that the key may read, and those that it may write.
+    #[must_use]
+    pub fn with_config(self, read_config: Vec<Pattern>, write_config: Vec<Pattern>) -> Self {
+        Self {
+            read_config,
+            write_config,
+            ..self
+        }
+    }
+
+    /// Returns the patterns of one permission.
+    pub fn patterns(&self, permission: Permission) -> &[Pattern] {
+        match permission {
+            Permission::Publish => &self.publish,
+            Permission::Subscribe => &self.subscribe,
+            Permission::ReadConfig => &self.read_config,
+            Permission::WriteConfig => &self.write_config,
         }
     }
 
@@ -144,11 +176,8 @@ impl AccessKey {
     }
 
     fn allows(&self, permission: Permission, service: &DataInfoId) -> bool {
-        let patterns = match permission {
-            Permission::Publish => &self.publish,
-            Permission::Subscribe => &self.subscribe,
-        };
-        patterns.iter().any(|pattern| pattern.covers(service))
+        let mut patterns = self.patterns(permission).iter();
+        patterns.any(|pattern| pattern.covers(service))
     }
 }
 
@@ -401,6 +430,21 @@ mod tests {
         assert!(keys.allows(None, Permission::Subscribe, &service("shop")));
         assert!(!keys.allows(None, Permission::Publish, &service("shop")));
         assert!(keys.allows(Some("one"), Permission::Subscribe, &service("shop")));
+    }
+
+    #[test]
+    fn config_permissions_are_separate_and_an_older_key_has_none() {
+        let stored =
+            r#"{"publish":["*"],"subscribe":["*"],"power":"nothing","operates":false,"born_ms":1}"#;
+        let older: AccessKey = serde_json::from_str(stored).expect("a key");
+        let reader = key(&[], &[], 1).with_config(vec!["*".into()], Vec::new());
+        let keys = keys(&[("older", &older), ("reader", &reader)]);
+
+        let may = |name, permission| keys.allows(Some(name), permission, &service("app.yml"));
+        assert!(!may("older", Permission::ReadConfig) && !may("older", Permission::WriteConfig));
+        assert!(may("reader", Permission::ReadConfig) && !may("reader", Permission::WriteConfig));
+        assert!(!may("reader", Permission::Subscribe));
+        assert_eq!(&*older.value(), stored);
     }
 
     #[test]

@@ -39,8 +39,12 @@ impl fmt::Display for Pattern {
 impl Pattern {
     /// Returns whether the pattern matches the service.
     pub fn covers(&self, service: &DataInfoId) -> bool {
+        self.covers_names([service.data_id(), service.instance_id(), service.group()])
+    }
+
+    /// Returns whether the pattern matches a dataId, a namespace and a group, in this order.
+    pub fn covers_names(&self, names: [&str; 3]) -> bool {
         let mut parts = self.0.split(SEPARATOR);
-        let names = [service.data_id(), service.instance_id(), service.group()];
         let all = names
             .iter()
             .all(|name| parts.next().is_none_or(|part| matches(part, name)));
