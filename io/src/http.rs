@@ -48,7 +48,7 @@ pub struct HttpRequest {
     /// The method, URI and headers. If the client presented a certificate, the extensions hold an
     /// `Arc` of [`crate::tls::PeerCertificate`].
     pub head: RequestHead,
-    /// The body, at most `HttpLimits::body_bytes`.
+    /// The body, at most `HttpLimits::body_bytes` or [`HttpService::body_bytes_max`].
     pub body: Bytes,
     /// The client's address. An IPv4 peer of an IPv6 socket appears as IPv4.
     pub peer: SocketAddr,
@@ -70,6 +70,12 @@ pub trait HttpService: 'static {
         head: &RequestHead,
         peer: SocketAddr,
     ) -> Result<Admitted<Self::Context>, Box<HttpResponse>>;
+
+    /// The longest body of this admitted request, if it is not `HttpLimits::body_bytes`. It must fit
+    /// in `HttpLimits::partial_bytes`.
+    fn body_bytes_max(&self, _head: &RequestHead) -> Option<usize> {
+        None
+    }
 
     /// Responds to an admitted request.
     fn answer(

@@ -89,7 +89,7 @@ impl<S: HttpService> Exchanges<'_, S> {
                 return Ok(*response);
             }
         };
-        let body = self.receive(body).await?;
+        let body = self.receive(&head, body).await?;
         let progress = &self.permit.progress;
         if !progress.begin_request(urgency, self.permit.limits()) {
             return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));
@@ -113,7 +113,7 @@ impl<S: HttpService> Exchanges<'_, S> {
         body: Incoming,
     ) -> Result<HttpResponse, HttpRefusal> {
         let handoff = if head.headers.contains_key(TRANSFER_ENCODING) {
-            Handoff::after_body(channel, head, &self.receive(body).await?)
+            Handoff::after_body(channel, head, &self.receive(head, body).await?)
         } else {
             Handoff::before_body(channel, head, body)
         };
@@ -127,16 +127,18 @@ impl<S: HttpService> Exchanges<'_, S> {
     }
 
     /// Reads the whole body.
-    async fn receive(&self, mut body: Incoming) -> Result<Bytes, HttpRefusal> {
+    async fn receive(&self, head: &RequestHead, mut body: Incoming) -> Result<Bytes, HttpRefusal> {
         let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
+        let limit = self.service.body_bytes_max(head);
+        let limit = limit.unwrap_or(limits.body_bytes);
         let too_long = || {
-            let message = format!("the body is longer than {} bytes", limits.body_bytes);
+            let message = format!("the body is longer than {limit} bytes");
             HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
         };
         let bytes_max = match body.size_hint().exact() {
-            Some(declared) if declared > limits.body_bytes as u64 => return Err(too_long()),
+            Some(declared) if declared > limit as u64 => return Err(too_long()),
             Some(declared) => declared as usize,
-            None => limits.body_bytes,
+            None => limit,
         };
         while let Some(frame) = body.frame().await {
             let incomplete =
