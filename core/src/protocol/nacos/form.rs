@@ -53,6 +53,11 @@ impl Form {
         (!value.is_empty() && value != "None").then_some(value)
     }
 
+    /// The value of a parameter as it was sent, also if it is empty.
+    pub fn raw(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
     /// The value of an integer parameter, if there is one.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ParameterError> {
         let value = self.value(name);

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use bytes::Bytes;
 use prost::Message as _;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::limits;
 
 use super::batch::InstanceBatch;
+use super::config::ConfigRequest;
 use super::payload::{Metadata, Payload};
 use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
 
@@ -84,20 +86,6 @@ pub enum NacosRequest {
     },
 }
 
-/// A request to the configuration service, which Rollcall does not implement. Each gets its own
-/// response type, because clients retry a generic error forever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConfigRequest {
-    /// Reads a configuration.
-    Query,
-    /// Listens for changes.
-    Listen,
-    /// Writes a configuration.
-    Publish,
-    /// Removes a configuration.
-    Remove,
-}
-
 /// One page of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServicePage {
@@ -146,7 +134,9 @@ pub enum NacosRequestError {
     #[error("malformed request: {0}")]
     Malformed(String),
     /// A message type that is not supported.
-    #[error("unsupported request type {0:?}: Rollcall implements only the Nacos naming service")]
+    #[error(
+        "unsupported request type {0:?}: Rollcall implements only the naming and configuration services of Nacos"
+    )]
     UnknownType(String),
     /// A required field is missing, or a field is invalid or too long.
     #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
@@ -187,15 +177,28 @@ pub(in crate::protocol) struct RequestFields {
     pub(in crate::protocol) ability_table: Option<IgnoredAny>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RequestId {
+    request_id: Option<String>,
+}
+
 impl NacosCall {
     /// Decodes a call.
     pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (mut metadata, mut fields) = read(message)?;
-        let kind = std::mem::take(&mut metadata.r#type);
-        let request_id = fields.request_id.take().unwrap_or_default();
-        let request = NacosRequest::from_fields(&kind, fields)?;
+        let (mut metadata, body) = read(message)?;
+        let kind = metadata.r#type.as_str();
+        let (request_id, request) = if kind.starts_with("Config") {
+            let RequestId { request_id } = parse(&body)?;
+            let request = ConfigRequest::decode(kind, &body, &metadata.headers)?;
+            (request_id, NacosRequest::Configuration(request))
+        } else {
+            let mut fields: RequestFields = parse(&body)?;
+            let request_id = fields.request_id.take();
+            (request_id, NacosRequest::from_fields(kind, fields)?)
+        };
         Ok(Self {
-            request_id,
+            request_id: request_id.unwrap_or_default(),
             token: metadata.headers.remove("accessToken"),
             request,
         })
@@ -257,10 +260,6 @@ impl NacosRequest {
                 page: fields.page(),
                 group: fields.group()?,
             },
-            "ConfigQueryRequest" => Self::Configuration(ConfigRequest::Query),
-            "ConfigBatchListenRequest" => Self::Configuration(ConfigRequest::Listen),
-            "ConfigPublishRequest" => Self::Configuration(ConfigRequest::Publish),
-            "ConfigRemoveRequest" => Self::Configuration(ConfigRequest::Remove),
             other => return Err(NacosRequestError::UnknownType(other.to_owned())),
         })
     }
@@ -269,7 +268,8 @@ impl NacosRequest {
 impl NacosStreamMessage {
     /// Decodes a message from a client's stream.
     pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (Metadata { r#type: kind, .. }, fields) = read(message)?;
+        let (Metadata { r#type: kind, .. }, body) = read(message)?;
+        let fields: RequestFields = parse(&body)?;
         if kind == "ConnectionSetupRequest" {
             let mut labels = fields.labels.unwrap_or_default();
             let app = labels.remove("AppName").flatten();
@@ -352,16 +352,22 @@ fn checked_name(field: &'static str, text: Option<String>) -> Result<String, Nac
     }
 }
 
-fn read(message: &[u8]) -> Result<(Metadata, RequestFields), NacosRequestError> {
-    let malformed = |error: &dyn fmt::Display| NacosRequestError::Malformed(error.to_string());
-    let payload = Payload::decode(message).map_err(|error| malformed(&error))?;
+/// Splits a message into its metadata and its JSON text.
+fn read(message: &[u8]) -> Result<(Metadata, Bytes), NacosRequestError> {
+    let payload = Payload::decode(message).map_err(malformed)?;
     let body = payload.body.unwrap_or_default().value;
-    let fields = if body.is_empty() {
-        RequestFields::default()
-    } else {
-        serde_json::from_slice(&body).map_err(|error| malformed(&error))?
-    };
-    Ok((payload.metadata.unwrap_or_default(), fields))
+    Ok((payload.metadata.unwrap_or_default(), body))
+}
+
+fn parse<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, NacosRequestError> {
+    if body.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_slice(body).map_err(malformed)
+}
+
+fn malformed(error: impl fmt::Display) -> NacosRequestError {
+    NacosRequestError::Malformed(error.to_string())
 }
 
 #[cfg(test)]
@@ -372,7 +378,7 @@ mod tests {
     use crate::support::tables::Seed;
 
     fn message(kind: &str, json: &str) -> Vec<u8> {
-        let message = GrpcMessage::new(kind, json.as_bytes(), bytes::Bytes::new());
+        let message = GrpcMessage::new(kind, json.as_bytes(), Bytes::new());
         message.own.to_vec()
     }
 

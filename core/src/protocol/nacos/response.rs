@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::GrpcMessage;
-use super::request::ConfigRequest;
 
 /// The response to a call.
 #[derive(Clone, Debug)]
@@ -37,8 +36,6 @@ pub enum NacosResponse {
         /// The names on this page.
         names: Vec<String>,
     },
-    /// The configuration service is not implemented.
-    ConfigUnsupported(ConfigRequest),
     /// The request failed.
     Refused {
         /// The Nacos error code.
@@ -50,24 +47,14 @@ pub enum NacosResponse {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ResponseBody<'a> {
+struct ResponseBody<'a, T> {
     result_code: u16,
     error_code: u16,
     success: bool,
     message: &'a str,
     request_id: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    connection_id: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    support_ability_negotiation: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    r#type: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    count: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    service_names: Option<&'a [String]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    changed_configs: Option<[(); 0]>,
+    #[serde(flatten)]
+    more: T,
 }
 
 /// The abilities that Nacos 3 clients check before they use a feature.
@@ -77,137 +64,132 @@ const ABILITIES: [(&str, bool); 4] = [
     ("lock", false),
     ("mcp", false),
 ];
-/// The error codes for a missing configuration and for an unsupported operation.
-const NO_SUCH_CONFIGURATION: u16 = 300;
-const NOT_IMPLEMENTED: u16 = 501;
-
-impl<'a> ResponseBody<'a> {
-    fn fail(&mut self, code: u16, message: &'a str) {
-        (self.result_code, self.success) = (500, false);
-        (self.error_code, self.message) = (code, message);
-    }
-}
 
 impl NacosResponse {
     /// Encodes the response to the request with this id.
-    pub fn encode(self, request_id: &str) -> GrpcMessage {
-        let mut response = ResponseBody {
-            result_code: 200,
-            error_code: 0,
-            success: true,
-            message: "",
-            request_id,
-            connection_id: None,
-            support_ability_negotiation: None,
-            r#type: None,
-            count: None,
-            service_names: None,
-            changed_configs: None,
-        };
-        match &self {
-            Self::ServerCheck(id) => {
-                response.connection_id = Some(id);
-                response.support_ability_negotiation = Some(true);
-            }
-            Self::Published { operation, .. } => response.r#type = Some(operation),
-            Self::Listed { count, names } => {
-                response.count = Some(*count);
-                response.service_names = Some(names);
-            }
-            Self::ConfigUnsupported(ConfigRequest::Listen) => response.changed_configs = Some([]),
-            Self::ConfigUnsupported(request) => {
-                let code = match request {
-                    ConfigRequest::Query => NO_SUCH_CONFIGURATION,
-                    _ => NOT_IMPLEMENTED,
-                };
-                response.fail(
-                    code,
-                    "Rollcall does not implement the Nacos configuration service",
-                );
-            }
-            Self::Refused { code, message } => response.fail(*code, message),
-            _ => {}
-        }
-        let text =
-            serde_json::to_vec(&response).expect("strings and numbers always serialize to JSON");
+    pub fn encode(self, id: &str) -> GrpcMessage {
         match self {
-            Self::ServerCheck(_) => unshared("ServerCheckResponse", &text),
-            Self::HealthCheck => unshared("HealthCheckResponse", &text),
-            Self::Published { is_batch: true, .. } => unshared("BatchInstanceResponse", &text),
-            Self::Published { .. } => unshared("InstanceResponse", &text),
-            Self::Unsubscribed => unshared("SubscribeServiceResponse", &text),
-            Self::Subscribed(service) => with_service("SubscribeServiceResponse", text, service),
-            Self::Queried(service) => with_service("QueryServiceResponse", text, service),
-            Self::Listed { .. } => unshared("ServiceListResponse", &text),
-            Self::ConfigUnsupported(request) => unshared(
-                match request {
-                    ConfigRequest::Query => "ConfigQueryResponse",
-                    ConfigRequest::Listen => "ConfigChangeBatchListenResponse",
-                    ConfigRequest::Publish => "ConfigPublishResponse",
-                    ConfigRequest::Remove => "ConfigRemoveResponse",
-                },
-                &text,
-            ),
-            Self::Refused { .. } => unshared("ErrorResponse", &text),
+            Self::ServerCheck(name) => {
+                let more = json!({"connectionId": name, "supportAbilityNegotiation": true});
+                success("ServerCheckResponse", id, &more)
+            }
+            Self::HealthCheck => success("HealthCheckResponse", id, &()),
+            Self::Published {
+                operation,
+                is_batch,
+            } => {
+                let kind = match is_batch {
+                    true => "BatchInstanceResponse",
+                    false => "InstanceResponse",
+                };
+                success(kind, id, &json!({"type": operation}))
+            }
+            Self::Unsubscribed => success("SubscribeServiceResponse", id, &()),
+            Self::Subscribed(service) => {
+                let text = encode_response(id, None, &());
+                with_service("SubscribeServiceResponse", text, service)
+            }
+            Self::Queried(service) => {
+                let text = encode_response(id, None, &());
+                with_service("QueryServiceResponse", text, service)
+            }
+            Self::Listed { count, names } => {
+                let more = json!({"count": count, "serviceNames": names});
+                success("ServiceListResponse", id, &more)
+            }
+            Self::Refused { code, message } => failure("ErrorResponse", id, code, &message, &()),
         }
     }
+}
+
+/// Encodes a successful response of type `kind`. `more` is a struct or a map with its other fields,
+/// or `()`.
+pub fn success(kind: &str, request_id: &str, more: &impl Serialize) -> GrpcMessage {
+    unshared(kind, &encode_response(request_id, None, more))
+}
+
+/// Like [`success`], for a failure with a Nacos error code.
+pub fn failure(
+    kind: &str,
+    request_id: &str,
+    code: u16,
+    message: &str,
+    more: &impl Serialize,
+) -> GrpcMessage {
+    let text = encode_response(request_id, Some((code, message)), more);
+    unshared(kind, &text)
+}
+
+/// Like [`success`], for a request that the server sends on a client's stream.
+pub fn server_request(
+    kind: &str,
+    request_id: &str,
+    module: &str,
+    more: &impl Serialize,
+) -> GrpcMessage {
+    unshared(kind, &encode_request(request_id, module, more))
 }
 
 /// A request that the server sends on a client's stream.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ServerRequestBody<'a> {
+struct ServerRequestBody<'a, T> {
     /// Always empty, but the Rust client requires the field.
     headers: BTreeMap<&'a str, &'a str>,
     request_id: &'a str,
     module: &'a str,
     #[serde(flatten)]
-    more: BTreeMap<&'a str, Value>,
+    more: T,
 }
 
 /// Encodes the push of a service to a subscriber.
 pub fn notify(request_id: u32, service: Bytes) -> GrpcMessage {
-    let text = encode_request(&request_id.to_string(), "naming", []);
+    let text = encode_request(&request_id.to_string(), "naming", &());
     with_service("NotifySubscriberRequest", text, service)
 }
 
 /// Encodes a liveness probe.
 pub fn liveness_probe() -> GrpcMessage {
-    unshared(
-        "ClientDetectionRequest",
-        &encode_request("detection", "internal", []),
-    )
+    server_request("ClientDetectionRequest", "detection", "internal", &())
 }
 
 /// Encodes the server's abilities. The client waits for them and does not respond.
 pub fn abilities() -> GrpcMessage {
     let table = ABILITIES.map(|(name, is_supported)| (name.to_owned(), is_supported.into()));
     let table = Value::Object(table.into_iter().collect());
-    let text = encode_request("abilities", "internal", [("abilityTable", table)]);
-    unshared("SetupAckRequest", &text)
+    let more = json!({"abilityTable": table});
+    server_request("SetupAckRequest", "abilities", "internal", &more)
 }
 
 /// Encodes a request to reconnect to another server. Some client libraries do not understand it.
 pub fn reset(host: &str, port: &str) -> GrpcMessage {
-    let to = [("serverIp", host.into()), ("serverPort", port.into())];
-    unshared(
-        "ConnectResetRequest",
-        &encode_request("reset", "internal", to),
-    )
+    let to = json!({"serverIp": host, "serverPort": port});
+    server_request("ConnectResetRequest", "reset", "internal", &to)
 }
 
-fn encode_request<const N: usize>(
-    request_id: &str,
-    module: &str,
-    more: [(&str, Value); N],
-) -> Vec<u8> {
-    let body = ServerRequestBody {
+fn encode_response(request_id: &str, error: Option<(u16, &str)>, more: &impl Serialize) -> Vec<u8> {
+    let (error_code, message) = error.unwrap_or_default();
+    to_json(&ResponseBody {
+        result_code: if error.is_none() { 200 } else { 500 },
+        error_code,
+        success: error.is_none(),
+        message,
+        request_id,
+        more,
+    })
+}
+
+fn encode_request(request_id: &str, module: &str, more: &impl Serialize) -> Vec<u8> {
+    to_json(&ServerRequestBody {
         headers: BTreeMap::new(),
         request_id,
         module,
-        more: more.into(),
-    };
-    serde_json::to_vec(&body).expect("strings always serialize to JSON")
+        more,
+    })
+}
+
+fn to_json(body: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(body).expect("structs and maps with string keys always serialize to JSON")
 }
 
 fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {

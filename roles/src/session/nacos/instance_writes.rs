@@ -21,7 +21,8 @@ use serde_json::json;
 
 use super::Nacos;
 use super::http::{FormRequest, malformed};
-use super::routes::{INSTANCE, InstanceWrite, Operation, Route};
+use super::naming::{INSTANCE, InstanceWrite, NamingOperation, ROUTES};
+use super::route_table;
 use super::versions::{HEARTBEAT_UNKNOWN, NacosHttpResult};
 
 /// The code for an accepted heartbeat.
@@ -50,9 +51,8 @@ impl Nacos {
         endpoint: &str,
         form: &Form,
     ) -> Result<NacosHttpResult, Refusal> {
-        let route = Route::find(&format!("{INSTANCE}{endpoint}"));
-        let Some(Operation::WriteInstance(write)) = route.and_then(|it| it.operation(method))
-        else {
+        let operation = route_table::find(ROUTES, method, &format!("{INSTANCE}{endpoint}"));
+        let Some(NamingOperation::Write(write)) = operation else {
             return Err(Refusal::new(RefusalKind::NotFound, "unsupported request"));
         };
         // The caller's address is the one that the other node saw.

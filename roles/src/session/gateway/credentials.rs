@@ -1,0 +1,132 @@
+//! Turns the credentials of gateway clients into callers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rollcall_core::auth::AdminRole;
+use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal, RefusalKind};
+use rollcall_core::protocol::nacos::Form;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::RequestHead;
+use rollcall_io::tls::PeerCertificate;
+
+use crate::admin::auth::access::{bearer, is_operator_certificate};
+use crate::admin::browser::is_from_browser;
+
+use super::Gateway;
+use super::connection::GatewayConnection;
+
+/// The token that a login returns while access control is off.
+const OPEN_TOKEN: &str = "no-rights-are-checked";
+
+impl Gateway {
+    /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
+    /// password, bearer secret, client certificate. A request with none is anonymous.
+    pub(crate) fn authenticate_http(
+        &self,
+        protocol: Protocol,
+        head: &RequestHead,
+        peer: SocketAddr,
+        form: &Form,
+    ) -> Result<Caller, Refusal> {
+        let guard = self.guard.borrow();
+        let caller = |principal: Option<Principal>, is_operator: bool| Caller {
+            is_operator: is_operator || guard.admin_role(principal.as_ref()) >= AdminRole::Operate,
+            ..Caller::new(principal, peer, protocol)
+        };
+        let header = |name| head.headers.get(name)?.to_str().ok();
+        let token = form.value("accessToken").or_else(|| header("accessToken"));
+        let password = form.value("username").zip(form.value("password"));
+        let given = bearer(&head.headers);
+        let key = given.filter(|it| !self.access.is_token(it));
+        let key = key.and_then(|it| it.split_once(':'));
+        let key = key.filter(|(name, _)| guard.keys().find(name).is_some());
+        let passwords = password.into_iter().chain(key);
+        let passwords = passwords.map(|(name, secret)| Credential::Password(name, secret));
+        let credentials = token.map(Credential::Token).into_iter().chain(passwords);
+        for credential in credentials.filter(|_| !guard.is_open()) {
+            let principal = self
+                .node_guard()
+                .authenticate(&guard, peer.ip(), credential)?;
+            if principal.is_some() {
+                return Ok(caller(principal, false));
+            }
+        }
+        let has_token = match given.filter(|_| key.is_none()) {
+            Some(given) => self.access.check_token(given, peer, !guard.is_open()),
+            None => Ok(false),
+        };
+        let certificate = head.extensions.get::<Arc<PeerCertificate>>();
+        let is_trusted = given.is_none()
+            && !is_from_browser(&head.headers)
+            && (certificate.is_some_and(|it| is_operator_certificate(it))
+                || guard.is_open() && self.access.is_trusted(&head.headers, peer));
+        let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
+        let principal = certificate.map(|it| Principal::certificate(&it.name));
+        Ok(caller(principal, is_operator))
+    }
+
+    /// Exchanges the name and the secret of a key for a token that expires.
+    pub(crate) fn log_in(
+        &self,
+        peer: SocketAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<String, Refusal> {
+        let guard = self.guard.borrow();
+        if guard.is_open() {
+            return Ok(OPEN_TOKEN.to_owned());
+        }
+        let credential = Credential::Password(name, password);
+        let principal = self
+            .node_guard()
+            .authenticate(&guard, peer.ip(), credential)?;
+        let token =
+            principal.and_then(|_| guard.keys().log_in(name, password, Clock::now().wall_ms));
+        let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
+        token.ok_or_else(|| Refusal::new(RefusalKind::Denied, wrong))
+    }
+
+    /// Records the certificate of a gRPC connection.
+    pub(crate) fn on_certificate(
+        &self,
+        connection: &GatewayConnection,
+        certificate: &PeerCertificate,
+    ) {
+        let principal = Principal::certificate(&certificate.name);
+        connection.identity.borrow_mut().switch_to(principal);
+        let is_operator = is_operator_certificate(certificate);
+        connection.has_operator_certificate.set(is_operator);
+    }
+
+    /// Authenticates a gRPC call. A connection keeps its principal until it presents the valid token
+    /// of another key.
+    pub(crate) fn authenticate_call(
+        &self,
+        connection: &GatewayConnection,
+        token: Option<&str>,
+    ) -> Caller {
+        let (guard, peer) = (self.guard.borrow(), connection.peer);
+        let mut identity = connection.identity.borrow_mut();
+        if let Some(token) = token.map(Credential::Token)
+            && !guard.is_open()
+            && !guard.is_authenticated_as(identity.principal(), token)
+        {
+            let node_guard = self.node_guard();
+            let checked =
+                node_guard.authenticate_connection(&guard, &mut identity, peer.ip(), token);
+            // The call may still be allowed without the token.
+            if let Err(throttled) = checked {
+                node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
+            }
+        }
+        let principal = identity.principal();
+        let is_operator = connection.has_operator_certificate.get()
+            || guard.admin_role(principal) >= AdminRole::Operate
+            || guard.is_open() && self.access.is_trusted(&hyper::HeaderMap::new(), peer);
+        Caller {
+            is_operator,
+            ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The HTTP routes for instances and for logging in, in all versions of the Nacos API.
+
+use std::rc::Rc;
+
+use hyper::StatusCode;
+use rollcall_core::gateway::Refusal;
+use rollcall_core::protocol::nacos::service_info;
+use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use crate::session::gateway::Endpoints;
+
+use super::Nacos;
+use super::http::{FormRequest, RoutedRequest};
+use super::route_table::Route;
+use super::versions::{self, ApiVersion, NacosHttpResult};
+
+use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Write};
+
+/// The token lifetime reported to clients, in seconds.
+const TOKEN_TTL_S: u32 = 18_000;
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NamingOperation {
+    Get,
+    Write(InstanceWrite),
+    List,
+    SetMetadata,
+    RemoveMetadata,
+    SetHealth,
+    LogIn,
+}
+
+/// A write that older nodes forward to the home of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InstanceWrite {
+    Register,
+    Update,
+    Deregister,
+    Heartbeat,
+}
+
+const REGISTER: NamingOperation = Write(InstanceWrite::Register);
+const UPDATE: NamingOperation = Write(InstanceWrite::Update);
+const DEREGISTER: NamingOperation = Write(InstanceWrite::Deregister);
+const HEARTBEAT: NamingOperation = Write(InstanceWrite::Heartbeat);
+
+pub(super) const INSTANCE: &str = "/nacos/v1/ns/instance";
+const INSTANCE_V2: &str = "/nacos/v2/ns/instance";
+const INSTANCE_V3: &str = "/nacos/v3/client/ns/instance";
+const INSTANCE_ADMIN: &str = "/nacos/v3/admin/ns/instance";
+const METADATA: &str = "/nacos/v1/ns/instance/metadata/batch";
+const METADATA_V2: &str = "/nacos/v2/ns/instance/metadata/batch";
+const METADATA_ADMIN: &str = "/nacos/v3/admin/ns/instance/metadata/batch";
+
+pub(super) static ROUTES: &[Route<NamingOperation>] = &[
+    Route::new("GET", INSTANCE, Get),
+    Route::new("POST", INSTANCE, REGISTER),
+    Route::new("PUT", INSTANCE, UPDATE),
+    Route::new("PATCH", INSTANCE, UPDATE),
+    Route::new("DELETE", INSTANCE, DEREGISTER),
+    Route::new("GET", INSTANCE_V2, Get),
+    Route::new("POST", INSTANCE_V2, REGISTER),
+    Route::new("PUT", INSTANCE_V2, UPDATE),
+    Route::new("PATCH", INSTANCE_V2, UPDATE),
+    Route::new("DELETE", INSTANCE_V2, DEREGISTER),
+    Route::new("GET", INSTANCE_V3, Get),
+    Route::new("POST", INSTANCE_V3, REGISTER),
+    Route::new("PUT", INSTANCE_V3, UPDATE),
+    Route::new("DELETE", INSTANCE_V3, DEREGISTER),
+    Route::new("GET", INSTANCE_ADMIN, Get),
+    Route::new("POST", INSTANCE_ADMIN, REGISTER),
+    Route::new("PUT", INSTANCE_ADMIN, UPDATE),
+    Route::new("DELETE", INSTANCE_ADMIN, DEREGISTER),
+    Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", UPDATE),
+    Route::new("PUT", "/nacos/v1/ns/instance/beat", HEARTBEAT),
+    Route::new("PUT", "/nacos/v2/ns/instance/beat", HEARTBEAT),
+    Route::new("GET", "/nacos/v1/ns/instance/list", List),
+    Route::new("GET", "/nacos/v2/ns/instance/list", List),
+    Route::new("GET", "/nacos/v3/client/ns/instance/list", List),
+    Route::new("GET", "/nacos/v3/admin/ns/instance/list", List),
+    Route::new("PUT", METADATA, SetMetadata),
+    Route::new("DELETE", METADATA, RemoveMetadata),
+    Route::new("PUT", METADATA_V2, SetMetadata),
+    Route::new("DELETE", METADATA_V2, RemoveMetadata),
+    Route::new("PUT", METADATA_ADMIN, SetMetadata),
+    Route::new("DELETE", METADATA_ADMIN, RemoveMetadata),
+    Route::new("PUT", "/nacos/v1/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v2/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v3/admin/ns/health/instance", SetHealth),
+    Route::new("POST", "/nacos/v1/auth/login", LogIn),
+    Route::new("POST", "/nacos/v1/auth/users/login", LogIn),
+    Route::new("POST", "/nacos/v3/auth/user/login", LogIn),
+];
+
+impl Nacos {
+    pub(super) async fn on_naming_request(
+        self: &Rc<Self>,
+        operation: NamingOperation,
+        routed: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let (call, request) = (routed.call, &routed.form_request());
+        let endpoints = Endpoints::of(routed.http);
+        let is_v3 = call.version() == ApiVersion::V3;
+        let result = match operation {
+            REGISTER if is_v3 && request.form.boolean("heartBeat") == Ok(Some(true)) => {
+                let result = self.route_write(InstanceWrite::Heartbeat, "PUT", request);
+                return Ok(versions::v3_heartbeat_response(call, result.await?));
+            }
+            Write(InstanceWrite::Heartbeat) => {
+                let result = self.route_write(InstanceWrite::Heartbeat, "PUT", request);
+                result.await?
+            }
+            Write(write) => {
+                let method = routed.http.head.method.as_str();
+                self.route_write(write, method, request).await?
+            }
+            Get => self.get_instance(call, request, endpoints).await?,
+            // Nacos 3 clients get the instances without the service around them.
+            List if is_v3 => {
+                let list = self.list_instances(request, endpoints).await?.body;
+                NacosHttpResult::json(list.slice_ref(service_info::hosts(&list).unwrap_or(&list)))
+            }
+            List => self.list_instances(request, endpoints).await?,
+            SetMetadata => self.edit_metadata(request, Some).await?,
+            RemoveMetadata => self.edit_metadata(request, |_| None).await?,
+            SetHealth => self.set_health(request).await?,
+            LogIn => self.log_in(request)?,
+        };
+        Ok(routed.respond(result))
+    }
+
+    /// Handles a write here, unless an older node is the home of its instance.
+    async fn route_write(
+        self: &Rc<Self>,
+        write: InstanceWrite,
+        method: &str,
+        request: &FormRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let is_heartbeat = write == InstanceWrite::Heartbeat;
+        let endpoint = if is_heartbeat { "/beat" } else { "" };
+        let forwarded = self.forward_to_older_home(request.caller, method, endpoint, request.form);
+        let result = match forwarded.await {
+            Some(result) => result,
+            None => self.perform_write(write, request).await?,
+        };
+        if is_heartbeat && result.status == StatusCode::OK {
+            self.gateway.refuse_if_moving()?;
+        }
+        Ok(result)
+    }
+
+    /// Clients that have a user name and a password request a token first.
+    fn log_in(&self, request: &FormRequest<'_>) -> Result<NacosHttpResult, Refusal> {
+        let [name, password] =
+            ["username", "password"].map(|it| request.form.value(it).unwrap_or_default());
+        let token = json!({
+            "accessToken": self.gateway.log_in(request.caller.peer, name, password)?,
+            "tokenTtl": TOKEN_TTL_S,
+            "globalAdmin": false,
+            "username": name,
+        });
+        Ok(NacosHttpResult::json(token.to_string()))
+    }
+}
