@@ -21,7 +21,6 @@ use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{Name, NodeCore, NodeId};
-use rollcall_core::protocol::nacos::Visibility;
 use rollcall_core::session::{SessionIdentity, SessionOptions};
 use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
@@ -317,10 +316,7 @@ impl CorePlan {
     ) -> Self {
         let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
         let session = &config.session;
-        let visibility = Visibility {
-            is_isolated: !config.nacos.shares_services,
-            clusters_are_zones: config.nacos.clusters_are_zones,
-        };
+        let visibility = config.nacos.visibility();
         let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
         Self {
             cores,
@@ -350,6 +346,7 @@ impl CorePlan {
                 zone: Name::from(config.node.zone.as_str()),
                 visibility,
                 traced_clients: config.nacos.traced.0.clone().into(),
+                context_path: config.nacos.context_path.clone(),
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
                 access: AccessPolicy::from_config(config).with_root(persisted.root),

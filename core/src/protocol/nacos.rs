@@ -5,6 +5,8 @@
 //! same names, and the rest of the registry does not distinguish them.
 
 pub mod batch;
+pub mod config;
+pub mod context_path;
 pub mod datagram;
 mod edit;
 pub mod form;
@@ -19,6 +21,7 @@ pub mod settings;
 
 use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 
+pub use context_path::ContextPath;
 pub use edit::InstanceEdit;
 pub use form::Form;
 pub use instance::Instance;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use rollcall_core::gateway::probes::ProbeNetworks;
+use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use serde::{Serialize, Serializer};
 
 use super::items;
@@ -19,6 +20,8 @@ pub struct NacosConfig {
     pub http: ListenOrOff,
     /// The address for Nacos gRPC clients, which expect the HTTP port plus 1000.
     pub grpc: ListenOrOff,
+    /// The path under which the Nacos HTTP API is served.
+    pub context_path: ContextPath,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
     /// Whether Nacos cluster names and SOFARegistry zones map to each other.
@@ -61,12 +64,26 @@ impl FromStr for TracedAddresses {
 }
 
 impl NacosConfig {
+    /// How Nacos and SOFARegistry clients see each other's providers.
+    pub fn visibility(&self) -> Visibility {
+        Visibility {
+            is_isolated: !self.shares_services,
+            clusters_are_zones: self.clusters_are_zones,
+        }
+    }
+
     pub(super) fn read(settings: &mut RawSettings, bind: Option<IpAddr>) -> Self {
         let at = |port| ListenOrOff::At(Listen::default_at(bind, port));
         let must = "must be \"off\", or an address with a port, such as 127.0.0.1:9848";
         Self {
             http: settings.parsed("nacos", "http", at(8848), must),
             grpc: settings.parsed("nacos", "grpc", at(9848), must),
+            context_path: settings.parsed(
+                "nacos",
+                "context_path",
+                ContextPath::default(),
+                "must be \"/\", or a path outside /v1 such as \"/nacos\"",
+            ),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),
             traced: settings.parsed(

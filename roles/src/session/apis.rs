@@ -14,7 +14,7 @@ use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Name};
-use rollcall_core::protocol::nacos::{Visibility, response};
+use rollcall_core::protocol::nacos::{ContextPath, Visibility, response};
 use rollcall_core::session::Session;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{WakeHandle, rt};
@@ -39,6 +39,8 @@ pub(crate) struct ApiOptions {
     pub(crate) visibility: Visibility,
     /// The client addresses whose Nacos requests are logged.
     pub(crate) traced_clients: Arc<[IpAddr]>,
+    /// The path under which the Nacos HTTP API is served.
+    pub(crate) context_path: ContextPath,
     /// The networks to which health probes are restricted.
     pub(crate) probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
@@ -65,6 +67,7 @@ pub(crate) struct ClientApis {
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
     admin_port: u16,
+    context_path: ContextPath,
     swept_at: Cell<Instant>,
 }
 
@@ -92,6 +95,7 @@ impl ClientApis {
             gateway,
             http_server: RefCell::default(),
             admin_port: options.admin_port,
+            context_path: options.context_path,
             swept_at: Cell::default(),
         })
     }
@@ -111,6 +115,7 @@ impl ClientApis {
                 nacos: Rc::clone(&self.nacos),
                 http: Rc::clone(&self.http),
                 admin_port: self.admin_port,
+                context_path: self.context_path.clone(),
             };
             self.http_server.replace(Some(port.start(sources)?));
         }

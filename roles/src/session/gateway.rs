@@ -10,6 +10,7 @@ pub(crate) mod access;
 mod connection;
 mod connectionless;
 mod control;
+mod credentials;
 mod http_error;
 mod leases;
 mod list;

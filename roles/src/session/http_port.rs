@@ -4,6 +4,7 @@
 //! for the admin API or the console are redirected to the admin port. The admin port in turn hands
 //! over its connections that request `/v1` paths.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -12,7 +13,7 @@ use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::protocol::http::ParameterError;
-use rollcall_core::protocol::nacos::Form;
+use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
     HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
@@ -24,9 +25,6 @@ use crate::admin::reply;
 use super::gateway::{Gateway, HttpError};
 use super::http::{self, HttpApi, V1Call, is_v1_path};
 use super::nacos::{self, Nacos};
-
-/// Paths that redirect a browser to the console.
-const CONSOLE_PATHS: [&str; 3] = ["/", "/nacos", "/nacos/"];
 
 impl From<ParameterError> for HttpError {
     fn from(error: ParameterError) -> Self {
@@ -52,13 +50,39 @@ pub(super) struct HttpPort {
     pub(super) nacos: Rc<Nacos>,
     pub(super) http: Rc<HttpApi>,
     pub(super) admin_port: u16,
+    pub(super) context_path: ContextPath,
+}
+
+/// What the path of a request names.
+enum Target {
+    V1,
+    Console,
+    /// The path of a Nacos route. It is empty if the request is outside the context path.
+    Nacos(String),
+}
+
+impl Target {
+    fn protocol(&self) -> Protocol {
+        match self {
+            Self::V1 => Protocol::V1,
+            Self::Console | Self::Nacos(_) => Protocol::NacosHttp,
+        }
+    }
+
+    fn allowed_methods(&self, head: &RequestHead) -> Option<Cow<'static, str>> {
+        match self {
+            Self::V1 => http::allowed_methods(head.uri.path()).map(Cow::from),
+            Self::Console => Some("GET, HEAD".into()),
+            Self::Nacos(path) => nacos::allowed_methods(path).map(Cow::from),
+        }
+    }
 }
 
 /// Who answers an admitted request.
 pub(super) enum Destination {
     V1(V1Call),
-    Nacos,
-    AdminPort,
+    Nacos(String),
+    AdminPort(String),
     Console,
 }
 
@@ -67,11 +91,26 @@ impl HttpPort {
     pub(super) fn start(self, sources: HttpSources) -> std::io::Result<HttpServer> {
         let server = HttpServer::start(sources.listeners, sources.capacity, self.clone())?;
         let handoff = AdminPortHandoff {
-            port: self,
+            // The admin port hands over no Nacos requests, even if their context path is the root.
+            port: Self {
+                context_path: ContextPath::default(),
+                ..self
+            },
             to_admin_port: sources.from_admin_port.clone(),
         };
         server.accept_handoffs(sources.from_admin_port, handoff);
         Ok(server)
+    }
+
+    fn target(&self, head: &RequestHead) -> Target {
+        let path = head.uri.path();
+        match self.context_path.resolve(path) {
+            Some(route) if route == context_path::STANDARD => Target::Console,
+            Some(route) => Target::Nacos(route),
+            None if path == "/" => Target::Console,
+            None if is_v1_path(path) => Target::V1,
+            None => Target::Nacos(String::new()),
+        }
     }
 
     /// Applies every check that needs only the head. `allowed` are the methods of its path, if that
@@ -80,50 +119,59 @@ impl HttpPort {
         &self,
         head: &RequestHead,
         peer: SocketAddr,
+        target: Target,
         allowed: Option<&str>,
     ) -> Result<Destination, HttpError> {
-        let path = head.uri.path();
-        // The admin port checks these requests itself.
-        if is_nacos_admin_path(path) {
-            return Ok(Destination::AdminPort);
-        }
-        if [Method::GET, Method::HEAD].contains(&head.method) && CONSOLE_PATHS.contains(&path) {
-            return Ok(Destination::Console);
+        match target {
+            // The admin port checks these requests itself.
+            Target::Nacos(path) if is_nacos_admin_path(&path) => {
+                return Ok(Destination::AdminPort(path));
+            }
+            Target::Console if [Method::GET, Method::HEAD].contains(&head.method) => {
+                return Ok(Destination::Console);
+            }
+            _ => {}
         }
         let is_tls = head.extensions.get::<OverTls>().is_some();
         self.gateway
-            .admit_http(protocol_of(head), head, peer, is_tls)?;
+            .admit_http(target.protocol(), head, peer, is_tls)?;
         if let Some(allowed) = allowed
             && !allowed.split(", ").any(|it| it == head.method.as_str())
         {
             let reason = format!("method not allowed; use {allowed}");
             return Err(HttpError(StatusCode::METHOD_NOT_ALLOWED, reason));
         }
-        if is_v1_path(path) {
-            self.http.admit(head, peer).map(Destination::V1)
-        } else {
-            Ok(Destination::Nacos)
+        match target {
+            Target::V1 => self.http.admit(head, peer).map(Destination::V1),
+            Target::Console => Ok(Destination::Console),
+            Target::Nacos(path) => Ok(Destination::Nacos(path)),
         }
     }
 
     /// Nacos clients may send their credentials in a form, so the head cannot identify them.
-    async fn call_nacos(&self, request: &HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call_nacos(
+        &self,
+        path: &str,
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, HttpError> {
         let head = &request.head;
         let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
         let caller =
             self.gateway
                 .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
-        Ok(self.nacos.on_http_request(&caller, form, request).await)
+        let response = self.nacos.on_http_request(&caller, path, &form, request);
+        Ok(response.await)
     }
 
     /// Records a refusal, and renders it in the format of the request's API.
     fn refuse(&self, head: &RequestHead, peer: SocketAddr, error: HttpError) -> HttpResponse {
-        let protocol = protocol_of(head);
-        self.gateway.refuse_http(protocol, peer, &error);
-        match protocol {
-            Protocol::V1 => http::error_response(error),
-            _ => nacos::error_response(head, error),
+        let target = self.target(head);
+        self.gateway.refuse_http(target.protocol(), peer, &error);
+        match target {
+            Target::V1 => http::error_response(error),
+            Target::Console => nacos::error_response(context_path::STANDARD, error),
+            Target::Nacos(path) => nacos::error_response(&path, error),
         }
     }
 
@@ -133,10 +181,10 @@ impl HttpPort {
     }
 
     /// Redirects to the admin port, which checks the permissions for admin requests.
-    fn redirect_to_admin(&self, request: &HttpRequest) -> HttpResponse {
+    fn redirect_to_admin(&self, path: &str, request: &HttpRequest) -> HttpResponse {
         let at = SocketAddr::new(request.local.ip(), self.admin_port);
-        let path = request.head.uri.path_and_query();
-        let to = format!("http://{at}{}", path.map_or("/", |path| path.as_str()));
+        let query = request.head.uri.query().map(|query| format!("?{query}"));
+        let to = format!("http://{at}{path}{}", query.unwrap_or_default());
         redirect(StatusCode::TEMPORARY_REDIRECT, to)
     }
 
@@ -161,13 +209,14 @@ impl HttpService for HttpPort {
         head: &RequestHead,
         peer: SocketAddr,
     ) -> Result<Admitted<Destination>, Box<HttpResponse>> {
-        let allowed = allowed_methods(head.uri.path());
+        let target = self.target(head);
+        let allowed = target.allowed_methods(head);
         let mut response = if head.method == Method::OPTIONS && allowed.is_some() {
             let mut response = HttpResponse::new(HttpBody::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             response
         } else {
-            match self.destination(head, peer, allowed) {
+            match self.destination(head, peer, target, allowed.as_deref()) {
                 Ok(context) => {
                     let urgency = Urgency::Ordinary;
                     return Ok(Admitted::Here { context, urgency });
@@ -176,8 +225,8 @@ impl HttpService for HttpPort {
             }
         };
         if [StatusCode::NO_CONTENT, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status()) {
-            let allow = allowed.map(|it| (ALLOW, HeaderValue::from_static(it)));
-            response.headers_mut().extend(allow);
+            let allow = allowed.and_then(|it| HeaderValue::from_str(&it).ok());
+            response.headers_mut().extend(allow.map(|it| (ALLOW, it)));
         }
         Err(Box::new(response))
     }
@@ -189,8 +238,8 @@ impl HttpService for HttpPort {
         }
         let result = match destination {
             Destination::V1(call) => self.http.handle(&call, &request).await,
-            Destination::Nacos => self.call_nacos(&request).await,
-            Destination::AdminPort => Ok(self.redirect_to_admin(&request)),
+            Destination::Nacos(path) => self.call_nacos(&path, &request).await,
+            Destination::AdminPort(path) => Ok(self.redirect_to_admin(&path, &request)),
             Destination::Console => Ok(self.redirect_to_console(&request)),
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
@@ -241,24 +290,6 @@ impl HttpService for AdminPortHandoff {
 
     fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
         self.port.record(Protocol::V1, peer, refusal);
-    }
-}
-
-fn protocol_of(head: &RequestHead) -> Protocol {
-    if is_v1_path(head.uri.path()) {
-        Protocol::V1
-    } else {
-        Protocol::NacosHttp
-    }
-}
-
-fn allowed_methods(path: &str) -> Option<&'static str> {
-    if is_v1_path(path) {
-        http::allowed_methods(path)
-    } else if CONSOLE_PATHS.contains(&path) {
-        Some("GET, HEAD")
-    } else {
-        nacos::allowed_methods(path)
     }
 }
 

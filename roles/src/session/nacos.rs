@@ -9,17 +9,20 @@
 //! instances are leases or stored instances of the gateway.
 
 mod batches;
+mod config;
 mod grpc_calls;
 mod home;
 mod http;
 mod instance_reads;
 mod instance_writes;
 mod metadata_batches;
+mod naming;
 mod polls;
 mod readiness;
-mod routes;
+mod route_table;
 mod services;
 mod subscriptions;
+mod tools;
 mod versions;
 
 use std::cell::{Cell, RefCell};

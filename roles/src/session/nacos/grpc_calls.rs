@@ -10,7 +10,7 @@ use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
-use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService};
+use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService, PersistentInstance};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
@@ -52,9 +52,10 @@ impl Nacos {
             return refuse(UNREGISTERED, refusal).encode(&request_id);
         }
         let caller = self.gateway.authenticate_call(connection, token.as_deref());
-        let response = self.dispatch_call(connection, &caller, request).await;
-        let response = response.unwrap_or_else(|refusal| refuse(error_code(refusal.kind), refusal));
-        response.encode(&request_id)
+        let response = self.dispatch_call(connection, &caller, request, &request_id);
+        let refused = |refusal: Refusal| refuse(error_code(refusal.kind), refusal);
+        let response = response.await;
+        response.unwrap_or_else(|refusal| refused(refusal).encode(&request_id))
     }
 
     async fn dispatch_call(
@@ -62,8 +63,9 @@ impl Nacos {
         connection: &Rc<GatewayConnection>,
         caller: &Caller,
         request: Call,
-    ) -> Result<NacosResponse, Refusal> {
-        Ok(match request {
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        let response = match request {
             Call::ServerCheck => NacosResponse::ServerCheck(connection.name.clone()),
             Call::HealthCheck => NacosResponse::HealthCheck,
             Call::Publish {
@@ -84,12 +86,7 @@ impl Nacos {
                 is_removal,
                 operation,
             } => {
-                let change = match is_removal {
-                    true => StoredChange::Deregister(persistent),
-                    false => StoredChange::Register(persistent),
-                };
-                let is_local = self.gateway.is_local(&HeaderMap::new(), caller.peer);
-                self.gateway.store(caller, is_local, change).await?;
+                self.persist(caller, persistent, is_removal).await?;
                 NacosResponse::Published {
                     operation,
                     is_batch: false,
@@ -100,9 +97,8 @@ impl Nacos {
                 clusters,
                 subscribes,
             } => {
-                let subscribed =
-                    self.subscribe(connection, caller, &service, &clusters, subscribes);
-                subscribed.await?
+                self.subscribe(connection, caller, &service, &clusters, subscribes)
+                    .await?
             }
             Call::Query {
                 service,
@@ -113,7 +109,10 @@ impl Nacos {
                 let filter = self.instance_filter(&clusters, only_healthy, false);
                 NacosResponse::Queried(self.query(connection, &grant, filter).await?)
             }
-            Call::Configuration(filter) => NacosResponse::ConfigUnsupported(filter),
+            Call::Configuration(request) => {
+                let response = self.on_config_call(connection, caller, request, request_id);
+                return response.await;
+            }
             Call::List { group, page } => {
                 let names = self.gateway.list_services(caller, &group).await?;
                 NacosResponse::Listed {
@@ -121,7 +120,8 @@ impl Nacos {
                     names: page.slice(&names).to_vec(),
                 }
             }
-        })
+        };
+        Ok(response.encode(request_id))
     }
 
     /// Logs a request if its client's address is traced.
@@ -135,6 +135,20 @@ impl Nacos {
                 "request from a traced Nacos client"
             );
         }
+    }
+
+    async fn persist(
+        &self,
+        caller: &Caller,
+        persistent: PersistentInstance,
+        is_removal: bool,
+    ) -> Result<(), Refusal> {
+        let change = match is_removal {
+            true => StoredChange::Deregister(persistent),
+            false => StoredChange::Register(persistent),
+        };
+        let is_local = self.gateway.is_local(&HeaderMap::new(), caller.peer);
+        self.gateway.store(caller, is_local, change).await
     }
 
     async fn subscribe(
