@@ -1,4 +1,4 @@
-//! The admin settings: switches, address lists, and values for configurators.
+//! The admin settings: switches, address lists, values for configurators, and configuration entries.
 //!
 //! They change only through commands. Every node applies the same commands in the same order, and
 //! so has the same state. This module does not know whether one process or Raft orders them. In a
@@ -9,6 +9,7 @@ pub mod bootstrap;
 pub mod centers;
 pub mod cluster;
 pub mod cluster_settings;
+pub mod config;
 pub mod consensus;
 mod difference;
 pub mod drained;
@@ -35,6 +36,7 @@ pub use bootstrap as founding;
 
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
+use config::{ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal, ConfigResult};
 
 /// A change to the admin settings. Any timestamp is part of the command, so applying it is
 /// deterministic.
@@ -99,9 +101,29 @@ pub enum MetaCommand {
         /// As for `SetSwitch`.
         version: i64,
     },
+    /// Changes configuration entries. Since link protocol 4.
+    Config(ConfigCommand),
+    /// The `Config` commands that a node has collected. Since link protocol 4.
+    ConfigBatch(ConfigBatch),
 }
 
 impl MetaCommand {
+    /// Returns whether the command is about configuration entries.
+    pub fn is_config(&self) -> bool {
+        matches!(self, Self::Config(_) | Self::ConfigBatch(_))
+    }
+
+    /// Returns the keys of the configuration entries that the command may change.
+    pub fn config_keys(&self) -> Vec<ConfigKey> {
+        let commands = match self {
+            Self::Config(command) => std::slice::from_ref(command),
+            Self::ConfigBatch(batch) => batch.commands.as_slice(),
+            _ => &[],
+        };
+        let keys = commands.iter().flat_map(ConfigCommand::keys);
+        keys.cloned().collect()
+    }
+
     /// Returns whether the command removes the registrations of the affected clients.
     pub fn removes_registrations(&self) -> bool {
         matches!(
@@ -137,7 +159,9 @@ impl MetaCommand {
             | Self::Remove { .. }
             | Self::SetSwitch { .. }
             | Self::Shutdown { .. }
-            | Self::SetReplicas { .. } => None,
+            | Self::SetReplicas { .. }
+            | Self::Config(_)
+            | Self::ConfigBatch(_) => None,
         }
     }
 }
@@ -249,6 +273,30 @@ pub struct AppliedCommand {
     pub effect: Effect,
 }
 
+impl AppliedCommand {
+    /// The result of commands about configuration entries.
+    pub fn of_configs(results: Arc<[ConfigResult]>) -> Self {
+        Self {
+            version: 0,
+            provided: None,
+            effect: Effect::Configs(results),
+        }
+    }
+
+    /// The result of each command about configuration entries.
+    pub fn config_results(&self) -> &[ConfigResult] {
+        match &self.effect {
+            Effect::Configs(results) => results,
+            _ => &[],
+        }
+    }
+
+    /// The number of configuration entries that were added, changed or removed.
+    pub fn changed_configs(&self) -> usize {
+        self.config_results().iter().flatten().sum()
+    }
+}
+
 /// What sessions must do after a command, besides pushing a changed value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
@@ -271,6 +319,8 @@ pub enum Effect {
     ClientsOpened(ClientSelector),
     /// Stop the sessions.
     Shutdown,
+    /// Nothing. Holds the result of each command about configuration entries.
+    Configs(Arc<[ConfigResult]>),
 }
 
 /// Why a command was refused. The state is unchanged.
@@ -312,4 +362,7 @@ pub enum MetaRefusal {
     /// disappear.
     #[error("pushes are still enabled: stop pushing first")]
     NotStopped,
+    /// A command about configuration entries was refused.
+    #[error(transparent)]
+    Config(ConfigRefusal),
 }

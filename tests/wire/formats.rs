@@ -22,6 +22,7 @@ use rollcall_core::gateway::leases::{
 };
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
+use rollcall_core::meta::config::{ConfigCommand, ConfigCondition, ConfigPart, ConfigRefusal};
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
@@ -83,9 +84,21 @@ fn leases() -> Json {
     layouts.with::<LeaseMessage>().listed()
 }
 
+/// The layouts of the commands in the Raft log, without those about configuration entries.
+fn first_commands() -> Json {
+    let mut layouts = commands();
+    let types = layouts.as_object_mut().unwrap();
+    types.retain(|name, _| !name.starts_with("Config"));
+    let variants = types["MetaCommand"]["ENUM"].as_object_mut().unwrap();
+    variants.retain(|number, _| number.parse::<u32>().unwrap() < 10);
+    layouts
+}
+
 /// The layouts of the commands in the Raft log.
 fn commands() -> Json {
     let layouts = Layouts::new().with::<RegistrationSide>().with::<Switch>();
+    let layouts = layouts.with::<ConfigCondition>().with::<ConfigCommand>();
+    let layouts = layouts.with::<ConfigPart>().with::<ConfigRefusal>();
     let layouts = layouts.with::<IpAddr>().with::<NodeState>();
     let layouts = layouts.with::<MetaCommand>().with::<slots::TableChange>();
     layouts.with::<ClusterCommand>().listed()
@@ -121,7 +134,7 @@ fn snapshot() -> String {
 /// The layouts that a protocol version added.
 fn added_in(protocol: u8) -> Json {
     match protocol {
-        1 => json!({ "links": links(), "commands": commands(), "snapshot": snapshot() }),
+        1 => json!({ "links": links(), "commands": first_commands(), "snapshot": snapshot() }),
         2 => {
             let health = Layouts::new()
                 .with::<HealthReport>()
@@ -129,6 +142,7 @@ fn added_in(protocol: u8) -> Json {
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
         3 => json!({ "links": leases() }),
+        4 => json!({ "commands": commands() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -13,6 +13,11 @@ pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
 /// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
 /// alone.
 pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of the Raft log after the latest snapshot, unless that snapshot is larger. As much is
+/// kept before it for lagging nodes.
+pub const RAFT_LOG_BYTES_MAX: usize = 64 << 20;
+/// A larger snapshot is written in pieces of this size, so that log writes do not wait for all of it.
+pub const RAFT_SNAPSHOT_WRITE_BYTES: usize = 8 << 20;
 /// Size of one chunk of a Raft snapshot sent to another meta node.
 pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum size of a Raft snapshot received from another meta node.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::admin::SETTINGS_BYTES_MAX;
+use super::config_store::CONFIG_STORE_BYTES_MAX;
 use super::link::LINK_HELLO_BYTES_MAX;
 use super::membership::NODES_MAX;
 
@@ -21,10 +22,10 @@ pub const META_CATCH_UP_IDLE: Duration = Duration::from_secs(15);
 pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// If a meta node does not answer a poll in this time, the leader that it reported is forgotten.
 pub const META_POLL_SILENCE_MAX: Duration = Duration::from_millis(2_500);
-/// Maximum encoded size of a cluster state within the limits: the admin settings, the nodes, and the
-/// slot table, whose rows take less than 256 bytes.
+/// Maximum encoded size of a cluster state within the limits: the admin settings, the configuration
+/// entries, the nodes, and the slot table, whose rows take less than 256 bytes.
 pub const CLUSTER_STATE_BYTES_MAX: usize =
-    SETTINGS_BYTES_MAX + NODES_MAX * LINK_HELLO_BYTES_MAX + (8 << 20);
+    SETTINGS_BYTES_MAX + CONFIG_STORE_BYTES_MAX + NODES_MAX * LINK_HELLO_BYTES_MAX + (8 << 20);
 /// Maximum size of a state that a node accepts from another. It leaves room for a state in which an
 /// earlier release has stored longer ids.
 pub const STATE_TRANSFER_BYTES_MAX: usize = 2 << 30;

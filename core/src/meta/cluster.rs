@@ -4,6 +4,8 @@
 //! It changes only through commands, which every node applies in the same order. A command is
 //! atomic: it is either applied, or refused everywhere for the same reason.
 
+mod encoding;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +48,13 @@ pub enum ClusterCommand {
     Admin(MetaCommand),
     /// Imports the admin settings of a standalone node. Accepted only if the cluster has none yet.
     Adopt(Box<MetaState>),
+}
+
+impl ClusterCommand {
+    /// Returns whether only nodes that support configuration entries can decode the command.
+    pub fn is_config(&self) -> bool {
+        matches!(self, Self::Admin(command) if command.is_config())
+    }
 }
 
 /// A cluster node, as its current incarnation described itself.
@@ -144,18 +153,15 @@ pub enum ClusterRefusal {
 pub type CommandResult = Result<ClusterApplied, ClusterRefusal>;
 
 /// The complete replicated state of the meta nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterState {
-    #[serde(rename = "founded")]
     parameters: Option<ClusterParameters>,
-    #[serde(rename = "epoch")]
     version: u64,
     nodes: BTreeMap<NodeId, NodeRecord>,
     /// The slot table, once the first data node has joined.
     slots: Option<SlotTable>,
     /// Ended incarnations, oldest first, so that a delayed join cannot revive one.
     ended: VecDeque<u64>,
-    #[serde(rename = "operators")]
     settings: MetaState,
 }
 

@@ -18,7 +18,8 @@ pub struct SettingsDifference {
 }
 
 impl MetaState {
-    /// Returns the difference from this state to `after`.
+    /// Returns the difference from this state to `after`. It omits the configuration entries, which
+    /// are too many to compare on a data core.
     pub fn difference(&self, after: &Self) -> SettingsDifference {
         let mut effects = Vec::new();
         match (self.is_push_stopped(), after.is_push_stopped()) {

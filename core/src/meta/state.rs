@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::config::ConfigStore;
 use super::{
     AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
     RegistrationSide, Switch, replicas_id,
@@ -30,6 +31,10 @@ pub struct MetaState {
     pub(super) provided: BTreeMap<DataInfoId, Provided>,
     #[serde(skip)]
     groups: GroupIndex,
+    /// Not part of this encoding, which earlier releases must be able to read. A cluster's snapshot
+    /// and the settings file store the entries separately.
+    #[serde(skip)]
+    configs: ConfigStore,
     provided_bytes: usize,
     /// Cached beside the stored text, because it is read before every push.
     push_stopped: bool,
@@ -97,7 +102,25 @@ impl MetaState {
                 let value = copies.max(1).to_string().into();
                 Ok(self.store_setting(replicas_id(), version, value, Effect::Nothing))
             }
+            MetaCommand::Config(command) => {
+                let changed = self.configs.apply(&command).map_err(MetaRefusal::Config)?;
+                Ok(AppliedCommand::of_configs(Arc::new([Ok(changed)])))
+            }
+            MetaCommand::ConfigBatch(batch) => {
+                Ok(AppliedCommand::of_configs(self.configs.apply_batch(&batch)))
+            }
         }
+    }
+
+    /// Returns the configuration entries.
+    pub fn configs(&self) -> &ConfigStore {
+        &self.configs
+    }
+
+    /// Replaces the configuration entries, after both were decoded.
+    #[must_use]
+    pub fn with_configs(self, configs: ConfigStore) -> Self {
+        Self { configs, ..self }
     }
 
     /// Returns whether pushes are stopped.

@@ -218,7 +218,7 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         match effect {
-            meta::Effect::Nothing | meta::Effect::Shutdown => {}
+            meta::Effect::Nothing | meta::Effect::Shutdown | meta::Effect::Configs(_) => {}
             meta::Effect::PushStopped => self.connection_side.set_push_stopped(true),
             meta::Effect::PushResumed => self.connection_side.set_push_stopped(false),
             meta::Effect::BlacklistChanged => {

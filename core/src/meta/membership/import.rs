@@ -88,9 +88,13 @@ fn lacking(from: &MetaState, into: &MetaState) -> Vec<MetaCommand> {
 /// Whether `whole` has all the settings of `part`, with the same values.
 fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
     let mut values = part.all_provided().filter(|(id, _)| !is_record(id));
+    let mut entries = part.configs().iter();
     values.all(|(id, stored)| {
         whole
             .provided(id)
             .is_some_and(|it| it.value == stored.value)
+    }) && entries.all(|entry| {
+        let other = whole.configs().get(entry.key());
+        other.is_some_and(|it| it.md5() == entry.md5())
     }) && lacking(part, whole).is_empty()
 }

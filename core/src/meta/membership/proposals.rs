@@ -27,10 +27,10 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// How many commands may be in flight at once.
-    fn window(self) -> usize {
+    /// How many commands may be in flight, with this one. Those with configuration entries are large.
+    fn window(self, command: &ClusterCommand) -> usize {
         match self {
-            Self::Import => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,
+            Self::Import if !command.is_config() => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,
             _ => 1,
         }
     }
@@ -115,7 +115,8 @@ impl Proposals {
     /// Proposes the commands whose turn has come.
     pub(super) fn send(&mut self, time: SteadyTime, source: Source, out: &mut Vec<Action>) {
         for (purpose, batch) in &mut self.batches {
-            while batch.in_flight.len() < purpose.window()
+            while let Some(next) = batch.queued.front()
+                && batch.in_flight.len() < purpose.window(next)
                 && let Some(command) = batch.queued.pop_front()
             {
                 self.last_id += 1;

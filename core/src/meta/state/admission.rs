@@ -47,7 +47,10 @@ impl MetaState {
                     check("application name", app.len(), limits::NAME_BYTES_MAX)
                 })
             }
-            MetaCommand::Remove { .. }
+            // `apply` has all limits of configuration entries.
+            MetaCommand::Config(_)
+            | MetaCommand::ConfigBatch(_)
+            | MetaCommand::Remove { .. }
             | MetaCommand::SetSwitch { .. }
             | MetaCommand::ClientsOff(_)
             | MetaCommand::ClientsOpen(_)

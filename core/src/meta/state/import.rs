@@ -3,6 +3,7 @@
 
 use super::{MetaState, ON, OffSince, Provided};
 use crate::limits;
+use crate::meta::config::ConfigCommand;
 use crate::meta::{Blacklist, MetaCommand, OffApp, Switch, replicas_id};
 use crate::model::names::{DataInfoId, Name};
 
@@ -30,6 +31,10 @@ impl MetaState {
         let clients = self.clients_lacking_in(into);
         let batches = clients.chunks(limits::CLIENTS_OFF_BATCH_MAX);
         commands.extend(batches.map(|batch| MetaCommand::AppsOff(batch.to_vec())));
+        let entries = self.configs.iter();
+        let entries = entries.filter(|entry| into.configs.get(entry.key()).is_none());
+        let batches = ConfigCommand::put_all(entries.cloned(), false);
+        commands.extend(batches.into_iter().map(MetaCommand::Config));
         let mut after = into.clone();
         commands.retain(|command| after.apply(command.clone()).is_ok());
         commands
@@ -81,6 +86,7 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     use super::*;
+    use crate::meta::config;
     use crate::meta::{OffClient, RegistrationSide};
 
     fn id(name: &str) -> DataInfoId {
@@ -148,6 +154,8 @@ mod tests {
                 version: 5,
             },
             MetaCommand::AppsOff(clients.clone()),
+            MetaCommand::Config(config::tests::put("a", &"1".repeat(600_000))),
+            MetaCommand::Config(config::tests::put("b", &"2".repeat(600_000))),
         ];
         let standalone = after(MetaState::default(), commands);
         let all = standalone.commands_to_import(&MetaState::default());
@@ -159,6 +167,7 @@ mod tests {
             let cluster = after(partial, rest);
 
             assert!(cluster.all_provided().eq(standalone.all_provided()));
+            assert_eq!(cluster.configs(), standalone.configs());
             assert!(cluster.is_push_stopped());
             assert!(cluster.is_blacklisted(RegistrationSide::Publisher, banned));
             assert!(clients.iter().all(|off| cluster.is_off(off)));

@@ -1,0 +1,92 @@
+//! The encoding of the cluster state in snapshots.
+//!
+//! Link protocols 1 to 3 know only the fields of the state. The first is an option, so they begin
+//! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
+//! that store, which makes an earlier release fail at once.
+
+use std::fmt;
+
+use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::ClusterState;
+use crate::meta::MetaState;
+use crate::meta::config::ConfigStore;
+
+const NONE: u8 = 0;
+const SOME: u8 = 1;
+const WITH_CONFIGS: u8 = 2;
+/// The marker, the store, the two parts of the option, and the other fields.
+const PARTS_MAX: usize = 5;
+
+impl ClusterState {
+    /// Whether an encoded state needs a release that supports configuration entries.
+    pub fn has_configs(encoded: &[u8]) -> bool {
+        encoded.first() == Some(&WITH_CONFIGS)
+    }
+}
+
+impl Serialize for ClusterState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self {
+            parameters,
+            version,
+            nodes,
+            slots,
+            ended,
+            settings,
+        } = self;
+        let fields = (parameters, version, nodes, slots, ended, settings);
+        if settings.configs().is_used() {
+            (WITH_CONFIGS, settings.configs(), fields).serialize(serializer)
+        } else {
+            fields.serialize(serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for ClusterState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(PARTS_MAX, StateVisitor)
+    }
+}
+
+struct StateVisitor;
+
+impl<'de> Visitor<'de> for StateVisitor {
+    type Value = ClusterState;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a cluster state")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClusterState, A::Error> {
+        let (mut tag, mut configs): (u8, _) = (next(&mut parts)?, ConfigStore::default());
+        if tag == WITH_CONFIGS {
+            configs = next(&mut parts)?;
+            tag = next(&mut parts)?;
+        }
+        let parameters = match tag {
+            NONE => None,
+            SOME => Some(next(&mut parts)?),
+            other => {
+                let found = Unexpected::Unsigned(other.into());
+                return Err(de::Error::invalid_value(found, &self));
+            }
+        };
+        let (version, nodes, slots, ended, settings): (_, _, _, _, MetaState) = next(&mut parts)?;
+        Ok(ClusterState {
+            parameters,
+            version,
+            nodes,
+            slots,
+            ended,
+            settings: settings.with_configs(configs),
+        })
+    }
+}
+
+fn next<'de, T: DeserializeOwned, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {
+    let part = parts.next_element()?;
+    part.ok_or_else(|| de::Error::custom("a part of the cluster state is missing"))
+}

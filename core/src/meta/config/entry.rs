@@ -1,0 +1,153 @@
+//! One configuration entry.
+
+use std::fmt;
+use std::sync::Arc;
+
+use md5::{Digest, Md5};
+use serde::{Deserialize, Serialize};
+
+use super::key::ConfigKey;
+use super::refusal::{ConfigPart, ConfigRefusal};
+use crate::limits;
+use crate::model::names::Name;
+
+/// What an entry's author says about it. An empty text means none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigAttributes {
+    /// The format of the content, such as `yaml`. Nacos calls it the type.
+    pub kind: Name,
+    /// The application that the entry belongs to.
+    pub app: Name,
+    /// A description.
+    pub description: Name,
+}
+
+/// A text with its key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigEntry {
+    key: ConfigKey,
+    /// Stored, so that no replica has to compute it.
+    md5: Name,
+    attributes: ConfigAttributes,
+    created_ms: u64,
+    modified_ms: u64,
+    content: Arc<str>,
+}
+
+impl ConfigEntry {
+    /// Creates an entry at a time in Unix milliseconds, unless a part of it is too large.
+    pub fn new(
+        key: ConfigKey,
+        content: Arc<str>,
+        attributes: ConfigAttributes,
+        now_ms: u64,
+    ) -> Result<Self, ConfigRefusal> {
+        let mut entry = Self {
+            key,
+            md5: Name::new(),
+            attributes,
+            created_ms: now_ms,
+            modified_ms: now_ms,
+            content,
+        };
+        entry.check_sizes()?;
+        let digest = u128::from_be_bytes(Md5::digest(entry.content.as_bytes()).into());
+        entry.md5 = format!("{digest:032x}").into();
+        Ok(entry)
+    }
+
+    /// Sets the times, for an entry from a backup.
+    #[must_use]
+    pub fn with_times(self, created_ms: u64, modified_ms: u64) -> Self {
+        Self {
+            created_ms,
+            modified_ms,
+            ..self
+        }
+    }
+
+    /// The key.
+    pub fn key(&self) -> &ConfigKey {
+        &self.key
+    }
+
+    /// The content.
+    pub fn content(&self) -> &Arc<str> {
+        &self.content
+    }
+
+    /// The MD5 of the content, in lower-case hexadecimal.
+    pub fn md5(&self) -> &str {
+        &self.md5
+    }
+
+    /// The type, application and description.
+    pub fn attributes(&self) -> &ConfigAttributes {
+        &self.attributes
+    }
+
+    /// The format of the content.
+    pub fn kind(&self) -> &str {
+        &self.attributes.kind
+    }
+
+    /// The application that the entry belongs to.
+    pub fn app(&self) -> &str {
+        &self.attributes.app
+    }
+
+    /// The description.
+    pub fn description(&self) -> &str {
+        &self.attributes.description
+    }
+
+    /// When the key was first written, in Unix milliseconds.
+    pub fn created_ms(&self) -> u64 {
+        self.created_ms
+    }
+
+    /// When the content or an attribute last changed, in Unix milliseconds.
+    pub fn modified_ms(&self) -> u64 {
+        self.modified_ms
+    }
+
+    /// Whether both have the same content and attributes. Different texts can have one MD5.
+    pub fn has_same_value(&self, other: &Self) -> bool {
+        self.md5 == other.md5
+            && self.attributes == other.attributes
+            && (Arc::ptr_eq(&self.content, &other.content) || self.content == other.content)
+    }
+
+    /// An upper bound of the encoded size.
+    pub(super) fn encoded_bytes_max(&self) -> usize {
+        let attributes = self.kind().len() + self.app().len() + self.description().len();
+        self.key.bytes() + attributes + self.content.len() + limits::CONFIG_OVERHEAD_BYTES
+    }
+
+    pub(super) fn check_sizes(&self) -> Result<(), ConfigRefusal> {
+        ConfigPart::Content.check(self.content.len())?;
+        ConfigPart::Key.check(self.key.bytes())?;
+        ConfigPart::Md5.check(self.md5.len())?;
+        ConfigPart::Kind.check(self.kind().len())?;
+        ConfigPart::App.check(self.app().len())?;
+        ConfigPart::Description.check(self.description().len())
+    }
+
+    /// Takes over the creation time of the entry that this one replaces.
+    pub(super) fn succeed(self: &mut Arc<Self>, previous: &Self) {
+        if self.created_ms != previous.created_ms {
+            Arc::make_mut(self).created_ms = previous.created_ms;
+        }
+    }
+}
+
+impl fmt::Debug for ConfigEntry {
+    /// Omits the MD5 too, because a short secret can be guessed from it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigEntry")
+            .field("key", &self.key)
+            .field("bytes", &self.content.len())
+            .field("modified_ms", &self.modified_ms)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+//! Why a write of configuration entries is refused.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits;
+
+/// The first link protocol whose nodes can read configuration entries.
+pub const CONFIG_PROTOCOL: u8 = 4;
+
+/// The number of entries that a command added, changed or removed, or why it was refused.
+pub type ConfigResult = Result<usize, ConfigRefusal>;
+
+/// Why a command was refused. The store is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ConfigRefusal {
+    /// The entry is not as the command expects it.
+    #[error("compare-and-set failed: the config entry has changed since it was read")]
+    Conflict,
+    /// A part of the command is too large.
+    #[error("{part} of {bytes} bytes: limit is {limit}")]
+    TooLarge {
+        /// The part.
+        part: ConfigPart,
+        /// Its size.
+        bytes: usize,
+        /// The maximum size.
+        limit: usize,
+    },
+    /// The maximum number of entries is reached.
+    #[error("the config store is full: the limit of {limit} entries is reached")]
+    TooManyEntries {
+        /// The maximum number of entries.
+        limit: usize,
+    },
+    /// The content of all entries would be too large.
+    #[error("the config store is full: its content would exceed the limit of {limit} bytes")]
+    TooManyBytes {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The cluster has no entries yet, and some of its nodes could not read them.
+    #[error(
+        "config entries cannot be stored until every node of the cluster supports them: {nodes}"
+    )]
+    NotSupportedByAllNodes {
+        /// Those nodes, and the remedy for each.
+        nodes: String,
+    },
+    /// The node's configuration does not allow writes.
+    #[error("config entries cannot be changed on this node: [nacos] config_api is false")]
+    Disabled,
+}
+
+/// A part of a command that has a size limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigPart {
+    /// The content of an entry.
+    Content,
+    /// Its key.
+    Key,
+    /// Its type.
+    Kind,
+    /// Its application name.
+    App,
+    /// Its description.
+    Description,
+    /// An MD5.
+    Md5,
+    /// The whole command.
+    Command,
+}
+
+/// What is known about the release of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeSupport {
+    /// How messages refer to the node.
+    pub label: String,
+    /// Its highest link protocol, or `None` if it has not been connected.
+    pub protocol: Option<u8>,
+}
+
+impl ConfigRefusal {
+    /// Checks that all nodes of a cluster are known to read configuration entries.
+    pub fn check_support(nodes: impl IntoIterator<Item = NodeSupport>) -> Result<(), Self> {
+        let describe = |NodeSupport { label, protocol }| match protocol {
+            Some(CONFIG_PROTOCOL..) => None,
+            Some(_) => Some(format!("{label} runs an older release, upgrade it")),
+            None => Some(format!(
+                "{label} is not reachable and its release is unknown, start it or remove it from the cluster"
+            )),
+        };
+        let mut lacking: Vec<_> = nodes.into_iter().filter_map(describe).collect();
+        lacking.sort_unstable();
+        lacking.dedup();
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let named = limits::CONFIG_REFUSAL_NODES_MAX;
+        if let more @ 1.. = lacking.len().saturating_sub(named) {
+            lacking.truncate(named);
+            lacking.push(format!("and {more} more"));
+        }
+        let nodes = lacking.join("; ");
+        Err(Self::NotSupportedByAllNodes { nodes })
+    }
+}
+
+impl ConfigPart {
+    /// Checks the size of this part.
+    pub(super) fn check(self, bytes: usize) -> Result<(), ConfigRefusal> {
+        let limit = match self {
+            Self::Content => limits::CONFIG_CONTENT_BYTES_MAX,
+            Self::Key => {
+                limits::CONFIG_NAMESPACE_BYTES_MAX
+                    + limits::CONFIG_GROUP_BYTES_MAX
+                    + limits::CONFIG_DATA_ID_BYTES_MAX
+            }
+            Self::Kind => limits::CONFIG_KIND_BYTES_MAX,
+            Self::App => limits::CONFIG_APP_BYTES_MAX,
+            Self::Description => limits::CONFIG_DESCRIPTION_BYTES_MAX,
+            Self::Md5 => MD5_HEX_BYTES,
+            Self::Command => limits::CONFIG_BATCH_BYTES_MAX,
+        };
+        if bytes > limit {
+            let part = self;
+            return Err(ConfigRefusal::TooLarge { part, bytes, limit });
+        }
+        Ok(())
+    }
+}
+
+/// The length of an MD5 in hexadecimal.
+pub(super) const MD5_HEX_BYTES: usize = 32;
+
+impl fmt::Display for ConfigPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Content => "config content",
+            Self::Key => "config key",
+            Self::Kind => "config type",
+            Self::App => "application name",
+            Self::Description => "description",
+            Self::Md5 => "MD5",
+            Self::Command => "batch of config entries",
+        })
+    }
+}
