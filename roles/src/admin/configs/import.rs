@@ -1,0 +1,113 @@
+//! Stores a batch of configuration entries, or finds out what that would do.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rollcall_core::limits;
+use rollcall_core::meta::config::{ConfigCommand, ConfigEntry, ConfigStore};
+use serde::{Deserialize, Serialize};
+
+use super::{invalid, propose};
+use crate::admin::auth::config_rights::ConfigRights;
+use crate::admin::node::AdminNode;
+use crate::admin::reply::ApiError;
+
+/// What an import does with one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ImportAction {
+    Create,
+    /// The entry exists with the same content and attributes, which is no conflict.
+    Unchanged,
+    /// The entry exists, differs and is replaced.
+    Overwrite,
+    /// The entry exists, differs and is kept.
+    Skip,
+    /// The entry exists and differs, so nothing is stored.
+    Abort,
+}
+
+/// What a batch does to the store as this node has it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ImportReport {
+    /// One action for each entry, in order.
+    pub(crate) actions: Vec<ImportAction>,
+    /// How much the contents grow.
+    pub(crate) added_bytes: i64,
+    /// The room in the store before the batch.
+    pub(crate) free_entries: usize,
+    pub(crate) free_bytes: usize,
+}
+
+/// Checks a batch without storing it. `on_conflict` is the action for an entry that exists and differs.
+pub(in crate::admin) fn check(
+    node: &dyn AdminNode,
+    rights: &ConfigRights,
+    entries: &[Arc<ConfigEntry>],
+    on_conflict: ImportAction,
+) -> Result<ImportReport, ApiError> {
+    let mut keys = BTreeSet::new();
+    for key in entries.iter().map(|entry| entry.key()) {
+        rights.check_write(key)?;
+        if !keys.insert(key) {
+            return Err(invalid(format!("configuration entry {key} is repeated")));
+        }
+    }
+    Ok(report(node.meta().configs(), entries, on_conflict))
+}
+
+/// Checks a batch and stores it.
+pub(in crate::admin) async fn store(
+    node: &dyn AdminNode,
+    rights: &ConfigRights,
+    entries: Vec<Arc<ConfigEntry>>,
+    on_conflict: ImportAction,
+) -> Result<ImportReport, ApiError> {
+    let report = check(node, rights, &entries, on_conflict)?;
+    let mut actions = entries.iter().zip(&report.actions);
+    if let Some((entry, _)) = actions.find(|(_, action)| **action == ImportAction::Abort) {
+        let why = format!("configuration entry {} exists and differs", entry.key());
+        return Err(ApiError::Conflict { why });
+    }
+    for command in ConfigCommand::put_all(entries, on_conflict == ImportAction::Overwrite) {
+        propose(node, command, "").await?;
+    }
+    Ok(report)
+}
+
+fn report(
+    store: &ConfigStore,
+    entries: &[Arc<ConfigEntry>],
+    on_conflict: ImportAction,
+) -> ImportReport {
+    let bytes = |entry: &ConfigEntry| entry.content().len() as i64;
+    let mut report = ImportReport {
+        free_entries: limits::CONFIG_ENTRIES_MAX.saturating_sub(store.len()),
+        free_bytes: limits::CONFIG_TOTAL_BYTES_MAX.saturating_sub(store.bytes()),
+        ..ImportReport::default()
+    };
+    for entry in entries {
+        let current = store.get(entry.key());
+        let action = match current {
+            None => ImportAction::Create,
+            Some(current) if is_same(current, entry) => ImportAction::Unchanged,
+            Some(_) => on_conflict,
+        };
+        if matches!(action, ImportAction::Create | ImportAction::Overwrite) {
+            report.added_bytes += bytes(entry) - current.map_or(0, |it| bytes(it));
+        }
+        report.actions.push(action);
+    }
+    report
+}
+
+fn is_same(one: &ConfigEntry, other: &ConfigEntry) -> bool {
+    one.content() == other.content() && one.attributes() == other.attributes()
+}
+
+/// The number of entries and the first keys, for the audit log.
+pub(in crate::admin) fn audit_detail(entries: &[Arc<ConfigEntry>]) -> String {
+    let keys: Vec<_> = entries.iter().map(|it| it.key().to_string()).collect();
+    format!("entries={} keys={}", keys.len(), keys.join(","))
+}

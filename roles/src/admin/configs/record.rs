@@ -1,0 +1,191 @@
+//! A configuration entry as backups and imports carry it, and the checks that it must pass.
+
+use std::sync::Arc;
+
+use rollcall_core::meta::config::{ConfigAttributes, ConfigEntry, ConfigKey};
+use serde::{Deserialize, Serialize};
+
+/// The group of an entry that names none.
+pub(crate) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
+/// Nacos's types, each with its other file extension.
+pub(crate) const KINDS: [(&str, &str); 7] = [
+    ("text", "txt"),
+    ("properties", "properties"),
+    ("yaml", "yml"),
+    ("json", "json"),
+    ("xml", "xml"),
+    ("html", "htm"),
+    ("toml", "toml"),
+];
+/// The prefix of a dataId that makes Nacos encrypt the entry.
+const ENCRYPTED_PREFIX: &str = "cipher-";
+
+/// An entry with its content. It has no `Debug`, so that it cannot be logged.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct ConfigRecord {
+    #[serde(default)]
+    pub(crate) namespace: String,
+    #[serde(default)]
+    pub(crate) group: String,
+    pub(crate) data_id: String,
+    /// If absent, it follows from the extension of the dataId.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) app: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) description: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) created_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) modified_ms: Option<u64>,
+    pub(crate) content: Arc<str>,
+}
+
+impl ConfigRecord {
+    /// A record without attributes.
+    pub(crate) fn new(key: &ConfigKey, content: Arc<str>) -> Self {
+        Self {
+            namespace: key.namespace().to_owned(),
+            group: key.group().to_owned(),
+            data_id: key.data_id().to_owned(),
+            kind: None,
+            app: None,
+            description: None,
+            created_ms: None,
+            modified_ms: None,
+            content,
+        }
+    }
+
+    /// The record from which [`Self::to_entry`] makes the same entry.
+    pub(crate) fn of(entry: &ConfigEntry) -> Self {
+        let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Self {
+            kind: Some(entry.kind().to_owned()),
+            app: unless_empty(entry.app()),
+            description: unless_empty(entry.description()),
+            created_ms: Some(entry.created_ms()),
+            modified_ms: Some(entry.modified_ms()),
+            ..Self::new(entry.key(), Arc::clone(entry.content()))
+        }
+    }
+
+    /// The entry, or why the store cannot take it.
+    pub(crate) fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
+        let key = key(&self.namespace, &self.group, &self.data_id)?;
+        if self.content.trim_ascii().is_empty() {
+            return Err("the content is empty, which Nacos clients take for no entry".to_owned());
+        }
+        let kind = self.kind.as_deref();
+        let attributes = ConfigAttributes {
+            kind: kind.unwrap_or_else(|| inferred_kind(&self.data_id)).into(),
+            app: self.app.as_deref().unwrap_or_default().into(),
+            description: self.description.as_deref().unwrap_or_default().into(),
+        };
+        let entry = ConfigEntry::new(key, Arc::clone(&self.content), attributes, now_ms);
+        let entry = entry.map_err(|refusal| refusal.to_string())?;
+        let [created_ms, modified_ms] = [self.created_ms, self.modified_ms];
+        Ok(entry.with_times(created_ms.unwrap_or(now_ms), modified_ms.unwrap_or(now_ms)))
+    }
+}
+
+/// The entries of all records. The error names the first invalid record by its position.
+pub(crate) fn to_entries(
+    records: &[ConfigRecord],
+    now_ms: u64,
+) -> Result<Vec<Arc<ConfigEntry>>, String> {
+    let entries = records.iter().zip(1_usize..).map(|(record, number)| {
+        let entry = record.to_entry(now_ms).map(Arc::new);
+        entry.map_err(|why| format!("configuration entry number {number}: {why}"))
+    });
+    entries.collect()
+}
+
+/// The key with these parts. An empty namespace or group is the default one.
+pub(crate) fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
+    let group = if group.is_empty() {
+        DEFAULT_GROUP
+    } else {
+        group
+    };
+    ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_string())
+}
+
+/// Refuses an entry whose owner expects it to be stored encrypted.
+pub(crate) fn check_unencrypted(data_id: &str) -> Result<(), String> {
+    match data_id.strip_prefix(ENCRYPTED_PREFIX) {
+        None | Some("") => Ok(()),
+        Some(_) => Err(format!(
+            "encrypted entries (dataId {ENCRYPTED_PREFIX}*) are not supported"
+        )),
+    }
+}
+
+/// The type with this name or file extension.
+pub(crate) fn known_kind(text: &str) -> Result<&'static str, String> {
+    let is = |name: &str| name.eq_ignore_ascii_case(text);
+    let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
+    let error = || format!("the type must be one of {}", KINDS.map(|it| it.0).join(", "));
+    found.map(|(kind, _)| *kind).ok_or_else(error)
+}
+
+fn inferred_kind(data_id: &str) -> &'static str {
+    let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
+    known_kind(extension).unwrap_or(KINDS[0].0)
+}
+
+/// Describes a JSON error without the value that it quotes.
+pub(crate) fn without_value(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    match text.rsplit_once(", expected ") {
+        Some((_, expected)) if text.starts_with("invalid ") => {
+            format!("a value has the wrong type: expected {expected}")
+        }
+        _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_follows_from_the_last_extension() {
+        for (data_id, kind) in [
+            ("shop.YML", "yaml"),
+            ("shop.json.properties", "properties"),
+            ("com.example.Shop", "text"),
+            ("yaml", "text"),
+        ] {
+            assert_eq!(inferred_kind(data_id), kind, "{data_id}");
+        }
+    }
+
+    #[test]
+    fn an_entry_survives_its_record() {
+        let json = r#"{"namespace":"dev","group":"G","dataId":"a.yml","type":"","app":"shop","description":"d","createdMs":1,"modifiedMs":2,"content":"a\r\n"}"#;
+        let record: ConfigRecord = serde_json::from_str(json).expect("a record");
+
+        let entry = record.to_entry(9).expect("an entry");
+
+        let again = serde_json::to_string(&ConfigRecord::of(&entry));
+        assert_eq!(again.expect("JSON"), json);
+    }
+
+    #[test]
+    fn a_json_error_does_not_quote_a_value() {
+        for json in [
+            r#""31337, expected 1""#,
+            r#"{"dataId":"a","content":31337}"#,
+            r#"{"dataId":"a","createdMs":"31337"}"#,
+            r#"{"dataId":"a","createdMs":-31337}"#,
+        ] {
+            let error = serde_json::from_str::<ConfigRecord>(json).err();
+
+            let text = without_value(&error.expect("not a record"));
+            assert!(!text.contains("31337") && text.contains("expected"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Finds one page of configuration entries, in the order of their keys.
+
+use std::sync::Arc;
+
+use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
+
+use crate::admin::auth::config_rights::ConfigRights;
+use crate::admin::node::AdminNode;
+use crate::admin::params::Params;
+use crate::admin::reply::ApiError;
+
+/// How many entries are examined before other tasks get a turn.
+const SLICE_ENTRIES: usize = 1_000;
+
+/// The filters of a search. An empty one matches every entry.
+pub(in crate::admin) struct ConfigSearch<'a> {
+    pub(in crate::admin) namespace: &'a str,
+    pub(in crate::admin) group: &'a str,
+    /// A part of the dataId, in any case.
+    pub(in crate::admin) named: &'a str,
+    /// The last entry of the previous page.
+    pub(in crate::admin) after: Option<ConfigKey>,
+}
+
+/// A page of results.
+pub(in crate::admin) struct FoundConfigs {
+    pub(in crate::admin) entries: Vec<Arc<ConfigEntry>>,
+    /// The parameter `after` of the next page, if there is one.
+    pub(in crate::admin) next: Option<String>,
+}
+
+impl<'a> ConfigSearch<'a> {
+    /// The search in the parameters `namespace`, `group`, `named` and `after`.
+    pub(in crate::admin) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
+        let filter = |name| params.raw(name).unwrap_or_default().trim();
+        let after = params.value("after").map(|text| {
+            let mut parts = text.splitn(3, '/');
+            let [namespace, group, data_id] = [(); 3].map(|()| parts.next().unwrap_or_default());
+            ConfigKey::new(namespace, group, data_id).map_err(|_| ApiError::Parameter {
+                name: "after",
+                why: "must be the field `next` of the previous page".to_owned(),
+            })
+        });
+        Ok(Self {
+            namespace: filter("namespace"),
+            group: filter("group"),
+            named: filter("named"),
+            after: after.transpose()?,
+        })
+    }
+
+    /// The first `limit` matches that the caller may list.
+    pub(in crate::admin) async fn run(
+        &self,
+        node: &dyn AdminNode,
+        rights: &ConfigRights,
+        limit: usize,
+    ) -> FoundConfigs {
+        let store = node.meta().configs().clone();
+        let candidates: Box<dyn Iterator<Item = &Arc<ConfigEntry>>> = match &self.after {
+            Some(after) => Box::new(store.iter_after(after)),
+            None if self.namespace.is_empty() => Box::new(store.iter()),
+            None => Box::new(store.iter_namespace(self.namespace)),
+        };
+        let named = self.named.to_lowercase();
+        let mut entries: Vec<Arc<ConfigEntry>> = Vec::new();
+        for (entry, number) in candidates.zip(1_usize..) {
+            if number.is_multiple_of(SLICE_ENTRIES) {
+                node.yield_now().await;
+            }
+            let key = entry.key();
+            let is_match = (self.namespace.is_empty() || key.namespace() == self.namespace)
+                && (self.group.is_empty() || key.group() == self.group)
+                && (named.is_empty() || key.data_id().to_lowercase().contains(&named));
+            if !is_match || !rights.may_list(key) {
+                continue;
+            }
+            if entries.len() == limit {
+                let next = entries.last().map(|last| last.key().to_string());
+                return FoundConfigs { entries, next };
+            }
+            entries.push(Arc::clone(entry));
+        }
+        let next = None;
+        FoundConfigs { entries, next }
+    }
+}

@@ -1,0 +1,144 @@
+//! The subcommands and arguments of `rollcall config`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::AdminArgs;
+
+/// The subcommands of `rollcall config`.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum ConfigsCommand {
+    /// Print the content of an entry
+    Get {
+        /// The entry
+        #[command(flatten)]
+        entry: EntryArgs,
+        /// Print the content, its MD5 and the other fields as JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Create an entry, or replace its content
+    Set(SetArgs),
+    /// Delete an entry
+    Delete {
+        /// The entry
+        #[command(flatten)]
+        entry: EntryArgs,
+    },
+    /// List the entries, without their content
+    List(ListArgs),
+    /// Import a zip file that Nacos exported
+    Import(ImportArgs),
+}
+
+/// An entry, and the node through which to reach it.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct EntryArgs {
+    /// Name of the entry (dataId), such as orders.yaml
+    #[arg(value_name = "DATA_ID")]
+    pub data_id: String,
+    /// Namespace id
+    #[arg(long, value_name = "ID", default_value = "public")]
+    pub namespace: String,
+    /// Group
+    #[arg(long, default_value = "DEFAULT_GROUP")]
+    pub group: String,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall config set`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct SetArgs {
+    /// The entry
+    #[command(flatten)]
+    pub entry: EntryArgs,
+    /// The content; without it, or with `-`, it is read from --file or standard input
+    #[arg(value_name = "CONTENT", allow_negative_numbers = true)]
+    pub content: Option<String>,
+    /// Read the content from FILE
+    #[arg(long, value_name = "FILE", conflicts_with = "content")]
+    pub file: Option<PathBuf>,
+    /// Format: text, properties, yaml, json, xml, html or toml [default: from the extension of DATA_ID]
+    #[arg(long = "type", value_name = "TYPE")]
+    pub kind: Option<String>,
+    /// Application that the entry belongs to
+    #[arg(long, value_name = "NAME")]
+    pub app: Option<String>,
+    /// Description of the entry
+    #[arg(long, value_name = "TEXT")]
+    pub description: Option<String>,
+    /// Fail unless the current content has this MD5
+    #[arg(long, value_name = "MD5", value_parser = md5, conflicts_with = "if_absent")]
+    pub if_md5: Option<String>,
+    /// Fail if the entry exists
+    #[arg(long)]
+    pub if_absent: bool,
+}
+
+/// The arguments of `rollcall config list`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ListArgs {
+    /// List only the entries whose dataId contains TEXT, in any case
+    #[arg(value_name = "TEXT")]
+    pub named: Option<String>,
+    /// List only this namespace [default: all]
+    #[arg(long, value_name = "ID")]
+    pub namespace: Option<String>,
+    /// List only this group [default: all]
+    #[arg(long)]
+    pub group: Option<String>,
+    /// Print the entries as JSON
+    #[arg(long)]
+    pub json: bool,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall config import`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ImportArgs {
+    /// Zip file exported by Nacos 1, 2 or 3
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Namespace id to import into; an export does not record it
+    #[arg(long, value_name = "ID", default_value = "public")]
+    pub namespace: String,
+    /// What to do if an entry exists and differs
+    #[arg(
+        long,
+        value_name = "POLICY",
+        default_value = "abort",
+        ignore_case = true
+    )]
+    pub on_conflict: OnConflict,
+    /// Import the other entries if some cannot be imported
+    #[arg(long)]
+    pub skip_invalid: bool,
+    /// Run all checks and print what would happen to each entry, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The values of `--on-conflict`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OnConflict {
+    /// Import nothing
+    Abort,
+    /// Keep the existing entry
+    Skip,
+    /// Replace the existing entry
+    Overwrite,
+}
+
+fn md5(text: &str) -> Result<String, &'static str> {
+    let is_md5 = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let md5 = is_md5.then(|| text.to_ascii_lowercase());
+    md5.ok_or("must be 32 hexadecimal digits")
+}

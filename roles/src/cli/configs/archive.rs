@@ -1,0 +1,225 @@
+//! Reads the zip file that Nacos exports: one file `GROUP/DATA_ID` for each entry, and metadata.
+//!
+//! Nothing is written to disk, and no more is decompressed than the store could hold.
+
+mod layout;
+mod metadata;
+
+use std::collections::BTreeSet;
+use std::io::{Read, Seek};
+
+use rollcall_core::limits;
+use zip::ZipArchive;
+
+use crate::admin::configs::record::{self, ConfigRecord};
+use crate::cli::saved_text;
+use layout::{APP_METADATA, ArchivedFile, Layout, YAML_METADATA};
+use metadata::Metadata;
+
+/// The size of a metadata file: about 500 bytes for each entry of a full store.
+const METADATA_BYTES_MAX: usize = 64 << 20;
+/// How much is decompressed in all.
+const DECOMPRESSED_BYTES_MAX: usize = limits::CONFIG_TOTAL_BYTES_MAX + METADATA_BYTES_MAX;
+
+/// The content of an export.
+#[derive(Default)]
+pub(super) struct Export {
+    pub(super) records: Vec<ConfigRecord>,
+    /// The entries that cannot be imported, each as `NAME: reason`.
+    pub(super) invalid: Vec<String>,
+    /// What else is left out.
+    pub(super) warnings: Vec<String>,
+}
+
+/// Reads an export for a namespace. The error says why the whole file is unusable.
+pub(super) fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String> {
+    let zip = ZipArchive::new(source);
+    let zip = zip.map_err(|error| format!("it is not a complete zip file ({error})"))?;
+    if zip.has_duplicate_names() {
+        return Err("it has several files with the same name".to_owned());
+    }
+    // Many programs write UTF-8 names without the flag that says so.
+    let layout = Layout::of(zip.file_names_raw().map(String::from_utf8_lossy))?;
+    let mut reader = ExportReader {
+        zip,
+        namespace,
+        decompressed_bytes: 0,
+        metadata: Metadata::default(),
+        export: Export::default(),
+    };
+    let is_in_root = |file: &&ArchivedFile| file.path.len() == 1;
+    let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
+    if entries.len() > limits::CONFIG_ENTRIES_MAX {
+        let (count, limit) = (entries.len(), limits::CONFIG_ENTRIES_MAX);
+        return Err(format!("it has {count} entries: limit is {limit}"));
+    }
+    for file in &layout.outside {
+        reader.warn(&file.name(), "ignored, because it is outside the export");
+    }
+    for file in in_root {
+        reader.read_metadata(file)?;
+    }
+    reader.read_entries(&entries)?;
+    Ok(reader.export)
+}
+
+struct ExportReader<'a, R> {
+    zip: ZipArchive<R>,
+    namespace: &'a str,
+    decompressed_bytes: usize,
+    metadata: Metadata,
+    export: Export,
+}
+
+impl<R: Read + Seek> ExportReader<'_, R> {
+    fn warn(&mut self, name: &str, what: &str) {
+        self.export.warnings.push(format!("{name}: {what}"));
+    }
+
+    fn read_metadata(&mut self, file: &ArchivedFile) -> Result<(), String> {
+        let name = file.name();
+        let add = match name.as_str() {
+            YAML_METADATA => Metadata::add_items,
+            APP_METADATA => Metadata::add_apps,
+            _ => {
+                self.warn(&name, "ignored, because it is not in the folder of a group");
+                return Ok(());
+            }
+        };
+        let bytes = self.decompress(file, METADATA_BYTES_MAX);
+        let text = bytes.and_then(|it| saved_text::decode(it).map_err(|why| format!("it {why}")));
+        let added = text.and_then(|text| add(&mut self.metadata, &text));
+        added.map_err(|why| format!("{name}: {why}"))
+    }
+
+    fn read_entries(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
+        let mut paths = BTreeSet::new();
+        for file in files {
+            if !paths.insert(&file.path) {
+                return Err(format!("it has several files named {}", file.name()));
+            }
+            match self.read_entry(file) {
+                Ok(record) => self.export.records.push(record),
+                Err(why) => self.export.invalid.push(format!("{}: {why}", file.name())),
+            }
+            if self.decompressed_bytes > DECOMPRESSED_BYTES_MAX {
+                let limit = limits::CONFIG_TOTAL_BYTES_MAX;
+                return Err(format!("its entries are too large: limit is {limit} bytes"));
+            }
+        }
+        for (group, data_id) in std::mem::take(&mut self.metadata.items).into_keys() {
+            let what = "the metadata lists it, but the archive has no such file";
+            self.warn(&format!("{group}/{data_id}"), what);
+        }
+        Ok(())
+    }
+
+    fn read_entry(&mut self, file: &ArchivedFile) -> Result<ConfigRecord, String> {
+        let [group, data_id] = file.path.as_slice() else {
+            return Err("the path is not GROUP/DATA_ID".to_owned());
+        };
+        let attributes = self.metadata.take(group, data_id);
+        if file.name().contains(char::REPLACEMENT_CHARACTER) {
+            return Err("the name is not UTF-8".to_owned());
+        }
+        let key = record::key(self.namespace, group, data_id)?;
+        record::check_unencrypted(data_id)?;
+        let bytes = self.decompress(file, limits::CONFIG_CONTENT_BYTES_MAX)?;
+        let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
+        let record = ConfigRecord {
+            kind: attributes.kind,
+            app: attributes.app,
+            description: attributes.description,
+            ..ConfigRecord::new(&key, content.into())
+        };
+        record.to_entry(0)?;
+        for field in attributes.dropped {
+            let what = match field.as_str() {
+                "configTags" => "its tags are dropped, because tags are not supported".to_owned(),
+                _ => format!("its field {field} is dropped, because it is unknown or not text"),
+            };
+            self.warn(&file.name(), &what);
+        }
+        Ok(record)
+    }
+
+    /// The bytes of a file. The size that the archive states is not trusted.
+    fn decompress(&mut self, file: &ArchivedFile, limit: usize) -> Result<Vec<u8>, String> {
+        let unreadable = |error: &dyn std::error::Error| format!("cannot unpack the file: {error}");
+        let source = self.zip.by_index(file.index);
+        let source = source.map_err(|error| unreadable(&error))?;
+        let stated_bytes = source.size();
+        if source.is_symlink() {
+            return Err("the file is a symbolic link".to_owned());
+        }
+        if stated_bytes > limit as u64 {
+            return Err(format!("too large with {stated_bytes} bytes: limit is {limit}"));
+        }
+        let mut bytes = Vec::new();
+        let read = source.take(limit as u64 + 1).read_to_end(&mut bytes);
+        self.decompressed_bytes += bytes.len();
+        read.map_err(|error| unreadable(&error))?;
+        if bytes.len() > limit {
+            return Err(format!("too large: limit is {limit} bytes"));
+        }
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Cursor, Write};
+
+    use zip::ZipWriter;
+    use zip::write::SimpleFileOptions;
+
+    use super::*;
+
+    fn zipped(files: &[(&str, &[u8])]) -> Vec<u8> {
+        let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
+        for (name, content) in files {
+            let started = zip.start_file(*name, SimpleFileOptions::default());
+            started.expect("a new name");
+            zip.write_all(content).expect("memory");
+        }
+        zip.finish().expect("memory").into_inner()
+    }
+
+    #[test]
+    fn a_false_size_does_not_lift_the_limit() {
+        let large = vec![b'a'; 2 * limits::CONFIG_CONTENT_BYTES_MAX];
+        let mut zip = zipped(&[("G/a", &large)]);
+        let stated = (large.len() as u32).to_le_bytes();
+        while let Some(at) = zip.windows(4).rposition(|it| it == stated) {
+            zip[at..at + 4].copy_from_slice(&[9, 0, 0, 0]);
+        }
+
+        let export = read(Cursor::new(zip), "public").expect("an archive");
+
+        assert_eq!((export.records.len(), export.invalid.len()), (0, 1));
+    }
+
+    #[test]
+    fn a_damaged_archive_never_yields_other_content() {
+        let metadata = b"metadata:\n- {dataId: a, group: G, type: yaml}\n";
+        let zip = zipped(&[("G/a", b"port: 8080\n"), (YAML_METADATA, metadata)]);
+
+        for at in 0..zip.len() {
+            let mut flipped = zip.clone();
+            flipped[at] ^= 0x55;
+            for bytes in [&flipped[..], &zip[..at]] {
+                let records = read(Cursor::new(bytes), "").unwrap_or_default().records;
+                assert!(records.iter().all(|it| &*it.content == "port: 8080\n"));
+            }
+        }
+    }
+
+    #[test]
+    fn two_spellings_of_one_path_are_refused() {
+        let zip = zipped(&[("G/a", b"1"), ("G\\a", b"2")]);
+
+        let error = read(Cursor::new(zip), "").err();
+
+        assert_eq!(error.as_deref(), Some("it has several files named G/a"));
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds the export within an archive, which people may have unpacked and zipped again.
+
+/// The metadata of an export with types and descriptions.
+pub(super) const YAML_METADATA: &str = ".metadata.yml";
+/// The metadata of an older export, which names only applications and is not YAML.
+pub(super) const APP_METADATA: &str = ".meta.yml";
+/// The files that file managers add to a folder.
+const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
+
+/// A file of the archive.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ArchivedFile {
+    /// Its position in the archive.
+    pub(super) index: usize,
+    /// Its folders and its name. Never empty.
+    pub(super) path: Vec<String>,
+}
+
+/// The files of an export.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Layout {
+    /// The folders around the export, which the paths in `files` omit.
+    pub(super) root: Vec<String>,
+    pub(super) files: Vec<ArchivedFile>,
+    /// The files that are not below `root`.
+    pub(super) outside: Vec<ArchivedFile>,
+}
+
+impl ArchivedFile {
+    /// Returns `None` for a directory, and for a file that an operating system added.
+    fn new(index: usize, name: &str) -> Option<Self> {
+        let parts = name.split(['/', '\\']);
+        let parts = parts.filter(|part| !matches!(*part, "" | "."));
+        let path: Vec<_> = parts.map(str::to_owned).collect();
+        let file = path.last().filter(|_| !name.ends_with(['/', '\\']))?;
+        let is_added = file.starts_with("._")
+            || SYSTEM_FILES.iter().any(|it| it.eq_ignore_ascii_case(file))
+            || path.iter().any(|part| part == "__MACOSX");
+        (!is_added).then_some(Self { index, path })
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.path.join("/")
+    }
+
+    fn folder(&self) -> &[String] {
+        self.path.split_last().map_or(&[], |(_, folder)| folder)
+    }
+
+    fn is_metadata(&self) -> bool {
+        let name = self.path.last().map(String::as_str);
+        matches!(name, Some(YAML_METADATA | APP_METADATA))
+    }
+}
+
+impl Layout {
+    /// The layout of an archive with these names, in order. The error says why it is not one export.
+    pub(super) fn of(names: impl Iterator<Item = impl AsRef<str>>) -> Result<Self, String> {
+        let files = names.enumerate();
+        let files = files.filter_map(|(index, name)| ArchivedFile::new(index, name.as_ref()));
+        let files: Vec<_> = files.collect();
+        let root = root(&files)?.to_vec();
+        let is_inside = |file: &ArchivedFile| file.folder().starts_with(&root);
+        let (mut files, outside): (Vec<_>, Vec<_>) = files.into_iter().partition(is_inside);
+        for file in &mut files {
+            file.path.drain(..root.len());
+        }
+        Ok(Self {
+            root,
+            files,
+            outside,
+        })
+    }
+}
+
+/// The folder of the metadata. Without metadata, it is the folder that holds the groups.
+fn root(files: &[ArchivedFile]) -> Result<&[String], String> {
+    let mut metadata = files.iter().filter(|file| file.is_metadata());
+    if let Some(first) = metadata.next() {
+        return match metadata.find(|other| other.folder() != first.folder()) {
+            None => Ok(first.folder()),
+            Some(other) => Err(format!(
+                "it holds several exports ({} and {}); zip and import each one separately",
+                first.name(),
+                other.name()
+            )),
+        };
+    }
+    let Some(deepest) = files.iter().max_by_key(|file| file.path.len()) else {
+        return Ok(&[]);
+    };
+    let mut root = &deepest.path[..deepest.path.len().saturating_sub(2)];
+    while !files.iter().all(|file| file.folder().starts_with(root)) {
+        root = &root[..root.len() - 1];
+    }
+    Ok(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The root and the files below it.
+    fn found(names: &[&str]) -> (String, Vec<String>) {
+        let layout = Layout::of(names.iter()).expect("one export");
+        let files = layout.files.iter().map(ArchivedFile::name);
+        (layout.root.join("/"), files.collect())
+    }
+
+    #[test]
+    fn folders_and_files_that_a_file_manager_adds_are_left_out() {
+        let expected = ["G/a.yaml", "H/b"].map(str::to_owned).to_vec();
+
+        for (names, root) in [
+            (&["G/a.yaml", "H/b"][..], ""),
+            (&["./", "./G/", "./G/a.yaml", "/H/b"], ""),
+            (&["x\\", "x\\G\\a.yaml", "x\\H\\b", "x\\Thumbs.db"], "x"),
+            (&["x/y/G/a.yaml", "x/y/H/b", "x/.DS_Store"], "x/y"),
+            (&["x/G/a.yaml", "x/H/b", "__MACOSX/x/G/._a.yaml"], "x"),
+        ] {
+            assert_eq!(found(names), (root.to_owned(), expected.clone()));
+        }
+    }
+
+    #[test]
+    fn a_single_group_is_not_taken_for_a_top_folder() {
+        assert_eq!(found(&["G/a", "G/b"]).0, "");
+        assert_eq!(found(&["x/G/a"]).0, "x");
+        assert_eq!(found(&["dev/G/a", "prod/G/a"]).0, "");
+    }
+
+    #[test]
+    fn the_metadata_marks_the_export() {
+        let names = ["notes.txt", "x/.metadata.yml", "x/G/a"];
+
+        let layout = Layout::of(names.iter()).expect("one export");
+
+        assert_eq!((layout.root.join("/"), layout.files.len()), ("x".into(), 2));
+        assert_eq!(layout.outside[0].name(), "notes.txt");
+        let several = Layout::of(["dev/.metadata.yml", "prod/.meta.yml"].iter());
+        assert!(several.is_err_and(|why| why.contains("several exports")));
+    }
+}

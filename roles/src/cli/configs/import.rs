@@ -1,0 +1,131 @@
+//! `rollcall config import`: checks a whole export, first here and then on the node, and only then
+//! stores it.
+
+use std::fs::File;
+use std::io::BufReader;
+
+use super::archive::{self, Export};
+use super::upload;
+use crate::admin::configs::import::{ImportAction, ImportReport};
+use crate::admin::configs::record::{self, ConfigRecord};
+use crate::cli::args::ImportArgs;
+use crate::cli::error::Error;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+use crate::runtime::admin_client::AdminClient;
+
+pub(super) fn run(client: &AdminClient, args: &ImportArgs) -> Result<Output, Error> {
+    let any_key = record::key(&args.namespace, "", "any").map_err(Error::input)?;
+    let namespace = any_key.namespace();
+    let (records, invalid) = read(args, namespace)?;
+    let plan = upload::check(client, &records, args.on_conflict)?;
+    let obstacles = obstacles(&records, &plan);
+    if !obstacles.is_empty() {
+        return Err(StatusError::Explained(obstacles).into());
+    }
+    if !args.dry_run {
+        let report = upload::store(client, &records, args.on_conflict)?;
+        let counts = counts(&report, invalid);
+        return Ok(Output::line(format!(
+            "Imported into namespace {namespace}: {counts}"
+        )));
+    }
+    let counts = counts(&plan, invalid);
+    let rows = records.into_iter().zip(plan.actions);
+    let rows = rows.map(|(it, action)| [outcome(action).to_owned(), it.group, it.data_id]);
+    let summary = format!("Dry run for namespace {namespace}: {counts}; nothing was changed");
+    Ok(table(["WOULD BE", "GROUP", "DATA_ID"], rows).then(Output::line(summary)))
+}
+
+/// The entries to import, and the number of those that are left out.
+fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize), Error> {
+    let unusable = |why: &str| format!("cannot import {}: {why}", args.file.display());
+    if args.file.is_dir() {
+        return Err(Error::input(unusable("it is a directory; zip it first")));
+    }
+    let file = File::open(&args.file).map_err(|error| error.to_string());
+    let export = file.and_then(|file| archive::read(BufReader::new(file), namespace));
+    let Export {
+        records,
+        mut invalid,
+        warnings,
+    } = export.map_err(|why| Error::input(unusable(&why)))?;
+    warnings.iter().for_each(|warning| warn(warning));
+    if records.is_empty() {
+        let why = "it has no entry to import; an export has one file GROUP/DATA_ID for each";
+        invalid.push(unusable(why));
+        return Err(Error::Input(invalid));
+    }
+    if !invalid.is_empty() && !args.skip_invalid {
+        let advice = "nothing was imported; use --skip-invalid to import the other entries";
+        invalid.push(advice.to_owned());
+        return Err(Error::Input(invalid));
+    }
+    for why in &invalid {
+        warn(&format!("skipped {why}"));
+    }
+    Ok((records, invalid.len()))
+}
+
+/// Why the plan cannot be carried out, one line each.
+fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
+    let conflicts = records.iter().zip(&plan.actions);
+    let conflicts = conflicts.filter(|(_, action)| **action == ImportAction::Abort);
+    let conflicts = conflicts.map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
+    let mut lines: Vec<_> = conflicts.collect();
+    let added_entries = count(plan, ImportAction::Create);
+    let added_bytes = usize::try_from(plan.added_bytes).unwrap_or_default();
+    if !lines.is_empty() {
+        let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
+        lines.push(advice.to_owned());
+    } else if added_entries > plan.free_entries || added_bytes > plan.free_bytes {
+        lines.push(format!(
+            "nothing was imported: the import adds {added_entries} entries and {added_bytes} bytes, but the store has room for {} entries and {} bytes",
+            plan.free_entries, plan.free_bytes
+        ));
+    }
+    lines
+}
+
+fn counts(report: &ImportReport, invalid: usize) -> String {
+    use ImportAction::{Create, Overwrite, Skip, Unchanged};
+    let counts = [Create, Overwrite, Unchanged, Skip].map(|it| (count(report, it), outcome(it)));
+    let counts = counts.into_iter().chain([(invalid, "invalid")]);
+    let counts = counts.filter(|(count, _)| *count > 0);
+    let counts: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
+    counts.join(", ")
+}
+
+fn count(report: &ImportReport, action: ImportAction) -> usize {
+    report.actions.iter().filter(|it| **it == action).count()
+}
+
+fn outcome(action: ImportAction) -> &'static str {
+    match action {
+        ImportAction::Create => "created",
+        ImportAction::Overwrite => "overwritten",
+        ImportAction::Unchanged => "unchanged",
+        ImportAction::Skip | ImportAction::Abort => "skipped",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_must_fit_in_the_store_as_a_whole() {
+        let fits = |free_entries, free_bytes| {
+            let plan = ImportReport {
+                actions: vec![ImportAction::Create, ImportAction::Overwrite],
+                added_bytes: 10,
+                free_entries,
+                free_bytes,
+            };
+            obstacles(&[], &plan).is_empty()
+        };
+
+        assert!(fits(1, 10) && !fits(0, 10) && !fits(1, 9));
+    }
+}

@@ -1,0 +1,66 @@
+//! Decodes a text file as editors and shells save it.
+//!
+//! Notepad adds a byte order mark, and `>` in Windows PowerShell writes UTF-16.
+
+/// The byte order mark, as a character.
+pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The text without its byte order mark. The error is a reason such as "is not UTF-8 (line 3)".
+pub(super) fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    let mut text = match *bytes {
+        [0xff, 0xfe, ..] => utf16(&bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] => utf16(&bytes, u16::from_be_bytes)?,
+        _ => exact_utf8(bytes)?,
+    };
+    if text.starts_with(BYTE_ORDER_MARK) {
+        text.remove(0);
+    }
+    Ok(text)
+}
+
+/// The text byte for byte, which must be UTF-8. The error is a reason, as for [`decode`].
+pub(super) fn exact_utf8(bytes: Vec<u8>) -> Result<String, String> {
+    String::from_utf8(bytes).map_err(|error| match error.as_bytes() {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16, not UTF-8".to_owned(),
+        bytes => {
+            let valid = &bytes[..error.utf8_error().valid_up_to()];
+            let line = valid.split(|&byte| byte == b'\n').count();
+            format!("is not UTF-8 (line {line})")
+        }
+    })
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let units = bytes.as_chunks::<2>().0.iter().copied().map(unit);
+    let text = char::decode_utf16(units).collect::<Result<String, _>>();
+    let text = text.ok().filter(|_| bytes.len().is_multiple_of(2));
+    text.ok_or_else(|| "is damaged UTF-16".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_unicode_encoding_gives_the_same_text() {
+        let marked = "\u{feff}a: 服务 🙂\r\n";
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+
+        for bytes in [
+            marked.into(),
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
+        ] {
+            assert_eq!(decode(bytes).as_deref(), Ok("a: 服务 🙂\r\n"));
+        }
+    }
+
+    #[test]
+    fn another_encoding_is_refused_with_its_line() {
+        let reason = |bytes: &[u8]| exact_utf8(bytes.to_vec()).expect_err("not UTF-8");
+
+        assert_eq!(reason(b"a\nb\n\xb7\xfe"), "is not UTF-8 (line 3)");
+        assert_eq!(reason(b"\xff\xfea\0"), "is UTF-16, not UTF-8");
+        assert!(decode(b"\xff\xfea".to_vec()).is_err());
+    }
+}
