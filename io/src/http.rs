@@ -9,6 +9,7 @@ mod body;
 mod buffers;
 mod capacity;
 mod connection;
+mod deferred;
 mod exchange;
 mod handoff;
 mod head;

@@ -15,6 +15,9 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
+use super::HttpResponse;
+use super::deferred::DeferredResponse;
+
 /// A response body.
 pub struct HttpBody(BodyKind);
 
@@ -25,6 +28,8 @@ enum BodyKind {
         producer: Producer,
         is_endless: bool,
     },
+    /// Stands for a whole response. It is resolved before anything is sent.
+    Deferred(Box<DeferredResponse>),
 }
 
 /// The piece that waits to be sent.
@@ -108,6 +113,28 @@ impl HttpBody {
         self
     }
 
+    /// A response that `wait` decides later. `fallback` is sent if `wait` returns `None`, the client
+    /// closes its write side, or the server stops.
+    pub fn deferred(
+        fallback: HttpResponse,
+        wait: impl Future<Output = Option<HttpResponse>> + 'static,
+    ) -> HttpResponse {
+        let wait = Box::pin(wait);
+        let deferred = DeferredResponse { wait, fallback };
+        HttpResponse::new(Self(BodyKind::Deferred(Box::new(deferred))))
+    }
+
+    /// Takes the deferred response that this body stands for, if it does.
+    pub(super) fn take_deferred(&mut self) -> Option<Box<DeferredResponse>> {
+        match std::mem::replace(&mut self.0, BodyKind::Whole(None)) {
+            BodyKind::Deferred(deferred) => Some(deferred),
+            other => {
+                self.0 = other;
+                None
+            }
+        }
+    }
+
     /// Takes the bytes of a complete body if they meet `condition`, and leaves it empty.
     pub(super) fn take_whole_if(
         &mut self,
@@ -115,7 +142,7 @@ impl HttpBody {
     ) -> Option<Bytes> {
         match &mut self.0 {
             BodyKind::Whole(bytes) => bytes.take_if(condition),
-            BodyKind::Produced { .. } => None,
+            BodyKind::Produced { .. } | BodyKind::Deferred(_) => None,
         }
     }
 
@@ -159,6 +186,7 @@ impl hyper::body::Body for HttpBody {
                     .map(Frame::data)
                     .map(Ok),
             ),
+            BodyKind::Deferred(_) => Poll::Ready(None),
             BodyKind::Produced { slot, producer, .. } => {
                 match poll_producer(producer, slot, context) {
                     Poll::Pending => Poll::Pending,
@@ -172,6 +200,7 @@ impl hyper::body::Body for HttpBody {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             BodyKind::Whole(bytes) => bytes.as_ref().is_none_or(Bytes::is_empty),
+            BodyKind::Deferred(_) => true,
             BodyKind::Produced { slot, producer, .. } => {
                 producer.is_none() && slot.borrow().is_none()
             }
@@ -183,7 +212,7 @@ impl hyper::body::Body for HttpBody {
             BodyKind::Whole(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            BodyKind::Produced { .. } => SizeHint::default(),
+            BodyKind::Produced { .. } | BodyKind::Deferred(_) => SizeHint::default(),
         }
     }
 }
@@ -193,6 +222,7 @@ impl fmt::Debug for HttpBody {
         match &self.0 {
             BodyKind::Whole(bytes) => f.debug_tuple("Whole").field(bytes).finish(),
             BodyKind::Produced { .. } => f.write_str("Produced"),
+            BodyKind::Deferred(_) => f.write_str("Deferred"),
         }
     }
 }

@@ -235,6 +235,7 @@ async fn run_hyper<S: HttpService>(
     let exchanges = Exchanges {
         origin,
         permit,
+        transport,
         service,
         departure: Cell::default(),
     };

@@ -17,7 +17,7 @@ use rollcall_core::limits::{HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
 use super::handoff::{Handoff, HandoffChannel};
 use super::permits::HttpPermit;
 use super::refusal::Cutoff;
-use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress};
+use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress, HttpTransport};
 use super::{
     Admitted, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService, Interrupted,
     RequestHead, head,
@@ -35,6 +35,7 @@ pub(super) enum Departure {
 pub(super) struct Exchanges<'a, S> {
     pub(super) origin: &'a ConnectionOrigin,
     pub(super) permit: &'a HttpPermit,
+    pub(super) transport: &'a HttpTransport,
     pub(super) service: &'a S,
     /// Set by a request that hyper must not answer.
     pub(super) departure: Cell<Option<Departure>>,
@@ -53,6 +54,9 @@ impl<S: HttpService> Exchanges<'_, S> {
             refusal.response()
         });
         progress.buffers.release_request();
+        if let Some(deferred) = response.body_mut().take_deferred() {
+            response = deferred.resolve(self.transport, self.permit).await;
+        }
         head::complete_response(&mut response);
         if wants_body && response.body().is_endless() {
             return self.depart(Departure::Endless(response.into())).await;

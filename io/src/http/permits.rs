@@ -52,8 +52,8 @@ struct PermitEntry {
 }
 
 impl PermitEntry {
-    /// The sort key for eviction: waiting connections before slow readers, and the oldest first.
-    /// `None` for a busy or already evicted connection.
+    /// The sort key for eviction: idle connections before slow readers and long polls, and the
+    /// oldest first. `None` for a busy or already evicted connection.
     fn eviction_rank(&self) -> Option<(bool, Instant)> {
         let progress = &self.progress;
         let stalled = progress.stalled_since();
@@ -61,6 +61,7 @@ impl PermitEntry {
             _ if self.is_evicted => None,
             _ if stalled.is_some() => stalled.map(|since| (true, since)),
             HttpPhase::Answering(_) | HttpPhase::Streaming => None,
+            HttpPhase::Waiting => Some((true, progress.since())),
             HttpPhase::Opened
             | HttpPhase::Idle
             | HttpPhase::Head

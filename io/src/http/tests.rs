@@ -1,5 +1,6 @@
 //! Tests over real sockets: an executor serves, and the test sends raw bytes from its own thread.
 
+mod deferred;
 mod handoffs;
 mod heads;
 

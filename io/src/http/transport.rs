@@ -57,6 +57,8 @@ pub(super) enum HttpPhase {
     Body,
     /// The response is being produced and sent.
     Answering(Urgency),
+    /// A deferred response is awaited or sent.
+    Waiting,
     /// An endless response is being streamed.
     Streaming,
     /// The last response was sent, and the client may close.

@@ -33,8 +33,13 @@ impl ParameterError {
         ))
     }
 
-    /// Does not repeat the value, which may be a password.
+    /// Does not repeat the value, which may be a password. An unusual name is not repeated either:
+    /// it may be the rest of a value with an unescaped `&`.
     fn undecodable(name: &[u8], reason: &str) -> Self {
+        let is_usual = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+        if !name.iter().all(is_usual) {
+            return Self(format!("a parameter {reason}"));
+        }
         let name = String::from_utf8_lossy(name);
         Self(format!("parameter {:?} {reason}", shortened(&name)))
     }
@@ -207,6 +212,7 @@ mod tests {
                 "parameter \"password\" has an invalid percent escape; write % as %25"
             );
         }
+        assert!(!error("content=user&secret%zz").contains("secret"));
         assert_eq!(error("a=%ff"), "parameter \"a\" is not valid UTF-8");
         assert!(error(&format!("{}=%", "é".repeat(10_000))).len() < 250);
     }
