@@ -50,6 +50,12 @@ impl Pattern {
             .all(|name| parts.next().is_none_or(|part| matches(part, name)));
         all && parts.next().is_none()
     }
+
+    /// Returns whether the pattern can match something in a namespace.
+    pub fn reaches_namespace(&self, namespace: &str) -> bool {
+        let part = self.0.split(SEPARATOR).nth(1);
+        part.is_none_or(|part| matches(part, namespace))
+    }
 }
 
 /// Glob matching that backtracks only to the last `*`, so the cost is at most the product of both

@@ -1,11 +1,15 @@
 //! Checks credentials against the access keys, and decides what a caller may do.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
-use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Permission};
+use crate::auth::{ANONYMOUS, AccessKeys, AdminRole, Pattern, Permission};
 use crate::limits;
 use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, OwnerTag, RegisterId, RegistrationOwner};
+use crate::meta::config::{ConfigKey, DEFAULT_NAMESPACE};
+use crate::model::names::{
+    DEFAULT_INSTANCE_ID, DataInfoId, OwnerTag, RegisterId, RegistrationOwner,
+};
 use crate::protocol::sofa::Credentials;
 
 use super::identity::{Caller, Principal};
@@ -13,14 +17,16 @@ use super::refusal::{Refusal, RefusalKind};
 use super::throttle::{Attempt, GuessTarget};
 
 /// The groups under which nodes store their own records among the configuration values.
-const INTERNAL_GROUPS: [&str; 7] = [
+const INTERNAL_GROUPS: [&str; 9] = [
     "ACCESS_KEY",
     "CLUSTER_SETTING",
     "DATA_CENTER",
     "DRAINED_NODE",
     "INSTANCE_OVERRIDE",
+    "NACOS_NAMESPACE",
     "NACOS_PERSISTENT",
     "NACOS_SERVICE",
+    "NACOS_SWITCH",
 ];
 
 /// A client's proof that it holds an access key.
@@ -113,6 +119,18 @@ impl Grant {
     pub fn scope(&self, id: &RegisterId) -> RegisterId {
         id.scoped_to(self.0.owner)
     }
+}
+
+/// A caller's standing toward configuration entries. Only the guard makes one, and it checks the
+/// grant against its current keys for each entry, so that all listeners of a request share one.
+#[derive(Clone, Debug)]
+pub struct ConfigGrant(Arc<ConfigHolder>);
+
+#[derive(Debug)]
+struct ConfigHolder {
+    principal: Option<Principal>,
+    /// It has the admin token or an operator certificate, which no change of the keys affects.
+    is_administrator: bool,
 }
 
 /// The access keys at one point in time, and every decision that depends on them.
@@ -273,6 +291,107 @@ impl Guard {
             || self.allows(principal, Permission::Publish, service)
             || self.admin_role(principal) >= AdminRole::Read
     }
+
+    /// Whether the caller has some permission on a service or a configuration entry in a namespace,
+    /// which is given as an instance id.
+    pub fn reaches_namespace(&self, caller: &Caller, instance_id: &str) -> bool {
+        let (instance_id, namespace) = match instance_id {
+            "" | DEFAULT_INSTANCE_ID => (DEFAULT_INSTANCE_ID, DEFAULT_NAMESPACE),
+            other => (other, other),
+        };
+        let reaches = |(permission, namespace)| {
+            let mut patterns = self.patterns(caller.principal.as_ref(), permission);
+            patterns.any(|pattern| pattern.reaches_namespace(namespace))
+        };
+        let spellings = [
+            (Permission::Publish, instance_id),
+            (Permission::Subscribe, instance_id),
+            (Permission::ReadConfig, namespace),
+            (Permission::WriteConfig, namespace),
+        ];
+        self.is_open() || spellings.into_iter().any(reaches)
+    }
+
+    /// The patterns of the principal's key and of the anonymous key.
+    fn patterns<'a>(
+        &'a self,
+        principal: Option<&'a Principal>,
+        permission: Permission,
+    ) -> impl Iterator<Item = &'a Pattern> {
+        let names = self.key_name(principal).into_iter().chain([ANONYMOUS]);
+        let keys = names.filter_map(|name| self.keys.find(name));
+        keys.flat_map(move |key| key.patterns(permission))
+    }
+
+    /// The grant of a caller that was authenticated with these keys.
+    pub fn config_grant(&self, caller: &Caller) -> ConfigGrant {
+        // An operator by its key's role, or as a local program, depends on the keys.
+        let is_administrator = caller.is_operator
+            && !self.is_open()
+            && self.admin_role(caller.principal.as_ref()) < AdminRole::Operate;
+        ConfigGrant(Arc::new(ConfigHolder {
+            principal: caller.principal.clone(),
+            is_administrator,
+        }))
+    }
+
+    fn covers_all_configs(&self, grant: &ConfigGrant) -> bool {
+        self.is_open()
+            || grant.0.is_administrator
+            || self.admin_role(grant.0.principal.as_ref()) == AdminRole::Administer
+    }
+
+    /// Whether a grant has a permission on a configuration entry.
+    pub fn covers_config(
+        &self,
+        grant: &ConfigGrant,
+        permission: Permission,
+        key: &ConfigKey,
+    ) -> bool {
+        let names = [key.data_id(), key.namespace(), key.group()];
+        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
+        self.covers_all_configs(grant) || patterns.any(|pattern| pattern.covers_names(names))
+    }
+
+    /// Whether a caller has a permission on a configuration entry.
+    pub fn allows_config(&self, caller: &Caller, permission: Permission, key: &ConfigKey) -> bool {
+        self.covers_config(&self.config_grant(caller), permission, key)
+    }
+
+    /// Like [`Self::covers_config`], with the refusal.
+    pub fn check_config(
+        &self,
+        grant: &ConfigGrant,
+        permission: Permission,
+        key: &ConfigKey,
+    ) -> Result<(), Refusal> {
+        let is_allowed = self.covers_config(grant, permission, key);
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| config_denied(grant, permission, key))
+    }
+
+    /// Checks that a grant may read some configuration entries.
+    pub fn check_config_listing(&self, grant: &ConfigGrant) -> Result<(), Refusal> {
+        let permission = Permission::ReadConfig;
+        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
+        let is_allowed = self.covers_all_configs(grant) || patterns.next().is_some();
+        is_allowed
+            .then_some(())
+            .ok_or_else(|| config_denied(grant, permission, &"entries"))
+    }
+}
+
+fn config_denied(grant: &ConfigGrant, permission: Permission, what: &dyn Display) -> Refusal {
+    let name = grant.0.principal.as_ref().map_or(ANONYMOUS, |it| &it.name);
+    let verb = match permission {
+        Permission::WriteConfig => "write",
+        _ => "read",
+    };
+    let message = format!(
+        "permission denied for {name} to {verb} config {what}; grant access with `rollcall access add-key --{verb}-config`"
+    );
+    Refusal::new(RefusalKind::Denied, message)
 }
 
 fn denied(caller: &Caller) -> Refusal {
