@@ -8,6 +8,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
+use serde_json::Value as Json;
+use tempfile::TempDir;
 
 use crate::WAIT_TIMEOUT;
 use crate::drivers::ClientKind;
@@ -72,6 +74,8 @@ pub struct SimClient {
     next_id: u64,
     /// The number of publishes by each publisher, which is the version of its registration.
     publications: BTreeMap<String, i64>,
+    /// Where the library keeps its caches, so that it finds none from another process.
+    _home: TempDir,
 }
 
 impl SimClient {
@@ -87,7 +91,8 @@ impl SimClient {
     ) -> Self {
         crate::cpu::claim();
         let mut command = kind.command();
-        command.envs(variables);
+        let home = tempfile::tempdir().expect("a temporary folder");
+        command.envs(variables).env("DRIVER_HOME", home.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         if std::env::var_os("ROLLCALL_TEST_CLIENT_LOG").is_none() {
             command.stderr(Stdio::null());
@@ -106,6 +111,7 @@ impl SimClient {
             unread: VecDeque::new(),
             next_id: 0,
             publications: BTreeMap::new(),
+            _home: home,
         };
         client.wait_for_event("its start", |event| event.event == "ready");
         client
@@ -279,6 +285,49 @@ impl SimClient {
         while self.config(name) != wanted {}
     }
 
+    /// Like [`Self::config_until`], but returns false if the value does not arrive in `time`.
+    pub fn config_within(&mut self, name: &str, value: Option<&str>, time: Duration) -> bool {
+        let wanted = value.map(Text::from);
+        let is_match = |event: &DriverEvent| {
+            event.event == "config" && event.name == name && event.value == wanted
+        };
+        self.next_event(time, is_match).is_ok()
+    }
+
+    /// Reads a configuration entry from a Nacos server. The error is the library's.
+    pub fn get_config(&mut self, data_id: &str) -> Result<Option<Text>, String> {
+        self.try_command("get_config", serde_json::json!({ "dataId": data_id }))?;
+        let event = self.wait_for_event(data_id, |event| event.event == "entry");
+        Ok(event.value)
+    }
+
+    /// Takes the lines that the process has logged as errors before its last response.
+    pub fn logged_errors(&mut self) -> Vec<String> {
+        let errors = self.take_unread("error", "").into_iter();
+        errors.filter_map(|error| error.message).collect()
+    }
+
+    /// Sends a command with the fields of this object, and asserts that it succeeds.
+    pub fn command(&mut self, what: &str, fields: Json) {
+        if let Err(error) = self.try_command(what, fields.clone()) {
+            let errors = self.logged_errors();
+            panic!(
+                "{:?}: {what} {fields}: {error}; logged: {errors:#?}",
+                self.kind
+            );
+        }
+    }
+
+    /// Sends a command with the fields of this object. The error is the library's.
+    pub fn try_command(&mut self, what: &str, fields: Json) -> Result<(), String> {
+        let fields = fields.to_string();
+        let answer = self.exchange(what, &fields[1..fields.len() - 1]);
+        match answer.event.as_str() {
+            "done" => Ok(()),
+            _ => Err(answer.message.unwrap_or_default()),
+        }
+    }
+
     /// Collects the lists that a subscriber's observer receives during `time`.
     pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<ObservedList> {
         let deadline = Instant::now() + time;
@@ -340,16 +389,20 @@ impl SimClient {
     }
 
     fn send_command(&mut self, what: &str, rest: &str) -> u64 {
+        let answer = self.exchange(what, rest);
+        assert_eq!(answer.event, "done", "{what} {rest}: {:?}", answer.message);
+        answer.at
+    }
+
+    fn exchange(&mut self, what: &str, rest: &str) -> DriverEvent {
         self.next_id += 1;
         let id = self.next_id;
         let commands = self.commands.as_mut().expect("open until the end");
         writeln!(commands, r#"{{"id":{id},"do":"{what}",{rest}}}"#)
             .expect("the driver reads its commands");
-        let answer = self.wait_for_event(&format!("the answer to {what}"), |event| {
+        self.wait_for_event(&format!("the answer to {what}"), |event| {
             event.id == Some(id)
-        });
-        assert_eq!(answer.event, "done", "{what} {rest}: {:?}", answer.message);
-        answer.at
+        })
     }
 
     /// Removes and returns the unread events of this kind and name.
@@ -367,22 +420,31 @@ impl SimClient {
         wanted: &str,
         is_match: impl Fn(&DriverEvent) -> bool,
     ) -> DriverEvent {
-        if let Some(index) = self.unread.iter().position(&is_match) {
-            return self.unread.remove(index).expect("it was just found");
-        }
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
-            match self
-                .events
-                .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-            {
-                Ok(event) if is_match(&event) => return event,
-                Ok(event) => self.unread.push_back(event),
-                Err(why) => panic!(
+        self.next_event(WAIT_TIMEOUT, is_match)
+            .unwrap_or_else(|why| {
+                panic!(
                     "{:?}: {wanted} did not come ({why}); unread: {:#?}",
                     self.kind, self.unread
-                ),
+                )
+            })
+    }
+
+    fn next_event(
+        &mut self,
+        timeout: Duration,
+        is_match: impl Fn(&DriverEvent) -> bool,
+    ) -> Result<DriverEvent, RecvTimeoutError> {
+        if let Some(index) = self.unread.iter().position(&is_match) {
+            return Ok(self.unread.remove(index).expect("it was just found"));
+        }
+        let deadline = Instant::now() + timeout;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let event = self.events.recv_timeout(left)?;
+            if is_match(&event) {
+                return Ok(event);
             }
+            self.unread.push_back(event);
         }
     }
 }

@@ -20,8 +20,7 @@ pub enum ClientKind {
     Rpc,
     /// `org.apache.dubbo:dubbo`, which calls services that it discovers through a Nacos client.
     Dubbo,
-    /// `com.alibaba.cloud:spring-cloud-starter-alibaba-nacos-discovery`, Spring's service
-    /// discovery.
+    /// Spring Cloud Alibaba, with its Nacos starters for discovery and configuration.
     Spring,
     /// `com.alibaba.nacos:nacos-client` of this version.
     Nacos(&'static str),
@@ -154,6 +153,10 @@ fn java(module: &str, program: &str) -> Command {
 }
 
 fn build_java(folder: &Path) {
+    for module in JAVA_MODULES {
+        // Maven keeps the jars of former dependencies. The first build has no such directory.
+        let _ = fs::remove_dir_all(folder.join(module).join("target/lib"));
+    }
     run(Command::new("mvn")
         .args(["--quiet", "--batch-mode", "package"])
         .current_dir(folder));
@@ -249,7 +252,7 @@ struct NativeDriver {
     /// The required tools. The first one runs the build.
     tools: &'static [&'static str],
     folder: &'static str,
-    sources: [&'static str; 3],
+    sources: &'static [&'static str],
     build: &'static [&'static str],
     output: &'static str,
     built: OnceLock<()>,
@@ -259,7 +262,7 @@ static NACOS_GO: NativeDriver = NativeDriver {
     what: "the Go client",
     tools: &["go"],
     folder: "go",
-    sources: ["go.mod", "go.sum", "main.go"],
+    sources: &["go.mod", "go.sum", "main.go", "config.go"],
     build: &["build", "-o", "target/driver", "."],
     output: "target/driver",
     built: OnceLock::new(),
@@ -269,7 +272,7 @@ static NACOS_RUST: NativeDriver = NativeDriver {
     what: "the Rust client",
     tools: &["cargo"],
     folder: "rust",
-    sources: ["Cargo.toml", "Cargo.lock", "src"],
+    sources: &["Cargo.toml", "Cargo.lock", "src"],
     build: &["build", "--quiet", "--locked", "--target-dir", "target"],
     output: "target/debug/driver",
     built: OnceLock::new(),
@@ -296,7 +299,7 @@ static H2SPEC: NativeDriver = NativeDriver {
     what: "HTTP/2 conformance",
     tools: &["go"],
     folder: "h2spec",
-    sources: ["go.mod", "go.sum", "tools.go"],
+    sources: &["go.mod", "go.sum", "tools.go"],
     build: &[
         "build",
         "-o",
@@ -316,7 +319,7 @@ fn program(program: &'static NativeDriver) -> Command {
     let folder = clients().join(program.folder);
     program.built.get_or_init(|| {
         require(program.what, program.tools);
-        let sources = program.sources.map(str::to_owned);
+        let sources: Vec<_> = program.sources.iter().map(|&it| it.to_owned()).collect();
         build(&folder, &[program.output.to_owned()], &sources, |folder| {
             run(Command::new(program.tools[0])
                 .args(program.build)

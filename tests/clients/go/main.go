@@ -32,6 +32,7 @@ type command struct {
 	Name     string   `json:"name"`
 	DataID   string   `json:"dataId"`
 	Values   []string `json:"values"`
+	configFields
 }
 
 type event struct {
@@ -41,6 +42,7 @@ type event struct {
 	Message string              `json:"message,omitempty"`
 	Name    string              `json:"name"`
 	Zones   map[string][]string `json:"zones"`
+	Value   string              `json:"value,omitempty"`
 }
 
 type driver struct {
@@ -48,6 +50,7 @@ type driver struct {
 	services      map[string]string
 	published     map[string][]vo.RegisterInstanceParam
 	subscriptions map[string]*vo.SubscribeParam
+	configs       configCommands
 }
 
 // An instance with this among its metadata outlives its client.
@@ -121,7 +124,7 @@ func (d *driver) perform(command *command) error {
 		say(event{Event: "services", Name: command.Name, Zones: map[string][]string{"all": services.Doms}})
 		return err
 	}
-	return fmt.Errorf("unknown command %s", command.Do)
+	return d.configs.perform(command)
 }
 
 func (d *driver) connect(command *command) (err error) {

@@ -84,8 +84,7 @@
               <exclude>rollcall/RpcDriver.java</exclude>
               <exclude>rollcall/DubboDriver.java</exclude>
               <exclude>rollcall/SpringDriver.java</exclude>
-              <exclude>rollcall/NacosDriver.java</exclude>
-              <exclude>rollcall/NacosBatchDriver.java</exclude>
+              <exclude>rollcall/Nacos*.java</exclude>
             </excludes>
           </configuration>
           <executions>

@@ -16,6 +16,7 @@ from v2.nacos import (
 from v2.nacos.common.client_config import TLSConfig
 
 from commands import clusters, instance, obey, say
+from grpc_config import ConfigCommands
 
 # An instance with this among its metadata outlives its client.
 PERSISTENT = 'persistent'
@@ -34,7 +35,7 @@ def told(instances):
     return clusters((it.clusterName, it.ip, it.port, it.metadata) for it in instances)
 
 
-class Driver:
+class Driver(ConfigCommands):
     def __init__(self):
         self.naming = None
         self.names = {}

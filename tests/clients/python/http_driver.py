@@ -6,12 +6,13 @@ from nacos import NacosClient
 from nacos.listener import SubscribeListener
 
 from commands import clusters, instance, obey, say
+from http_config import ConfigCommands
 
 BEAT_SECONDS = 5
 LOOK_SECONDS = 1
 
 
-class Driver:
+class Driver(ConfigCommands):
     def __init__(self):
         self.client = None
         self.names = {}

@@ -21,6 +21,17 @@
       <artifactId>nacos-client</artifactId>
       <version>2.5.1</version>
     </dependency>
+    <!-- The driver reports logged errors, so the logs go to java.util.logging instead of nowhere. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-jdk14</artifactId>
+      <version>1.7.21</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-nop</artifactId>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 
   <build>
@@ -33,8 +44,7 @@
             <exclude>rollcall/Driver.java</exclude>
             <exclude>rollcall/RpcDriver.java</exclude>
             <exclude>rollcall/SpringDriver.java</exclude>
-            <exclude>rollcall/NacosDriver.java</exclude>
-            <exclude>rollcall/NacosBatchDriver.java</exclude>
+            <exclude>rollcall/Nacos*.java</exclude>
           </excludes>
         </configuration>
       </plugin>

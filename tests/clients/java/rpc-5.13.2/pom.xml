@@ -69,8 +69,7 @@
           <excludes combine.self="override">
             <exclude>rollcall/DubboDriver.java</exclude>
             <exclude>rollcall/SpringDriver.java</exclude>
-            <exclude>rollcall/NacosDriver.java</exclude>
-            <exclude>rollcall/NacosBatchDriver.java</exclude>
+            <exclude>rollcall/Nacos*.java</exclude>
           </excludes>
         </configuration>
       </plugin>

@@ -47,6 +47,11 @@
       <version>2023.0.3.2</version>
     </dependency>
     <dependency>
+      <groupId>com.alibaba.cloud</groupId>
+      <artifactId>spring-cloud-starter-alibaba-nacos-config</artifactId>
+      <version>2023.0.3.2</version>
+    </dependency>
+    <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-starter-loadbalancer</artifactId>
     </dependency>
@@ -76,8 +81,7 @@
             <exclude>rollcall/Driver.java</exclude>
             <exclude>rollcall/RpcDriver.java</exclude>
             <exclude>rollcall/DubboDriver.java</exclude>
-            <exclude>rollcall/NacosDriver.java</exclude>
-            <exclude>rollcall/NacosBatchDriver.java</exclude>
+            <exclude>rollcall/Nacos*.java</exclude>
           </excludes>
         </configuration>
       </plugin>

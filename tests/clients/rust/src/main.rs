@@ -1,6 +1,8 @@
 //! Puts the published Nacos client for Rust under the command of a test: one JSON command a line on standard input, one JSON event a line on
 //! standard output. Times are those of the monotonic clock that every process of one host shares.
 
+mod config;
+
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufRead, Write};
 use std::sync::Arc;
@@ -29,6 +31,11 @@ struct Command {
     name: String,
     data_id: String,
     values: Vec<String>,
+    servers: String,
+    user: Option<String>,
+    password: Option<String>,
+    value: String,
+    cas_md5: Option<String>,
 }
 
 type Failure = Box<dyn std::error::Error>;
@@ -40,6 +47,7 @@ struct Driver {
     services: HashMap<String, String>,
     published: HashMap<String, Vec<ServiceInstance>>,
     observers: HashMap<String, Arc<Observer>>,
+    configs: config::ConfigCommands,
 }
 
 /// Tells what the client holds whenever it calls: it may call for a newer list before it does for an older one.
@@ -135,7 +143,7 @@ impl Driver {
                 say(json!({"event": "services", "name": name, "zones": {"all": names}}));
                 Ok(())
             }
-            unknown => Err(format!("unknown command {unknown}").into()),
+            _ => self.configs.perform(command).await,
         }
     }
 

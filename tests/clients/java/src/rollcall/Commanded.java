@@ -25,6 +25,8 @@ abstract class Commanded {
     Commanded() {
         // Whatever a client prints must not look like an event.
         System.setOut(System.err);
+        // Clients keep caches and snapshots in the home directory.
+        System.setProperty("user.home", System.getenv().getOrDefault("DRIVER_HOME", System.getProperty("java.io.tmpdir")));
     }
 
     /** Says whether the command is already done; one that waits answers later by itself. */
@@ -66,6 +68,12 @@ abstract class Commanded {
     static String text(JsonObject command, String key) {
         JsonElement value = command.get(key);
         return value == null || value.isJsonNull() ? null : value.getAsString();
+    }
+
+    /** The `host:port` of each server in a `connect` command, separated by commas. */
+    static String servers(JsonObject command) {
+        String servers = text(command, "servers");
+        return servers != null ? servers : text(command, "host") + ":" + command.get("port").getAsInt();
     }
 
     static String[] values(JsonObject command) {

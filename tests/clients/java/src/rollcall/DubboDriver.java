@@ -10,11 +10,15 @@ import org.apache.dubbo.config.ReferenceConfig;
 import org.apache.dubbo.config.RegistryConfig;
 import org.apache.dubbo.config.ServiceConfig;
 import org.apache.dubbo.config.bootstrap.DubboBootstrap;
+import org.apache.dubbo.rpc.model.FrameworkModel;
 
-/** Puts Dubbo, which knows providers from the published Nacos client alone, under the command of a test: a process provides a service or calls it. */
+/**
+ * Runs Dubbo applications that provide a service or call it. Each command starts an application that shares nothing with the others. The registry
+ * address is also the config center and the metadata center, which is Dubbo's default.
+ */
 public final class DubboDriver extends Commanded {
     private final Map<String, Caller> callers = new HashMap<>();
-    private final DubboBootstrap dubbo = DubboBootstrap.getInstance();
+    private String registry;
 
     /** The service: whoever is called tells its address. */
     public interface Echo {
@@ -22,20 +26,30 @@ public final class DubboDriver extends Commanded {
         String address();
     }
 
+    /** The service of `register-mode: instance`. Each mode has its own interface, so that none relies on the mapping of another. */
+    public interface InstanceEcho extends Echo {}
+
+    /** The service of `register-mode: interface`. */
+    public interface InterfaceEcho extends Echo {}
+
     public static void main(String[] arguments) throws IOException {
-        // It keeps files in the home of whoever runs a test.
-        System.setProperty("user.home", System.getProperty("java.io.tmpdir"));
-        new DubboDriver().obey();
+        DubboDriver driver = new DubboDriver();
+        ErrorReporter.install(driver);
+        // A slow test host is no error.
+        for (String timeout : new String[] {"timeout", "server.check.timeout", "health.timeout", "channel.capability.negotiation.timeout"}) {
+            System.setProperty("nacos.remote.client.grpc." + timeout, "30000");
+        }
+        driver.obey();
     }
 
     @Override
     boolean perform(JsonObject command) {
         String name = text(command, "name");
         switch (command.get("do").getAsString()) {
-            case "connect" -> connect(text(command, "host") + ":" + command.get("port").getAsInt());
-            case "publish" -> provide(text(command, "dataId"), values(command)[0]);
+            case "connect" -> registry = "nacos://" + servers(command).replaceFirst(",", "?backup=");
+            case "publish" -> provide(command, values(command)[0]);
             case "subscribe" -> {
-                Caller caller = new Caller(name, text(command, "dataId"));
+                Caller caller = new Caller(command);
                 callers.put(name, caller);
                 caller.begin();
             }
@@ -45,34 +59,47 @@ public final class DubboDriver extends Commanded {
         return true;
     }
 
-    private void connect(String registry) {
-        ApplicationConfig application = new ApplicationConfig("tests");
+    private DubboBootstrap application(JsonObject command) {
+        ApplicationConfig application = new ApplicationConfig(text(command, "name"));
         application.setQosEnable(false);
-        dubbo.application(application).registry(new RegistryConfig("nacos://" + registry));
+        application.setRegisterMode(text(command, "registerMode"));
+        application.setMetadataType(text(command, "metadataType"));
+        return DubboBootstrap.newInstance(new FrameworkModel()).application(application).registry(new RegistryConfig(registry));
     }
 
-    private void provide(String service, String address) {
+    private static Class<? extends Echo> serviceInterface(JsonObject command) {
+        return switch (String.valueOf(text(command, "registerMode"))) {
+            case "instance" -> InstanceEcho.class;
+            case "interface" -> InterfaceEcho.class;
+            default -> Echo.class;
+        };
+    }
+
+    private void provide(JsonObject command, String address) {
         String[] hostAndPort = address.split(":");
         ProtocolConfig protocol = new ProtocolConfig("dubbo", Integer.parseInt(hostAndPort[1]));
         protocol.setHost(hostAndPort[0]);
         ServiceConfig<Echo> provided = new ServiceConfig<>();
-        provided.setInterface(Echo.class);
-        provided.setVersion(service);
-        provided.setRef(() -> address);
-        dubbo.protocol(protocol).service(provided).start();
+        provided.setInterface(serviceInterface(command));
+        provided.setVersion(text(command, "dataId"));
+        provided.setRef(new Provider(address));
+        application(command).protocol(protocol).service(provided).start();
     }
+
+    /** Implements the service of every mode. */
+    public record Provider(String address) implements InstanceEcho, InterfaceEcho {}
 
     private final class Caller extends Calls {
         private final Echo service;
 
-        Caller(String name, String service) {
-            super(DubboDriver.this, name);
+        Caller(JsonObject command) {
+            super(DubboDriver.this, text(command, "name"));
             ReferenceConfig<Echo> consumer = new ReferenceConfig<>();
-            consumer.setInterface(Echo.class);
-            consumer.setVersion(service);
+            consumer.setInterface(serviceInterface(command));
+            consumer.setVersion(text(command, "dataId"));
             consumer.setTimeout(TIMEOUT_MS);
             consumer.setRetries(0);
-            dubbo.reference(consumer).start();
+            application(command).reference(consumer).start();
             this.service = consumer.get();
         }
 

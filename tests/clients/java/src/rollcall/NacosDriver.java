@@ -23,6 +23,7 @@ public class NacosDriver extends Commanded {
 
     private final Map<String, Registration> registrations = new ConcurrentHashMap<>();
     private final Properties properties = new Properties();
+    private final NacosConfigCommands configs = new NacosConfigCommands(this);
     private NamingMaintainService maintenance;
     NamingService naming;
 
@@ -42,7 +43,7 @@ public class NacosDriver extends Commanded {
                 case "update" -> update(command);
                 case "peek" -> peek(command);
                 case "services" -> services(command);
-                default -> throw new IllegalArgumentException("unknown command " + command.get("do"));
+                default -> configs.perform(command);
             }
         } catch (NacosException e) {
             throw new IllegalStateException(e.getErrCode() + " " + e.getErrMsg(), e);
@@ -51,7 +52,7 @@ public class NacosDriver extends Commanded {
     }
 
     private void connect(JsonObject command) throws NacosException {
-        properties.setProperty("serverAddr", text(command, "host") + ":" + command.get("port").getAsInt());
+        properties.setProperty("serverAddr", servers(command));
         if (text(command, "instance") != null) {
             properties.setProperty("namespace", text(command, "instance"));
         }

@@ -3,14 +3,20 @@ package rollcall;
 import com.google.gson.JsonObject;
 import java.io.IOException;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.cloud.client.discovery.DiscoveryClient;
 import org.springframework.cloud.client.loadbalancer.LoadBalanced;
+import org.springframework.cloud.context.config.annotation.RefreshScope;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
 import org.springframework.core.env.Environment;
 import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestTemplate;
 
@@ -23,16 +29,37 @@ public final class SpringDriver extends Commanded {
     /** The service: whoever is called tells its address. */
     @EnableAutoConfiguration
     @RestController
+    @Import(Greeting.class)
     static class Provider {
         private final Environment environment;
+        private final DiscoveryClient discovery;
 
-        Provider(Environment environment) {
+        Provider(Environment environment, DiscoveryClient discovery) {
             this.environment = environment;
+            this.discovery = discovery;
+        }
+
+        @GetMapping("/instances/{service}")
+        List<String> instances(@PathVariable("service") String service) {
+            return discovery.getInstances(service).stream().map(it -> it.getHost() + ":" + it.getPort()).sorted().toList();
         }
 
         @GetMapping("/address")
         String address() {
             return environment.getProperty("server.address") + ":" + environment.getProperty("server.port");
+        }
+    }
+
+    /** Serves a value of the imported configuration. Spring replaces the bean when the configuration changes. */
+    @RefreshScope
+    @RestController
+    static class Greeting {
+        @Value("${greeting:none}")
+        private String greeting;
+
+        @GetMapping("/greeting")
+        public Map<String, String> greeting() {
+            return Map.of("greeting", greeting);
         }
     }
 
@@ -47,8 +74,6 @@ public final class SpringDriver extends Commanded {
     }
 
     public static void main(String[] arguments) throws IOException {
-        // The Nacos client keeps files in the home of whoever runs a test.
-        System.setProperty("user.home", System.getProperty("java.io.tmpdir"));
         System.setProperty("org.springframework.boot.logging.LoggingSystem", "none");
         new SpringDriver().obey();
     }
@@ -57,7 +82,7 @@ public final class SpringDriver extends Commanded {
     boolean perform(JsonObject command) {
         String name = text(command, "name");
         switch (command.get("do").getAsString()) {
-            case "connect" -> registry = text(command, "host") + ":" + command.get("port").getAsInt();
+            case "connect" -> registry = servers(command);
             case "publish" -> provide(text(command, "dataId"), values(command)[0]);
             case "subscribe" -> {
                 Caller caller = new Caller(name, text(command, "dataId"));
@@ -73,7 +98,7 @@ public final class SpringDriver extends Commanded {
     private SpringApplicationBuilder application(Class<?> what) {
         return new SpringApplicationBuilder(what)
                 .bannerMode(org.springframework.boot.Banner.Mode.OFF)
-                .properties("spring.cloud.nacos.discovery.server-addr=" + registry);
+                .properties("spring.cloud.nacos.server-addr=" + registry);
     }
 
     private void provide(String service, String address) {
@@ -81,6 +106,7 @@ public final class SpringDriver extends Commanded {
         application(Provider.class)
                 .properties(
                         "spring.application.name=" + service,
+                        "spring.config.import=nacos:" + service + ".yaml",
                         "server.address=" + hostAndPort[0],
                         "server.port=" + hostAndPort[1],
                         "management.endpoints.web.exposure.include=serviceregistry",
@@ -100,6 +126,7 @@ public final class SpringDriver extends Commanded {
                     .web(WebApplicationType.NONE)
                     .properties(
                             "spring.application.name=tests",
+                            "spring.cloud.nacos.config.enabled=false",
                             "spring.cloud.nacos.discovery.register-enabled=false",
                             "spring.cloud.loadbalancer.cache.enabled=false")
                     .run()

@@ -1,0 +1,38 @@
+"""The commands for the gRPC config client. Its snapshots are off, so every value comes from a server."""
+
+import os
+
+from v2.nacos import ClientConfigBuilder, ConfigParam, NacosConfigService
+
+from commands import say
+
+GROUP = 'DEFAULT_GROUP'
+
+
+class ConfigCommands:
+    async def connect_config(self, command):
+        builder = ClientConfigBuilder().server_address(command['servers']).log_dir('log').cache_dir(os.environ['DRIVER_HOME'])
+        if command['instance']:
+            builder = builder.namespace_id(command['instance'])
+        if command['user']:
+            builder = builder.username(command['user']).password(command['password'])
+        config = builder.build()
+        config.disable_use_config_cache = True
+        self.configs = await NacosConfigService.create_config_service(config)
+
+    async def get_config(self, command):
+        content = await self.configs.get_config(ConfigParam(data_id=command['dataId'], group=GROUP))
+        say('entry', name=command['dataId'], value=content or None)
+
+    async def publish_config(self, command):
+        entry = ConfigParam(data_id=command['dataId'], group=GROUP, content=command['value'], cas_md5=command['casMd5'] or '')
+        assert await self.configs.publish_config(entry), 'the server refused the request'
+
+    async def remove_config(self, command):
+        assert await self.configs.remove_config(ConfigParam(data_id=command['dataId'], group=GROUP)), 'the server refused the request'
+
+    async def listen_config(self, command):
+        async def on_change(_namespace, _group, data_id, content):
+            say('config', name=data_id, value=content or None)
+
+        await self.configs.add_listener(command['dataId'], GROUP, on_change)
