@@ -2,14 +2,17 @@
 
 pub mod admin_commands;
 pub mod args;
+pub mod backup;
 pub mod certificates;
 pub mod completion;
+mod configs;
 pub mod demo;
 pub mod error;
 pub mod inspect;
 mod instance;
 pub mod journal;
 pub mod output;
+mod saved_text;
 pub mod shell;
 pub mod status;
 pub(crate) mod table;

@@ -13,8 +13,7 @@ use rollcall::cli::args::{
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report, warn};
-use rollcall::cli::status::StatusError;
-use rollcall::cli::{completion, demo, journal, status, top};
+use rollcall::cli::{backup, completion, demo, journal, status, top};
 use rollcall::config::Config;
 use rollcall::node;
 use rollcall::runtime::admin_client::AdminClient;
@@ -61,17 +60,14 @@ fn run() -> Result<(), Error> {
         }
         parsed => parsed?,
     };
+    run_command(args)
+}
+
+fn run_command(args: CommandLine) -> Result<(), Error> {
     match args.command.unwrap_or_default() {
         Command::Serve => serve(args.flags),
         Command::CheckConfig => check_config(args.flags),
-        Command::Journal { directory, verify } => {
-            let report = journal::inspect(&directory)?;
-            Output::local_text(&report.to_string()).print()?;
-            match report.damages() {
-                regions if verify && regions > 0 => Err(Error::Damaged(regions)),
-                _ => Ok(()),
-            }
-        }
+        Command::Journal { directory, verify } => inspect_journal(&directory, verify),
         Command::Status { admin, json, wait } => show_status(
             &open(args.flags, admin)?,
             json,
@@ -79,6 +75,10 @@ fn run() -> Result<(), Error> {
         ),
         Command::Top { once, admin } => top::show(open(args.flags, admin)?, once),
         Command::Instance { subcommand } => {
+            let client = AdminClient::from_config(subcommand.http().to_owned(), load(args.flags)?);
+            print(subcommand.run(&client)?)
+        }
+        Command::Config { subcommand } => {
             let client = AdminClient::from_config(subcommand.http().to_owned(), load(args.flags)?);
             print(subcommand.run(&client)?)
         }
@@ -100,8 +100,25 @@ fn run() -> Result<(), Error> {
         Command::Moves { wish, admin } => {
             Ok(open(args.flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
         }
-        Command::Backup { admin } => print(open(args.flags, admin)?.back_up()?),
-        Command::Restore { file, admin } => restore(args.flags, admin, &file),
+        Command::LastRefTime { scale, admin } => {
+            print(open(args.flags, admin)?.last_ref_time(scale)?)
+        }
+        Command::Backup {
+            without_configs,
+            admin,
+        } => print(backup::back_up(
+            &open(args.flags, admin)?,
+            !without_configs,
+        )?),
+        Command::Restore {
+            file,
+            without_configs,
+            admin,
+        } => print(backup::restore(
+            &open(args.flags, admin)?,
+            &file,
+            !without_configs,
+        )?),
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(change_access(args.flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(args.flags, subcommand),
@@ -116,12 +133,13 @@ fn run() -> Result<(), Error> {
     }
 }
 
-fn restore(flags: Flags, admin: AdminArgs, file: &Path) -> Result<(), Error> {
-    let unread = |error| StatusError::Refused(format!("cannot read {}: {error}", file.display()));
-    let backup = std::fs::read_to_string(file).map_err(unread)?;
-    let done = open(flags, admin)?.restore(&backup)?;
-    let plural = if done == 1 { "" } else { "s" };
-    print(Output::line(format!("Restored {done} setting{plural}")))
+fn inspect_journal(directory: &Path, verify: bool) -> Result<(), Error> {
+    let report = journal::inspect(directory)?;
+    Output::local_text(&report.to_string()).print()?;
+    match report.damages() {
+        regions if verify && regions > 0 => Err(Error::Damaged(regions)),
+        _ => Ok(()),
+    }
 }
 
 fn check_config(flags: Flags) -> Result<(), Error> {
@@ -208,12 +226,10 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
     Ok(match subcommand {
         AccessCommand::AddKey {
             name,
-            publish,
-            subscribe,
-            may,
+            permissions,
             anyway,
             admin,
-        } => open(flags, admin)?.add_key(&name, &publish, &subscribe, may, anyway)?,
+        } => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
         AccessCommand::RemoveKey { name, admin } => {
             open(flags, admin)?.remove_key(&name)?;
             Output::default()

@@ -14,8 +14,8 @@ use serde_json::json;
 const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
-/// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files in `FILES`.
-const ADMIN_COMMANDS: [&str; 24] = [
+/// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
+const ADMIN_COMMANDS: [&str; 31] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -31,6 +31,8 @@ const ADMIN_COMMANDS: [&str; 24] = [
     "meta recover --yes",
     "moves pause",
     "moves resume",
+    "last-ref-time",
+    "last-ref-time legacy",
     "center add west SELF",
     "center remove west",
     "backup",
@@ -40,6 +42,11 @@ const ADMIN_COMMANDS: [&str; 24] = [
     "access remove-key orders",
     "access list",
     "instance overrides",
+    "config get a",
+    "config set a 1",
+    "config delete a",
+    "config list",
+    "config import EXPORT",
 ];
 /// Every command that inspects a session.
 const SESSION_COMMANDS: [&str; 3] = ["show shop", "clients", "who 127.0.0.1"];
@@ -168,6 +175,10 @@ fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
     let directory = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in FILES {
         std::fs::write(directory.path().join(name), text).expect("a file of ours");
+    }
+    if line.contains("EXPORT") {
+        let export = crate::config_admin::zipped(&[("G/a", b"1")]);
+        std::fs::write(directory.path().join("EXPORT"), export).expect("a file of ours");
     }
     let mut command = command(line, at);
     command.current_dir(directory.path());

@@ -2,6 +2,7 @@
 
 use rollcall_tests::browser::Browser;
 use rollcall_tests::{ClientKind, Options, Registration, Rollcall, SimClient, Text, http};
+use serde_json::{Value, json};
 
 const TOKEN: &str = "correct-horse-battery";
 const SHOP: &str = "com.example.Shop%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
@@ -119,4 +120,96 @@ fn a_browser_takes_an_instance_offline_and_edits_it() {
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(browser.count("#instances .pair", "track="), 0);
     assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+#[test]
+fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
+    let mut browser = Browser::start();
+    let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    let list = format!("http://{}/console/configs", node.addresses.meta);
+    set_shop(
+        &node,
+        "\r\n# </textarea><i>服务</i> &amp;\r\nport: 1\n\tend ",
+    );
+    let entry = |n| json!({"namespace": "dev", "dataId": format!("e{n:02}"), "content": "1"});
+    let entries: Vec<_> = (0..60).map(entry).collect();
+    call(
+        &node,
+        "POST",
+        "configs/import",
+        &json!({ "configs": entries }),
+    );
+
+    browser.open(&list);
+    browser.choose("Namespace", "dev");
+    browser.click("Search");
+    browser.wait_for("a[href*='namespace=dev']", "Next page");
+    browser.click("Next page");
+    browser.wait_for("tbody", "e59");
+    assert_eq!(browser.count("tbody tr", "dev"), 10);
+    browser.choose("Namespace", "");
+    browser.fill("Name contains", "SHOP");
+    browser.click("Search");
+    browser.click("shop.yml");
+    browser.wait_for("main", "Sign in to see the content");
+    browser.click("Sign in");
+    browser.fill("Secret", TOKEN);
+    browser.click("Sign in");
+    browser.wait_for("pre", "</textarea><i>服务</i> &amp;");
+    assert_eq!(browser.take_errors(), [""; 0]);
+
+    edit_without_and_with_a_conflict(&mut browser, &node);
+
+    browser.open(&list);
+    browser.click("New entry…");
+    browser.fill("Name (dataId)", "shop.yml");
+    browser.fill("Content", "{\n}");
+    browser.click("Save");
+    browser.wait_for("[role=alert]", "already exists");
+    browser.fill("Name (dataId)", "new.json");
+    browser.click("Save");
+    browser.wait_for("dd", "json");
+    assert_eq!(stored(&node, "new.json")["content"], "{\n}");
+    browser.click("Delete…");
+    browser.click("Delete entry");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(stored(&node, "new.json")["success"], false);
+    // The browser also logs the two 409 responses as errors.
+    assert!(browser.take_errors().iter().all(|it| it.contains("409")));
+}
+
+/// Starts on the page of `shop.yml`.
+fn edit_without_and_with_a_conflict(browser: &mut Browser, node: &Rollcall) {
+    let before = stored(node, "shop.yml");
+    browser.click("Edit…");
+    browser.click("Save");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(stored(node, "shop.yml"), before);
+
+    browser.click("Edit…");
+    browser.fill("Content", "\nmine: <b>\n");
+    set_shop(node, "theirs: 1\r\n");
+    browser.click("Save");
+    browser.wait_for("[role=alert]", "someone else has changed");
+    browser.wait_for("pre", "theirs: 1");
+    assert_eq!(stored(node, "shop.yml")["content"], "theirs: 1\r\n");
+    browser.click("Save");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(stored(node, "shop.yml")["content"], "\r\nmine: <b>\r\n");
+}
+
+fn call(node: &Rollcall, method: &str, path: &str, body: &Value) -> Value {
+    let headers = format!("Authorization: Bearer {TOKEN}\r\nContent-Type: application/json\r\n");
+    let (path, body) = (format!("/api/{path}"), body.to_string());
+    http::send(node.addresses.meta, method, &path, &headers, &body).json()
+}
+
+fn stored(node: &Rollcall, name: &str) -> Value {
+    call(node, "GET", &format!("config?dataId={name}"), &json!({}))
+}
+
+fn set_shop(node: &Rollcall, content: &str) {
+    let body = json!({"content": content, "description": "\ntwo\r\nlines"});
+    let reply = call(node, "POST", "config/set?dataId=shop.yml", &body);
+    assert_eq!(reply["success"], true, "{reply}");
 }

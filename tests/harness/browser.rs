@@ -41,6 +41,11 @@ impl Browser {
         self.execute(json!({ "do": "fill", "text": label, "value": value }));
     }
 
+    /// Selects the option with this value in the list with this label.
+    pub fn choose(&mut self, label: &str, value: &str) {
+        self.execute(json!({ "do": "choose", "text": label, "value": value }));
+    }
+
     /// Clicks the first link or button with this text.
     pub fn click(&mut self, text: &str) {
         self.execute(json!({ "do": "click", "text": text }));

@@ -2,4 +2,5 @@
 
 pub(crate) mod access;
 pub(super) mod audit;
+pub(super) mod config_rights;
 pub(super) mod tickets;

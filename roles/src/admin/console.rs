@@ -8,6 +8,7 @@
 mod actions;
 mod address;
 mod cluster;
+pub(super) mod configs;
 mod connections;
 pub(crate) mod figures;
 mod history;
@@ -30,7 +31,8 @@ use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
-use crate::admin::endpoint::{ConsoleAsset, ConsolePage};
+use crate::admin::auth::config_rights::ConfigRights;
+use crate::admin::endpoint::{ConsoleAsset, ConsolePage, console_path};
 use crate::admin::node::AdminNode;
 use crate::admin::params::Params;
 use crate::admin::reply::{ApiError, typed};
@@ -47,9 +49,10 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const SIGN_IN: &str = "/console/sign-in";
 /// The pages of the menu.
-const MENU: [(&str, &str); 4] = [
+const MENU: [(&str, &str); 5] = [
     (ROOT, "Overview"),
     ("/console/services", "Services"),
+    (console_path::CONFIGS, configs::TITLE),
     ("/console/connections", "Connections"),
     ("/console/operators", "Admin"),
 ];
@@ -62,6 +65,7 @@ pub(crate) struct PageContext<'a> {
     pub(crate) page: &'a str,
     pub(crate) history: &'a RefCell<RecentHistory>,
     pub(crate) user: ConsoleUser,
+    pub(crate) configs: &'a ConfigRights,
     /// Whether clients need a key even while none exists.
     pub(crate) requires_keys: bool,
     pub(crate) now_ms: u64,
@@ -112,11 +116,16 @@ pub(super) async fn render(
             instances::edit_page(context).await?,
         ),
         ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
-        ConsolePage::Connections => ("Connections", MENU[2].0, connections::page(context).await?),
-        ConsolePage::Operators => ("Admin", MENU[3].0, operators::page(context)),
+        ConsolePage::Config(page) => (
+            configs::TITLE,
+            MENU[2].0,
+            configs::page(context, page).await?,
+        ),
+        ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
+        ConsolePage::Operators => ("Admin", MENU[4].0, operators::page(context)),
         ConsolePage::Confirm(action) => (
             "Confirm",
-            MENU[3].0,
+            MENU[4].0,
             actions::confirmation(context, action).await?,
         ),
         ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
@@ -229,10 +238,15 @@ fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Mar
     }
 }
 
+/// Marks a response that is a page or a redirect of the console.
+#[derive(Clone, Copy)]
+struct RenderedPage;
+
 /// Wraps a page in a response. Pages show live data, so they must not be cached.
 fn html_response(status: StatusCode, page: Markup) -> HttpResponse {
     let mut response = typed("text/html; charset=utf-8", page.into_string());
     *response.status_mut() = status;
+    response.extensions_mut().insert(RenderedPage);
     with_security_headers(response, "no-store")
 }
 

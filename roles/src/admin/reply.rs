@@ -59,6 +59,11 @@ pub(super) struct GenericResponse<'a, T> {
 pub(crate) enum ApiError {
     #[error("no such path on this port: {path}")]
     NotFound { path: String },
+    #[error("{why}")]
+    NoSuchItem { why: String },
+    /// The current state does not allow the change.
+    #[error("{why}")]
+    Conflict { why: String },
     #[error("method not allowed; allowed methods: {allow}")]
     MethodNotAllowed { allow: String },
     #[error("this path returns {}; change the Accept header", .available.join(" or "))]
@@ -93,7 +98,8 @@ impl ApiError {
 
     pub(crate) fn status(&self) -> StatusCode {
         match self {
-            Self::NotFound { .. } => StatusCode::NOT_FOUND,
+            Self::NotFound { .. } | Self::NoSuchItem { .. } => StatusCode::NOT_FOUND,
+            Self::Conflict { .. } => StatusCode::CONFLICT,
             Self::MethodNotAllowed { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NotAcceptable { .. } => StatusCode::NOT_ACCEPTABLE,
             Self::UnsupportedType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,

@@ -1,26 +1,19 @@
-//! The commands that change a running cluster: `rollcall drain`, `copies`, `moves`, `center`,
-//! `access`, `meta`, `backup` and `restore`.
+//! The commands that change a running cluster: `rollcall drain`, `copies`, `moves`,
+//! `last-ref-time`, `center`, `access` and `meta`.
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_core::auth::{AccessKey, AdminRole};
-use rollcall_core::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::cli::args::{KeyPermissions, TimeScale};
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::{self, ClusterStatus, StatusError};
 use crate::runtime::admin_client::AdminClient;
 
-/// The path for backing up and restoring the operator settings.
-const BACKUP: &str = "/api/operators";
-/// The size of the access keys in one request of a restore. The node commits them one by one
-/// before it responds.
-const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -39,10 +32,15 @@ struct ChangeResponse {
 #[serde(rename_all = "camelCase")]
 struct AddedKey {
     secret_key: String,
+    /// Absent if the node ignores the permissions for configuration entries.
+    read_config: Option<Value>,
 }
 
-/// A backup: lists of settings, by kind.
-type BackupSections = BTreeMap<String, Vec<Value>>;
+/// The scale of `lastRefTime` that is in effect.
+#[derive(Deserialize)]
+struct ScaleResponse {
+    scale: TimeScale,
+}
 
 /// The point from which a recovered cluster continues.
 #[derive(Deserialize)]
@@ -117,6 +115,27 @@ impl AdminClient {
         self.post_change(&format!("/api/cluster/moves/{word}"))
     }
 
+    /// Sets the scale of `lastRefTime` and confirms it, or without `wanted` names the current one.
+    pub fn last_ref_time(&self, wanted: Option<TimeScale>) -> Result<Output, StatusError> {
+        let name = |scale| match scale {
+            TimeScale::Milliseconds => "milliseconds",
+            TimeScale::Legacy => "legacy",
+        };
+        let path = "/api/nacos/last-ref-time";
+        let ScaleResponse { scale } = match wanted {
+            Some(it) => self.request_json("POST", &format!("{path}?scale={}", name(it)), "")?,
+            None => self.request_json("GET", path, "")?,
+        };
+        Ok(Output::line(match wanted {
+            None => name(scale),
+            Some(it) if it != scale => return Err(self.unexpected("the change was not confirmed")),
+            Some(TimeScale::Milliseconds) => {
+                "lastRefTime is now a time in milliseconds. Restart running Nacos clients: they ignore lists with lower values."
+            }
+            Some(TimeScale::Legacy) => "lastRefTime now has the legacy scale.",
+        }))
+    }
+
     /// Adds a remote data center with these servers. Subscribers with global scope see its
     /// services.
     pub fn add_center(&self, name: &str, servers: &str) -> Result<(), StatusError> {
@@ -133,20 +152,33 @@ impl AdminClient {
     pub fn add_key(
         &self,
         name: &str,
-        publish: &str,
-        subscribe: &str,
-        may: AdminRole,
+        permissions: &KeyPermissions,
         anyway: bool,
     ) -> Result<Output, StatusError> {
-        let [key, publish, subscribe] = [name, publish, subscribe].map(escaped);
-        let added = self.post_for_data(
-            &format!("/api/access/add?name={key}&publish={publish}&subscribe={subscribe}&may={}&anyway={anyway}", may.as_str()),
-            "",
-        )?;
-        let AddedKey { secret_key: secret } = self.data(added)?;
+        let patterns = [
+            ("publish", &permissions.publish),
+            ("subscribe", &permissions.subscribe),
+            ("readConfig", &permissions.read_config),
+            ("writeConfig", &permissions.write_config),
+        ];
+        let patterns = patterns.map(|(parameter, list)| {
+            format!(
+                "&{parameter}={}",
+                escaped(list.as_deref().unwrap_or_default())
+            )
+        });
+        let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
+        let path = format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}");
+        let added: AddedKey = self.data(self.post_for_data(&path, "")?)?;
+        let has_config = permissions.read_config.is_some() || permissions.write_config.is_some();
+        if has_config && added.read_config.is_none() {
+            warn(
+                "this node's release ignores --read-config and --write-config; repeat the command on an upgraded node",
+            );
+        }
         Ok(Output::lines([
             format!("access key  {name}"),
-            format!("secret key  {secret}"),
+            format!("secret key  {}", added.secret_key),
         ]))
     }
 
@@ -201,54 +233,16 @@ impl AdminClient {
         )))
     }
 
-    /// The operator settings, as JSON.
-    pub fn back_up(&self) -> Result<Output, StatusError> {
-        let json = self.request("GET", BACKUP, "")?;
-        if self.parse::<BackupSections>(&json)?.contains_key("values") {
-            Ok(Output::json(&json))
-        } else {
-            Err(self.unexpected("not a backup"))
-        }
-    }
-
-    /// Restores a backup and returns the number of settings. The whole backup may be too large for
-    /// one request, so it is sent in batches.
-    pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
-        let parts: BackupSections = serde_json::from_str(backup).map_err(|why| {
-            StatusError::Refused(format!(
-                "the file is not a backup ({why}); use a file written by `rollcall backup`"
-            ))
-        })?;
-        let total: usize = parts.values().map(Vec::len).sum();
-        if total == 0 {
-            // An empty backup is sent too: the result must not claim success for a node that would refuse it.
-            return self
-                .post_for_data(BACKUP, &json!(parts).to_string())
-                .map(|_| 0);
-        }
-        let batches = parts.iter().flat_map(|(kind, settings)| {
-            let batches = restore_batches(kind, settings).into_iter();
-            batches.map(move |batch| (kind, batch))
-        });
-        let mut done = 0;
-        for (kind, batch) in batches {
-            let outcome = self.post_for_data(BACKUP, &json!({ kind: batch }).to_string());
-            outcome.map_err(|error| match done {
-                0 => error,
-                _ => error.with_consequence(&format!(
-                    "restored only {done} of {total} settings; it is safe to run the command again"
-                )),
-            })?;
-            done += batch.len();
-        }
-        Ok(total)
-    }
-
     fn post_change(&self, path: &str) -> Result<(), StatusError> {
         self.post_for_data(path, "").map(drop)
     }
 
-    fn post_for_data(&self, path: &str, body: &str) -> Result<Option<Value>, StatusError> {
+    /// Sends a change, and returns the data of its confirmation.
+    pub(super) fn post_for_data(
+        &self,
+        path: &str,
+        body: &str,
+    ) -> Result<Option<Value>, StatusError> {
         self.confirmed(&self.request("POST", path, body)?)
     }
 
@@ -270,34 +264,11 @@ impl AdminClient {
         }
     }
 
-    fn data<T: DeserializeOwned>(&self, data: Option<Value>) -> Result<T, StatusError> {
+    /// Parses the data of a response, which must have some.
+    pub(super) fn data<T: DeserializeOwned>(&self, data: Option<Value>) -> Result<T, StatusError> {
         let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
         serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
     }
-}
-
-/// Divides one section of a backup into requests. Access keys go together as far as they fit, so
-/// that the node judges their combined effect on who has access.
-fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>> {
-    if kind == "clientsOff" {
-        let batches = settings.chunks(limits::CLIENTS_OFF_BATCH_MAX);
-        return batches.map(Vec::from_iter).collect();
-    }
-    let is_key = |value: &&Value| value["group"] == AccessKey::id("").group();
-    let (keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(is_key);
-    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for key in keys {
-        let key_bytes = key.to_string().len();
-        if !batch.is_empty() && bytes + key_bytes > KEY_BATCH_BYTES_MAX {
-            batches.push(std::mem::take(&mut batch));
-            bytes = 0;
-        }
-        batch.push(key);
-        bytes += key_bytes;
-    }
-    batches.extend((!batch.is_empty()).then_some(batch));
-    batches.extend(others.into_iter().map(|value| vec![value]));
-    batches
 }
 
 /// Percent-encodes a value for a URL's query string.

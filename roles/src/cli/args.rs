@@ -2,6 +2,7 @@
 //!
 //! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
+mod configs;
 mod flags;
 pub mod help;
 mod instance;
@@ -15,10 +16,12 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use rollcall_core::auth::AdminRole;
+use serde::Deserialize;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
+pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
 pub use flags::Flags;
 pub use instance::{InstanceArgs, InstanceCommand, InstanceNodeArgs, OverrideArgs};
 
@@ -104,6 +107,12 @@ pub enum Command {
         #[command(subcommand)]
         subcommand: InstanceCommand,
     },
+    /// Read, change and import the configuration entries that Nacos clients use
+    Config {
+        /// The subcommand
+        #[command(subcommand)]
+        subcommand: ConfigsCommand,
+    },
     /// Move all slots off a node before you remove it
     Drain {
         /// Name, id or address of the node, as shown by `rollcall status`
@@ -139,23 +148,38 @@ pub enum Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Show or set the scale of lastRefTime in Nacos lists
+    LastRefTime {
+        /// The scale to set; without it, the current one is printed
+        #[arg(value_name = "SCALE")]
+        scale: Option<TimeScale>,
+        /// The node to contact
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Add or remove a remote data center
     Center {
         /// The subcommand
         #[command(subcommand)]
         subcommand: CenterCommand,
     },
-    /// Print the operator settings as JSON
+    /// Print the operator settings and the configuration entries as JSON
     Backup {
+        /// Omit the configuration entries
+        #[arg(long)]
+        without_configs: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Restore operator settings from a backup
+    /// Restore operator settings and configuration entries from a backup
     Restore {
-        /// File written by `rollcall backup`
+        /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        /// Skip the configuration entries in the file
+        #[arg(long)]
+        without_configs: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -260,25 +284,9 @@ pub enum AccessCommand {
     AddKey {
         /// Name of the key; `anonymous` applies to clients without a key
         name: String,
-        /// Services that the key may publish
-        #[arg(
-            long,
-            value_name = "SERVICE,…",
-            default_value = "",
-            hide_default_value = true
-        )]
-        publish: String,
-        /// Services that the key may subscribe to
-        #[arg(
-            long,
-            value_name = "SERVICE,…",
-            default_value = "",
-            hide_default_value = true
-        )]
-        subscribe: String,
-        /// Admin role of the key: nothing, read, operate or administer
-        #[arg(long, value_name = "ROLE", default_value = "nothing")]
-        may: AdminRole,
+        /// The permissions
+        #[command(flatten)]
+        permissions: KeyPermissions,
         /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
@@ -300,6 +308,26 @@ pub enum AccessCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+}
+
+/// The permissions of an access key. Each list of patterns is separated by commas.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct KeyPermissions {
+    /// Services that the key may publish
+    #[arg(long, value_name = "SERVICE,…")]
+    pub publish: Option<String>,
+    /// Services that the key may subscribe to
+    #[arg(long, value_name = "SERVICE,…")]
+    pub subscribe: Option<String>,
+    /// Configuration entries that the key may read
+    #[arg(long, value_name = "ENTRY,…")]
+    pub read_config: Option<String>,
+    /// Configuration entries that the key may create, change and delete
+    #[arg(long, value_name = "ENTRY,…")]
+    pub write_config: Option<String>,
+    /// Admin role of the key: nothing, read, operate or administer
+    #[arg(long, value_name = "ROLE", default_value = "nothing")]
+    pub may: AdminRole,
 }
 
 /// The subcommands of `rollcall tls`.
@@ -459,4 +487,14 @@ pub enum MovesAction {
     Pause,
     /// Move slots until the nodes are balanced
     Resume,
+}
+
+/// The argument of `rollcall last-ref-time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TimeScale {
+    /// Unix time in milliseconds, as in Nacos
+    Milliseconds,
+    /// The much higher values of earlier releases
+    Legacy,
 }

@@ -16,11 +16,13 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
+use rollcall_core::meta::config::DEFAULT_NAMESPACE;
 use serde_json::Value;
 
+use crate::admin::configs::record::DEFAULT_GROUP;
 use crate::cli::args::{ServiceName, help};
-use crate::cli::instance;
 use crate::cli::status::{self, StatusError};
+use crate::cli::{configs, instance};
 use crate::config::Config;
 use crate::runtime::admin_client::AdminClient;
 
@@ -119,6 +121,7 @@ enum NameKind {
     Nodes,
     Keys,
     Centers,
+    Configs,
 }
 
 impl NameKind {
@@ -129,6 +132,7 @@ impl NameKind {
             ("instance", _, "address") => Some(Self::Instances),
             (_, "who", "address") => Some(Self::Clients),
             (_, _, "node" | "old" | "new") => Some(Self::Nodes),
+            ("config", _, "data_id") => Some(Self::Configs),
             ("access", _, "name") => Some(Self::Keys),
             ("center", "remove", "name") => Some(Self::Centers),
             _ => None,
@@ -145,6 +149,7 @@ fn command_with_completers(
     let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
     let query = NameQuery {
         http: value_of(words, "--http"),
+        namespace: value_of(words, "--namespace"),
         service: ServiceName {
             service: instance_service(words).unwrap_or_default(),
             group: value_of(words, "--group").unwrap_or_default(),
@@ -211,6 +216,7 @@ fn instance_service(words: &[OsString]) -> Option<String> {
 #[derive(Clone)]
 struct NameQuery {
     http: Option<String>,
+    namespace: Option<String>,
     service: ServiceName,
     config: Arc<dyn Fn() -> Option<Config> + Send + Sync>,
 }
@@ -259,6 +265,12 @@ impl NameQuery {
                 let nodes = status.nodes.into_iter();
                 nodes.map(|node| node.name).collect()
             }),
+            NameKind::Configs => {
+                let namespace = self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
+                let group = Some(&*self.service.group).filter(|it| !it.is_empty());
+                configs::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
+                    .map(BTreeSet::from_iter)
+            }
             NameKind::Keys => client.names_in("/api/access", "", "accessKey"),
             NameKind::Centers => client.names_in("/api/centers", "/others", "name"),
         };

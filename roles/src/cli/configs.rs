@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
 use rollcall_core::limits;
-use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::meta::config::{ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::clock::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -170,8 +170,12 @@ fn read_content(source: impl Read, name: &str) -> Result<String, String> {
 }
 
 fn list(client: &AdminClient, args: &ListArgs) -> Result<Output, StatusError> {
-    let filters = [&args.namespace, &args.group, &args.named];
-    let filters = filters.map(|it| it.as_deref().unwrap_or_default());
+    let namespace = match args.namespace.as_deref() {
+        Some("") => Some(DEFAULT_NAMESPACE),
+        other => other,
+    };
+    let filters = [namespace, args.group.as_deref(), args.named.as_deref()];
+    let filters = filters.map(Option::unwrap_or_default);
     let (mut configs, mut after) = (Vec::new(), Some(String::new()));
     while let Some(previous) = after {
         let page = fetch_page(client, filters, &previous)?;
@@ -182,7 +186,11 @@ fn list(client: &AdminClient, args: &ListArgs) -> Result<Output, StatusError> {
         after = page.next;
     }
     if args.json {
-        let list = Value::Object([("configs".to_owned(), configs.into())].into_iter().collect());
+        let list = Value::Object(
+            [("configs".to_owned(), configs.into())]
+                .into_iter()
+                .collect(),
+        );
         return Ok(Output::json(&list.to_string()));
     }
     let entries: Vec<ParsedEntry> = client.data(Some(configs.into()))?;

@@ -24,6 +24,9 @@ pub enum Error {
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
+    /// An argument or an input file cannot be used, for these reasons.
+    #[error("{}", .0.join("; "))]
+    Input(Vec<String>),
     /// The host does not meet a requirement.
     #[error(transparent)]
     Host(#[from] HostError),
@@ -57,12 +60,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Invalid input with one reason.
+    pub(super) fn input(why: String) -> Self {
+        Self::Input(vec![why])
+    }
+
     /// The lines to print. A line break within one of them comes from a value, and is escaped.
     pub fn lines(&self) -> Vec<String> {
         match self {
             Self::Config(errors) => errors.0.iter().map(ToString::to_string).collect(),
             Self::Status(error) => error.lines(),
-            Self::Degraded(faults) => faults.clone(),
+            Self::Degraded(lines) | Self::Input(lines) => lines.clone(),
             _ => vec![self.to_string()],
         }
     }
@@ -73,6 +81,7 @@ impl Error {
             Self::Usage(_)
             | Self::NoSubcommand(_)
             | Self::Config(_)
+            | Self::Input(_)
             | Self::Certificate(_)
             | Self::File(..) => Exit::Usage,
             Self::Host(_) | Self::Log(_) => Exit::Unavailable,

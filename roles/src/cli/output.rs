@@ -3,7 +3,7 @@
 //! Clients and peers choose much of the text that commands print. A command therefore hands over
 //! lines, not bytes, and each line is escaped here: no value can drive the terminal or start a line.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 
 use crate::runtime::log;
 use crate::runtime::printable::{printable, printable_json};
@@ -12,7 +12,7 @@ use crate::runtime::printable::{printable, printable_json};
 #[derive(Debug)]
 pub struct WriteError(pub(super) io::Error);
 
-/// Text for standard output. It can only be built by escaping.
+/// Text for standard output. Whatever can reach a terminal is escaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Output(String);
 
@@ -33,14 +33,23 @@ impl Output {
         Self(printable_json(json) + "\n")
     }
 
-    /// Text that holds nothing from a client or a peer, such as help. It keeps its line breaks and
-    /// tabs.
+    /// Text whose line breaks and tabs are kept, such as help. It must not contain values that a
+    /// client or a peer chose, because they could start a line.
     pub fn local_text(text: &str) -> Self {
         let parts = text.split_inclusive(['\n', '\t']).map(|part| {
             let (content, end) = part.split_at(part.trim_end_matches(['\n', '\t']).len());
             printable(content) + end
         });
         Self(parts.collect())
+    }
+
+    /// The content of a file: exact for a pipe or a file, and escaped line by line for a terminal.
+    pub fn document(text: String) -> Self {
+        if !io::stdout().is_terminal() {
+            return Self(text);
+        }
+        let end = if text.ends_with('\n') { "" } else { "\n" };
+        Self::local_text(&(text.replace("\r\n", "\n") + end))
     }
 
     /// This text followed by `more`.

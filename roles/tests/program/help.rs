@@ -87,7 +87,7 @@ fn every_example_parses_with_server_flags_in_any_position() {
 
 #[test]
 fn a_group_without_its_subcommand_prints_its_help_and_exits_with_64() {
-    for group in ["instance", "meta", "center", "access", "tls"] {
+    for group in ["instance", "config", "meta", "center", "access", "tls"] {
         let (_, help, _) = output(&mut rollcall(&[group, "--help"]));
 
         for arguments in [&[group][..], &[group, "--cores", "1"]] {

@@ -50,6 +50,10 @@ const commands = {
     await page.getByLabel(command.text).fill(command.value);
   },
 
+  async choose(command) {
+    await page.getByLabel(command.text).selectOption({ value: command.value });
+  },
+
   async click(command) {
     await page.locator('main a, button', { hasText: command.text }).first().click();
   },

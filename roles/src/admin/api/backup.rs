@@ -1,4 +1,4 @@
-//! Backup and restore of the operator settings as one JSON document.
+//! Backup and restore of the operator settings and the configuration entries as one JSON document.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::config::{ConfigCommand, ConfigStore};
 use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
@@ -16,6 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, meta, openness};
 use crate::admin::auth::access::AccessPolicy;
+use crate::admin::auth::audit::with_detail;
+use crate::admin::configs::import::audit_detail;
+use crate::admin::configs::record::{self, ConfigRecord};
 use crate::admin::node::AdminNode;
 use crate::admin::params;
 use crate::admin::reply::{self, ApiError};
@@ -31,6 +35,7 @@ const CHUNK_PAUSE: Duration = Duration::from_millis(1);
 struct Backup {
     values: Vec<BackupValue>,
     clients_off: Vec<DisabledClient>,
+    configs: Vec<ConfigRecord>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,6 +45,9 @@ struct BackupValue {
     instance_id: String,
     group: String,
     data: String,
+    /// The lowest version to store. Only a value from another registry has one.
+    #[serde(default, skip_serializing)]
+    version: i64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,8 +59,12 @@ struct DisabledClient {
     app: Option<String>,
 }
 
-/// `GET /api/operators`: the settings as they are now, encoded while they are sent.
-pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+/// `GET /api/operators?configs=`: the settings as they are now, encoded while they are sent.
+pub(in crate::admin) async fn show(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let configs = included_configs(node, call)?;
     let (values, clients) = {
         let meta = node.meta();
         (stored_values(&meta), disabled_clients(&meta))
@@ -62,6 +74,7 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse,
         instance_id: id.instance_id().to_owned(),
         group: id.group().to_owned(),
         data: data.to_string(),
+        version: 0,
     });
     let clients = clients.into_iter().map(|off| DisabledClient {
         client: off.client,
@@ -75,11 +88,30 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> Result<HttpResponse,
         };
         out.write_list("{\"values\":[", values).await?;
         out.write_list("],\"clientsOff\":[", clients).await?;
+        // A release without configuration entries refuses even an empty section.
+        if !configs.is_empty() {
+            let records = configs.iter().map(|entry| ConfigRecord::of(entry));
+            out.write_list("],\"configs\":[", records).await?;
+        }
         out.buffer.extend_from_slice(b"]}");
         out.sink.send(out.buffer.into()).await;
         Ok(())
     });
     Ok(reply::typed_body(reply::JSON, body.await?))
+}
+
+/// All configuration entries, or none if the caller asks for that. A backup never has only some.
+fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<ConfigStore, ApiError> {
+    if call.params.boolean("configs")? == Some(false) {
+        return Ok(ConfigStore::default());
+    }
+    let configs = node.meta().configs().clone();
+    if configs.is_empty() || call.configs.may_read_all() {
+        return Ok(configs);
+    }
+    Err(ApiError::Forbidden {
+        why: "a backup holds the configuration entries, so it needs the admin token, the role administer, or a key with --read-config '*'; to omit them, use --without-configs (over HTTP, ?configs=false)",
+    })
 }
 
 /// The values in the order in which they can be restored. An override needs the key that made it.
@@ -150,9 +182,20 @@ pub(in crate::admin) async fn restore(
 ) -> Result<HttpResponse, ApiError> {
     let body = params::json_body(call.headers(), &call.request.body)?;
     let backup: Backup = serde_json::from_value(body).map_err(|error| ApiError::Body {
-        why: format!("is not a valid backup: {error}"),
+        why: format!("is not a valid backup: {}", record::without_value(&error)),
     })?;
-    openness::apply(node, access, commands(node, backup)?, None).await
+    let entries = record::to_entries(&backup.configs, node.wall_ms());
+    let entries = entries.map_err(|why| ApiError::Invalid { why })?;
+    let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
+    // The entries come last, after the keys that protect them.
+    let mut commands = commands(node, backup)?;
+    let puts = ConfigCommand::put_all(entries, true);
+    commands.extend(puts.into_iter().map(MetaCommand::Config));
+    let response = openness::apply(node, access, commands, None).await?;
+    Ok(match detail {
+        Some(detail) => with_detail(response, detail),
+        None => response,
+    })
 }
 
 /// The commands that bring the node's settings in line with `backup`.
@@ -167,7 +210,9 @@ fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, Ap
         }
         // The version must exceed any that clients may have seen.
         let min_version = before.map_or(0, |it| it.version.saturating_add(1));
-        let version = meta::clock_version(node).max(min_version);
+        let version = meta::clock_version(node)
+            .max(min_version)
+            .max(value.version);
         commands.push(meta::put_command(id, version, value.data.into())?);
     }
     let is_applied = |off: &OffApp| state.is_off(off);

@@ -19,6 +19,8 @@ use crate::admin::configs::{self, ConfigEdit};
 use crate::admin::node::AdminNode;
 use crate::admin::reply::{self, ApiError, GenericResponse};
 
+const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct EntryJson<'a> {
@@ -87,6 +89,7 @@ pub(in crate::admin) fn show(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
     let key = configs::key_in(&call.params)?;
     call.configs.check_read(&key)?;
     let entry = configs::find(node, &key)?;
@@ -126,6 +129,7 @@ pub(in crate::admin) async fn set(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
     let key = configs::key_in(&call.params)?;
     let request: SetRequest = body(call)?;
     let expected = match (request.if_md5, request.if_absent) {
@@ -155,6 +159,7 @@ pub(in crate::admin) async fn delete(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
     configs::remove(node, &call.configs, &configs::key_in(&call.params)?).await?;
     Ok(reply::success())
 }
@@ -164,6 +169,7 @@ pub(in crate::admin) async fn import(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &["onConflict", "dryRun"])?;
     let on_conflict = match call.params.value("onConflict") {
         None | Some("abort") => ImportAction::Abort,
         Some("skip") => ImportAction::Skip,
@@ -189,6 +195,16 @@ pub(in crate::admin) async fn import(
         import::store(node, &call.configs, entries, on_conflict).await?
     };
     Ok(with_detail(success(report), detail))
+}
+
+/// Refuses other parameters. Ignoring Nacos's `tenant` or `casMd5` would act on the wrong entry, or
+/// without the condition.
+fn check_parameters(call: &ApiCall, known: &[&str]) -> Result<(), ApiError> {
+    if call.params.pairs().all(|(name, _)| known.contains(&name)) {
+        return Ok(());
+    }
+    let why = format!("unknown parameter; this path takes {}", known.join(", "));
+    Err(ApiError::Invalid { why })
 }
 
 fn body<T: DeserializeOwned>(call: &ApiCall) -> Result<T, ApiError> {

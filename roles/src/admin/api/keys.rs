@@ -1,5 +1,5 @@
-//! Manages access keys, which grant publish, subscribe and admin permissions. A key's secret is
-//! returned only by the request that adds the key.
+//! Manages access keys, which grant permissions for services, for configuration entries and on the
+//! admin ports. A key's secret is returned only by the request that adds the key.
 
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
 use rollcall_core::limits;
@@ -19,13 +19,14 @@ pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
     let entries = keys.iter().map(|(name, key)| {
         json!({
             "accessKey": name, "publish": key.publish, "subscribe": key.subscribe, "may": key.power(),
+            "readConfig": key.read_config, "writeConfig": key.write_config,
         })
     });
     reply::json(&entries.collect::<Vec<_>>())
 }
 
-/// `/api/access/add?name=&publish=&subscribe=&may=&anyway=`: adds a key, or changes the permissions
-/// of an existing key, which keeps its secret.
+/// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
+/// changes the permissions of an existing key, which keeps its secret.
 pub(in crate::admin) async fn add(
     node: &dyn AdminNode,
     call: &ApiCall,
@@ -73,14 +74,18 @@ pub(in crate::admin) async fn add(
         why: why.to_owned(),
     })?;
     let created_ms = existing.get(name).map_or(node.wall_ms(), |key| key.born_ms);
-    let key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, created_ms);
+    let key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, created_ms)
+        .with_config(patterns("readConfig"), patterns("writeConfig"));
     let data_info_id = AccessKey::id(name);
     let put = MetaCommand::Put {
         version: meta::next_version(node, &data_info_id),
         data_info_id,
         value: key.value(),
     };
-    let data = json!({ "accessKey": name, "secretKey": key.secret(root, name) });
+    let data = json!({
+        "accessKey": name, "secretKey": key.secret(root, name),
+        "readConfig": key.read_config, "writeConfig": key.write_config,
+    });
     openness::apply(node, access, vec![put], Some(data)).await
 }
 

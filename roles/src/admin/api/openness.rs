@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, Permission};
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
@@ -46,7 +46,7 @@ impl Restrictions {
         let mut warnings = Vec::new();
         if self.keys.is_empty() && !requires_keys && !was_open {
             warnings.push(
-                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, and read the admin API"
+                "the last access key is gone, so the registry is open: anyone who can connect may publish and subscribe to every service, read and write every configuration entry, and read the admin API"
                     .to_owned(),
             );
         }
@@ -95,10 +95,13 @@ fn gains(key: &AccessKey, earlier: Option<&AccessKey>, had_all_services: bool) -
     let nothing = AccessKey::default();
     let earlier = earlier.unwrap_or(&nothing);
     let mut gains = Vec::new();
-    for (verb, now, before) in [
-        ("publish", &key.publish, &earlier.publish),
-        ("subscribe to", &key.subscribe, &earlier.subscribe),
+    for (verb, permission) in [
+        ("publish", Permission::Publish),
+        ("subscribe to", Permission::Subscribe),
+        ("read the configuration entries", Permission::ReadConfig),
+        ("write the configuration entries", Permission::WriteConfig),
     ] {
+        let (now, before) = (key.patterns(permission), earlier.patterns(permission));
         if had_all_services || now == before {
             continue;
         }
@@ -263,6 +266,22 @@ mod tests {
 
             assert_eq!(!warnings.is_empty(), is_wider, "{before} to {now}");
         }
+    }
+
+    #[test]
+    fn a_permission_for_configuration_entries_widens_access() {
+        let mut now = keys(&[]);
+        let key = AccessKey::new(Vec::new(), Vec::new(), AdminRole::Nothing, 1);
+        let key = key.with_config(vec!["*".into()], vec!["a.*".into()]);
+        now.keys.insert("a".into(), key);
+
+        assert_eq!(
+            now.warnings(&keys(&[("a", "")]), false),
+            [
+                "access is widened: key a may now read the configuration entries *",
+                "access is widened: key a may now write the configuration entries a.*",
+            ]
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
-use rollcall_core::auth::{AccessKey, AccessKeys, AdminRole};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_core::meta::MetaState;
@@ -22,6 +22,7 @@ use rollcall_core::model::names::RegistrationOwner;
 use rollcall_io::http::{OverTls, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
+use super::config_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
 use crate::admin::browser::is_from_browser;
 use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
@@ -84,6 +85,8 @@ impl Default for AccessPolicy {
 pub(in crate::admin) struct AdminGrant {
     method: AuthMethod,
     pub(in crate::admin) admin_role: AdminRole,
+    /// Empty unless the route uses configuration entries.
+    pub(in crate::admin) configs: ConfigRights,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +110,19 @@ impl AuthMethod {
         AdminGrant {
             method: self,
             admin_role,
+            configs: ConfigRights::default(),
+        }
+    }
+}
+
+impl AdminGrant {
+    fn config_rights(&self, meta_state: &MetaState) -> ConfigRights {
+        match &self.method {
+            _ if self.admin_role == AdminRole::Administer => ConfigRights::all(),
+            AuthMethod::Key(name) | AuthMethod::Certificate(name) => {
+                ConfigRights::of_key(name, meta_state)
+            }
+            _ => ConfigRights::default(),
         }
     }
 }
@@ -233,12 +249,41 @@ impl AccessPolicy {
             AdminRole::Read
         };
         let needs = route.required_role();
-        match self.grant(credentials, &head.headers, peer) {
-            Ok(grant) if grant.admin_role >= needs => Ok(grant),
-            _ if needs <= free => Ok(AuthMethod::Anonymous.with(AdminRole::Nothing)),
-            Ok(_) => Err(permission_denied(needs)),
-            Err(error) => Err(error),
-        }
+        let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
+        let granted = self.grant(credentials, &head.headers, peer);
+        let mut configs = match (route.endpoint.uses_configs(), &granted) {
+            (true, Ok(grant)) => grant.config_rights(meta_state),
+            (true, Err(_)) if is_anonymous => self.anonymous_rights(head, peer, meta_state),
+            _ => ConfigRights::default(),
+        };
+        let permission = route.endpoint.config_permission();
+        let has_permission = permission.is_some_and(|it| configs.has_any(it));
+        let grant = match granted {
+            Ok(grant) if grant.admin_role >= needs || has_permission => grant,
+            _ if needs <= free || has_permission => AuthMethod::Anonymous.with(AdminRole::Nothing),
+            Ok(_) if route.carries_configs() => return Err(WRITE_DENIED),
+            Ok(_) if permission.is_some() => return Err(READ_DENIED),
+            Ok(_) => return Err(permission_denied(needs)),
+            Err(error) => return Err(error),
+        };
+        configs.lists_all = grant.admin_role.max(free) >= AdminRole::Read;
+        Ok(AdminGrant { configs, ..grant })
+    }
+
+    /// The rights of a request that has no credentials and is not trusted. While no key exists, a
+    /// browser may read entries from an address whose programs are trusted.
+    fn anonymous_rights(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        meta_state: &MetaState,
+    ) -> ConfigRights {
+        let rights = if !self.needs_key(meta_state) && self.is_trusted(&head.headers, peer) {
+            ConfigRights::all()
+        } else {
+            ConfigRights::of_key(ANONYMOUS, meta_state)
+        };
+        rights.without_writing()
     }
 
     fn needs_key(&self, meta_state: &MetaState) -> bool {
@@ -256,13 +301,14 @@ impl AccessPolicy {
             // request.
             let certificate = head.extensions.get::<Arc<PeerCertificate>>();
             let certificate = certificate.filter(|_| !is_from_browser(&head.headers))?;
-            let admin_role = if is_operator_certificate(certificate) {
-                AdminRole::Administer
-            } else {
-                AccessKey::find(meta_state, &certificate.name)?.power()
-            };
             let by = AuthMethod::Certificate(certificate.name.clone());
-            (admin_role > AdminRole::Nothing).then(|| CredentialCheck::Valid(by.with(admin_role)))
+            if is_operator_certificate(certificate) {
+                return Some(CredentialCheck::Valid(by.with(AdminRole::Administer)));
+            }
+            let key = AccessKey::find(meta_state, &certificate.name)?;
+            let uses_configs = !key.read_config.is_empty() || !key.write_config.is_empty();
+            let is_of_use = key.power() > AdminRole::Nothing || uses_configs;
+            is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
         };
         let Some(given) = bearer(&head.headers) else {
             return by_certificate().unwrap_or(CredentialCheck::Missing);

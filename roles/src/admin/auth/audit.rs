@@ -18,6 +18,7 @@ use super::access::AdminGrant;
 use crate::admin::Role;
 use crate::admin::params::Params;
 use crate::admin::reply::{ApiError, ChangeResult, ChangeWarnings};
+use crate::admin::routes::Route;
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -124,6 +125,17 @@ pub(crate) fn audit_change(
     });
 }
 
+/// What a handler adds to the audit line of its change.
+#[derive(Clone)]
+struct ChangeDetail(String);
+
+/// Attaches a text for the audit line, in place of a body that must not be logged.
+pub(in crate::admin) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
+    let detail = ChangeDetail(truncated(detail));
+    response.extensions_mut().insert(detail);
+    response
+}
+
 /// An admin change in progress, which is logged when it finishes or is dropped.
 pub(in crate::admin) struct AuditEntry {
     role: Role,
@@ -150,15 +162,22 @@ impl Drop for AuditEntry {
 impl AuditEntry {
     pub(in crate::admin) fn new(
         role: Role,
+        route: &Route,
         grant: AdminGrant,
         request: &HttpRequest,
         params: &Params,
     ) -> Self {
+        // Masking would miss a configuration file that was sent as the whole body.
+        let text = if route.carries_configs() {
+            format_params(params)
+        } else {
+            format_request(request, params)
+        };
         Self {
             role,
             grant,
             path: request.head.uri.path().to_owned(),
-            params: truncated(format_request(request, params)),
+            params: truncated(text),
             peer: request.peer,
             is_logged: false,
         }
@@ -167,6 +186,11 @@ impl AuditEntry {
     /// Logs the outcome, and records it for the console.
     pub(in crate::admin) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
         self.is_logged = true;
+        if let Ok(response) = outcome
+            && let Some(ChangeDetail(detail)) = response.extensions().get()
+        {
+            self.params = format!("{} {detail}", self.params).trim().to_owned();
+        }
         let result = match outcome {
             Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
             Err(error) => Some(ChangeResult::Refused(error.to_string())),
@@ -235,15 +259,17 @@ fn format_body(body: &[u8]) -> String {
     }
 }
 
-/// The request field that holds a stored value.
-const VALUE_FIELD: &str = "data";
+/// The request fields that hold a stored value or configuration entries.
+const VALUE_FIELDS: [&str; 3] = ["data", "content", "configs"];
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
 fn mask(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            if let Some(stored) = fields.get_mut(VALUE_FIELD) {
-                *stored = "***".into();
+            for name in VALUE_FIELDS {
+                if let Some(stored) = fields.get_mut(name) {
+                    *stored = "***".into();
+                }
             }
             fields.values_mut().for_each(mask);
         }
@@ -254,7 +280,7 @@ fn mask(value: &mut Value) {
 
 fn format_params(params: &Params) -> String {
     let pairs = params.pairs().map(|(name, value)| {
-        if name == VALUE_FIELD {
+        if VALUE_FIELDS.contains(&name) {
             format!("{name}=***")
         } else {
             // Escaping prevents forged log lines.

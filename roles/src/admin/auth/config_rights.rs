@@ -71,9 +71,7 @@ impl ConfigRights {
     }
 
     pub(crate) fn check_read(&self, key: &ConfigKey) -> Result<(), ApiError> {
-        self.may_read(key).then_some(()).ok_or(ApiError::Forbidden {
-            why: "reading this configuration entry needs the admin token, the role administer, or a key whose --read-config matches it",
-        })
+        self.may_read(key).then_some(()).ok_or(READ_DENIED)
     }
 
     pub(crate) fn check_write(&self, key: &ConfigKey) -> Result<(), ApiError> {
@@ -81,6 +79,10 @@ impl ConfigRights {
     }
 }
 
+/// The refusal to show the content of an entry.
+pub(super) const READ_DENIED: ApiError = ApiError::Forbidden {
+    why: "reading a configuration entry needs the admin token, the role administer, or a key whose --read-config matches it",
+};
 /// The refusal of a change of configuration entries.
 pub(super) const WRITE_DENIED: ApiError = ApiError::Forbidden {
     why: "changing configuration entries needs the admin token, the role administer, or a key whose --write-config matches them all",

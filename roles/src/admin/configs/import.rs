@@ -91,7 +91,7 @@ fn report(
         let current = store.get(entry.key());
         let action = match current {
             None => ImportAction::Create,
-            Some(current) if is_same(current, entry) => ImportAction::Unchanged,
+            Some(current) if current.has_same_value(entry) => ImportAction::Unchanged,
             Some(_) => on_conflict,
         };
         if matches!(action, ImportAction::Create | ImportAction::Overwrite) {
@@ -102,11 +102,7 @@ fn report(
     report
 }
 
-fn is_same(one: &ConfigEntry, other: &ConfigEntry) -> bool {
-    one.content() == other.content() && one.attributes() == other.attributes()
-}
-
-/// The number of entries and the first keys, for the audit log.
+/// The number of entries and their keys, for the audit log.
 pub(in crate::admin) fn audit_detail(entries: &[Arc<ConfigEntry>]) -> String {
     let keys: Vec<_> = entries.iter().map(|it| it.key().to_string()).collect();
     format!("entries={} keys={}", keys.len(), keys.join(","))

@@ -127,7 +127,12 @@ pub(crate) fn check_unencrypted(data_id: &str) -> Result<(), String> {
 pub(crate) fn known_kind(text: &str) -> Result<&'static str, String> {
     let is = |name: &str| name.eq_ignore_ascii_case(text);
     let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
-    let error = || format!("the type must be one of {}", KINDS.map(|it| it.0).join(", "));
+    let error = || {
+        format!(
+            "the type must be one of {}",
+            KINDS.map(|it| it.0).join(", ")
+        )
+    };
     found.map(|(kind, _)| *kind).ok_or_else(error)
 }
 
@@ -185,7 +190,10 @@ mod tests {
             let error = serde_json::from_str::<ConfigRecord>(json).err();
 
             let text = without_value(&error.expect("not a record"));
-            assert!(!text.contains("31337") && text.contains("expected"), "{text}");
+            assert!(
+                !text.contains("31337") && text.contains("expected"),
+                "{text}"
+            );
         }
     }
 }

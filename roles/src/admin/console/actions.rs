@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_io::http::HttpResponse;
 
-use super::{PageContext, figures, message_page, parts, redirect};
+use super::{PageContext, RenderedPage, figures, message_page, parts, redirect};
 use crate::admin::endpoint::ConsoleAction;
 use crate::admin::peer_query::{ConnectionFilter, Survey};
 use crate::admin::reply::{ApiError, ChangeResult, ChangedService};
@@ -119,9 +119,10 @@ async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-/// Converts the outcome of an admin change into a redirect or an error page.
+/// Converts the outcome of an admin change into a redirect or an error page, unless it is a page.
 pub(crate) fn result_page(outcome: Result<HttpResponse, ApiError>) -> HttpResponse {
     let response = match outcome {
+        Ok(page) if page.extensions().get::<RenderedPage>().is_some() => return page,
         Ok(response) => response,
         Err(error) => return super::error_page(&error),
     };

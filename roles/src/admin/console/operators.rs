@@ -129,18 +129,21 @@ fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
     let is_open = keys.is_empty() && !context.requires_keys;
     let anonymous = keys.get(ANONYMOUS);
     let content = html! {
-        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service." } }
-        @if anonymous.is_some_and(|key| !key.publish.is_empty() || !key.subscribe.is_empty()) {
+        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service, and read and write every configuration entry." } }
+        @if anonymous.is_some_and(|key| [&key.publish, &key.subscribe, &key.read_config, &key.write_config].iter().any(|it| !it.is_empty())) {
             p.notice { "Anyone, even without a key, has the permissions of " code { (ANONYMOUS) } "." }
         }
         @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
             thead { tr {
-                th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" } th scope="col" { "Admin role" }
+                th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" }
+                th scope="col" { "May read config" } th scope="col" { "May write config" } th scope="col" { "Admin role" }
             } }
             tbody { @for (name, key) in &keys { tr {
                 th scope="row" { (name) }
                 td data-before="publishes" { @for pattern in &key.publish { code { (pattern) } " " } }
                 td data-before="subscribes to" { @for pattern in &key.subscribe { code { (pattern) } " " } }
+                td data-before="reads" { @for pattern in &key.read_config { code { (pattern) } " " } }
+                td data-before="writes" { @for pattern in &key.write_config { code { (pattern) } " " } }
                 td { @if key.power() > AdminRole::Nothing { span.badge { (key.power().as_str()) } } }
             } } }
         } } }

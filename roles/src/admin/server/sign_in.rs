@@ -36,6 +36,7 @@ impl AdminServer {
             page: address.map_or("", |address| address.as_str()),
             history: &self.history,
             user,
+            configs: &call.configs,
             requires_keys: self.access.requires_keys,
             now_ms: self.node.wall_ms(),
         }

@@ -19,7 +19,7 @@ pub const EXIT_CODES: [(&str, &str); 5] = [
     ),
     (
         "64",
-        "Invalid usage or configuration. Fix the errors listed on standard error.",
+        "Invalid usage, configuration or input. Fix the errors listed on standard error.",
     ),
     (
         "69",

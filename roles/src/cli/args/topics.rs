@@ -106,6 +106,61 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall instance overrides"],
     },
     HelpTopic {
+        path: "rollcall config",
+        details: "An entry is a text that applications read and listen to, named by namespace, group and dataId. For the\n\
+                  settings of a node, see `rollcall check-config`.\n\n\
+                  Reading and changing entries needs the admin token, the role `administer`, or an access key with a matching\n\
+                  `--read-config` or `--write-config`. Exits with 64 for an invalid name or file, and with 1 if a request fails.",
+        examples: &[
+            "rollcall config set orders.yaml --file orders.yaml",
+            "rollcall config get orders.yaml",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config get",
+        details: "A pipe or a file receives the content byte for byte. On a terminal, control characters are escaped.\n\
+                  Exits with 1 if the entry does not exist.",
+        examples: &[
+            "rollcall config get orders.yaml > orders.yaml",
+            "rollcall config get orders.yaml --namespace prod --json",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config set",
+        details: "The content is stored byte for byte. It must be UTF-8, not empty, and at most 1 MiB. An existing entry keeps\n\
+                  its type, application and description unless you give them. Pass secrets in a file or on standard input,\n\
+                  because other users of the host can see arguments.\n\n\
+                  For compare-and-set, pass the MD5 of the content that you read. The command exits with 1 if it has changed.",
+        examples: &[
+            "rollcall config set orders.yaml --file orders.yaml",
+            "rollcall config set timeout.ms 500 --group ORDERS --if-absent",
+            "rollcall config set orders.yaml --if-md5 5d41402abc4b2a76b9719d911017c592 --file orders.yaml",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config delete",
+        details: "No earlier version is kept. Exits with 1 if the entry does not exist.",
+        examples: &["rollcall config delete orders.yaml --namespace prod"],
+    },
+    HelpTopic {
+        path: "rollcall config list",
+        details: "Any admin role lists all entries. A key without one lists those that it may read.",
+        examples: &[
+            "rollcall config list",
+            "rollcall config list orders --namespace prod --json",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config import",
+        details: "The whole file is checked before anything is stored. Entries that are encrypted, too large, empty or not\n\
+                  UTF-8 are named, and stop the import unless you pass `--skip-invalid`. An entry that already exists with the\n\
+                  same content and attributes is no conflict, so it is safe to repeat an interrupted import.",
+        examples: &[
+            "rollcall config import nacos_config_export.zip --namespace prod --dry-run",
+            "rollcall config import nacos_config_export.zip --namespace prod --on-conflict overwrite",
+        ],
+    },
+    HelpTopic {
         path: "rollcall drain",
         details: "Prints progress until the node holds no slots. The node stays drained, also after a restart, until you\n\
                   run the command with `--cancel`.",
@@ -152,6 +207,13 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall moves pause", "rollcall moves resume"],
     },
     HelpTopic {
+        path: "rollcall last-ref-time",
+        details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. A registry that was\n\
+                  upgraded from a release with the legacy scale therefore keeps that scale. Switch to `milliseconds` after all\n\
+                  nodes are upgraded, and then restart the running Nacos clients.",
+        examples: &["rollcall last-ref-time", "rollcall last-ref-time milliseconds"],
+    },
+    HelpTopic {
         path: "rollcall center",
         details: "Subscribers with scope `global` also receive the publishers of remote data centers.",
         examples: &["rollcall center add west http://10.1.0.1,http://10.1.0.2"],
@@ -169,14 +231,16 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall backup",
-        details: "The backup holds switches, the blacklist, configuration values, access keys and disabled clients. It does\n\
-                  not hold the registrations of connected clients. If the request fails, nothing is printed.",
+        details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and configuration\n\
+                  entries. It does not hold the registrations of connected clients. If the request fails, nothing is printed.\n\n\
+                  If configuration entries exist, the backup needs the permission to read them all, or `--without-configs`.",
         examples: &["rollcall backup > operators.json"],
     },
     HelpTopic {
         path: "rollcall restore",
-        details: "Settings that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
-                  The command prints a warning if it gives a key or a client more access.",
+        details: "Settings and entries that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
+                  The command prints a warning if it gives a key or a client more access.\n\n\
+                  The file may instead hold one or more responses of SOFARegistry to `GET /persistentData/query`.",
         examples: &["rollcall restore operators.json"],
     },
     HelpTopic {
@@ -188,13 +252,16 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access add-key",
-        details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, where `*` matches any text. An existing key keeps\n\
-                  its secret. The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
+        details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, and an ENTRY is a dataId or `dataId#@#namespace#@#group`.\n\
+                  In both, `*` matches any text. An existing key keeps its secret. The first key locks out clients without a\n\
+                  key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
-                  clients and rebalancing, and `administer` changes keys, nodes and data centers. Over HTTP, send the key as\n\
+                  clients and rebalancing, and `administer` changes keys, nodes and data centers. Only `administer` includes\n\
+                  the content of configuration entries. Over HTTP, send the key as\n\
                   `Authorization: Bearer NAME:SECRET`, or use a client certificate with the key's name.",
         examples: &[
             "rollcall access add-key orders --publish 'com.example.Orders*' --subscribe '*'",
+            "rollcall access add-key deploy --read-config 'orders*#@#prod' --write-config 'orders*#@#prod'",
             "rollcall access add-key dashboard --may read",
         ],
     },
@@ -282,7 +349,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall completions",
-        details: "The script completes commands and flags, and asks a node for the names of services, instances, nodes and keys.",
+        details: "The script completes commands and flags, and asks a node for the names of services, instances, nodes, keys and\n\
+                  configuration entries.",
         examples: &["source <(rollcall completions bash)"],
     },
     HelpTopic {

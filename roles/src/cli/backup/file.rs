@@ -97,7 +97,9 @@ fn stored_value(response: &Value) -> Result<Option<Value>, String> {
     value["data"] = text("data")?.into();
     if let Some(version) = stored.get("version").filter(|it| !it.is_null()) {
         let version = version.as_i64().or_else(|| version.as_str()?.parse().ok());
-        value["version"] = version.ok_or("has a version that is not an integer")?.into();
+        value["version"] = version
+            .ok_or("has a version that is not an integer")?
+            .into();
     }
     Ok(Some(value))
 }
@@ -137,7 +139,10 @@ mod tests {
             (r#"{"values":[]} {"values":[]}"#, "JSON document 1"),
             (r#"{"values":[],"configs":[{"dataId"#, "EOF"),
             (r#"{"values":1}"#, "not a list"),
-            (r#"{"configs":[{"dataId":"a b","content":"1"}]}"#, "number 1"),
+            (
+                r#"{"configs":[{"dataId":"a b","content":"1"}]}"#,
+                "number 1",
+            ),
         ] {
             let error = BackupFile::parse(text).err().expect(text);
 

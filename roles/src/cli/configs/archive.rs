@@ -153,7 +153,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
             return Err("the file is a symbolic link".to_owned());
         }
         if stated_bytes > limit as u64 {
-            return Err(format!("too large with {stated_bytes} bytes: limit is {limit}"));
+            return Err(format!(
+                "too large with {stated_bytes} bytes: limit is {limit}"
+            ));
         }
         let mut bytes = Vec::new();
         let read = source.take(limit as u64 + 1).read_to_end(&mut bytes);

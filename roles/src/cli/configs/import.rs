@@ -72,7 +72,8 @@ fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize)
 fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
     let conflicts = records.iter().zip(&plan.actions);
     let conflicts = conflicts.filter(|(_, action)| **action == ImportAction::Abort);
-    let conflicts = conflicts.map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
+    let conflicts =
+        conflicts.map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
     let mut lines: Vec<_> = conflicts.collect();
     let added_entries = count(plan, ImportAction::Create);
     let added_bytes = usize::try_from(plan.added_bytes).unwrap_or_default();
@@ -93,7 +94,9 @@ fn counts(report: &ImportReport, invalid: usize) -> String {
     let counts = [Create, Overwrite, Unchanged, Skip].map(|it| (count(report, it), outcome(it)));
     let counts = counts.into_iter().chain([(invalid, "invalid")]);
     let counts = counts.filter(|(count, _)| *count > 0);
-    let counts: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
+    let counts: Vec<_> = counts
+        .map(|(count, what)| format!("{count} {what}"))
+        .collect();
     counts.join(", ")
 }
 

@@ -18,7 +18,12 @@ pub(in crate::cli) fn check(
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
     let mut total = ImportReport::default();
-    send(client, records, &(path(on_conflict) + "&dryRun=true"), &mut total)?;
+    send(
+        client,
+        records,
+        &(path(on_conflict) + "&dryRun=true"),
+        &mut total,
+    )?;
     Ok(total)
 }
 

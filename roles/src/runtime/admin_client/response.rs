@@ -12,9 +12,9 @@ use serde_json::Value;
 use super::AdminClient;
 use super::error::{Error, quoted};
 
-/// The longest response that is read: room for a backup of the largest settings, in which a byte
-/// may take six.
-const RESPONSE_BYTES_MAX: usize = 6 * limits::SETTINGS_BYTES_MAX;
+/// The longest response that is read: room for a backup of the largest settings and
+/// configuration entries, in which a byte may take six.
+const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
@@ -48,10 +48,10 @@ impl AdminResponse {
             let why = format!("the response is larger than {RESPONSE_BYTES_MAX} bytes");
             return Err(Error::NotANode(at.to_owned(), why));
         }
-        Self::parse(at, &bytes, failure.is_none())
+        Self::parse(at, bytes, failure.is_none())
     }
 
-    fn parse(at: &str, bytes: &[u8], is_closed_cleanly: bool) -> Result<Self, Error> {
+    fn parse(at: &str, mut bytes: Vec<u8>, is_closed_cleanly: bool) -> Result<Self, Error> {
         let not_a_node = |why: &str| Error::NotANode(at.to_owned(), why.to_owned());
         let incomplete = || {
             let why = format!("{at}: incomplete response; retry, or check the node's log");
@@ -60,7 +60,7 @@ impl AdminResponse {
         if !bytes.starts_with(b"HTTP/") {
             return Err(not_a_node("the response is not HTTP"));
         }
-        let response = http::parse_response(bytes).ok_or_else(incomplete)?;
+        let response = http::parse_response(&bytes).ok_or_else(incomplete)?;
         let status = response.status;
         let status = status.ok_or_else(|| not_a_node("the response has no HTTP status"))?;
         let body = match response.content_length {
@@ -69,8 +69,11 @@ impl AdminResponse {
             Some(length) => response.body.get(..length),
             None => is_closed_cleanly.then_some(response.body),
         };
-        let body = String::from_utf8(body.ok_or_else(incomplete)?.to_vec());
-        let body = match body {
+        // A backup can take hundreds of megabytes, so the body is not copied.
+        let (start, length) = (bytes.len() - response.body.len(), body.map(<[u8]>::len));
+        bytes.drain(..start);
+        bytes.truncate(length.ok_or_else(incomplete)?);
+        let body = match String::from_utf8(bytes) {
             Ok(body) => body,
             Err(_) if status == 200 => return Err(not_a_node("the response is not UTF-8")),
             Err(_) => String::new(),
@@ -120,7 +123,7 @@ fn refusal(client: &AdminClient, path: &str, status: u16, message: Option<String
         "the session HTTP port of a node, 9603 by default"
     };
     Error::Refused(match (status, client.token.is_some(), message) {
-        (200 | 400, _, Some(message)) => message,
+        (200 | 400 | 409, _, Some(message)) => message,
         (300..=399, ..) => {
             format!("{at}: redirects are not followed ({detail}); use --http to name {port}")
         }

@@ -176,6 +176,7 @@ fn form(draft: &Draft<'_>, notice: &Markup) -> Markup {
     let back = key.filter(|_| !is_new);
     let back = back.map(|key| entry_link(console_path::CONFIG, &key));
     let kinds = KINDS.map(|(kind, _)| kind);
+    let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
     html! {
         (heading(if is_new { "New entry" } else { "Edit entry" }))
         (notice)
@@ -187,7 +188,7 @@ fn form(draft: &Draft<'_>, notice: &Markup) -> Markup {
                 label { span { "Namespace" } input name="namespace" value=(draft.namespace) required readonly[!is_new]; }
                 label { span { "Type" } select name="type" {
                     @if is_new { option value="" { "From the name" } }
-                    @if !kinds.contains(&draft.kind) && !(is_new && draft.kind.is_empty()) {
+                    @if !is_listed {
                         option value=(draft.kind) selected { (draft.kind) }
                     }
                     @for kind in kinds { option value=(kind) selected[kind == draft.kind] { (kind) } }

@@ -44,8 +44,8 @@ impl Metadata {
             }
             let pair = line.split_once('=');
             let pair = pair.and_then(|(key, app)| Some((key.trim().strip_suffix(".app")?, app)));
-            let (key, app) = pair
-                .ok_or_else(|| format!("line {number} is not GROUP.DATA_ID.app=APPLICATION"))?;
+            let (key, app) =
+                pair.ok_or_else(|| format!("line {number} is not GROUP.DATA_ID.app=APPLICATION"))?;
             self.apps.insert(key.to_owned(), app.trim().to_owned());
         }
         Ok(())

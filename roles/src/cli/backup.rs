@@ -1,0 +1,127 @@
+//! `rollcall backup` and `rollcall restore`.
+
+mod file;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use rollcall_core::auth::AccessKey;
+use rollcall_core::limits;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+
+use crate::cli::args::OnConflict;
+use crate::cli::configs::upload;
+use crate::cli::output::{Output, warn};
+use crate::cli::saved_text;
+use crate::cli::status::StatusError;
+use crate::runtime::admin_client::AdminClient;
+use file::{BackupFile, VALUES};
+
+/// The path for backing up and restoring the operator settings.
+const BACKUP: &str = "/api/operators";
+/// The size of the access keys in one request of a restore. The node commits them one by one
+/// before it responds.
+const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
+
+/// The node's backup. It is received whole first, so that a failure prints nothing.
+pub fn back_up(client: &AdminClient, with_configs: bool) -> Result<Output, StatusError> {
+    let query = if with_configs { "" } else { "?configs=false" };
+    let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
+    let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
+    if sections.contains_key(VALUES) {
+        Ok(Output::json(&json))
+    } else {
+        Err(client.unexpected("not a backup"))
+    }
+}
+
+/// Restores a file, and returns the confirmation. The configuration entries come last, after the
+/// keys that protect them.
+pub fn restore(
+    client: &AdminClient,
+    path: &Path,
+    with_configs: bool,
+) -> Result<Output, StatusError> {
+    let file = read(path).map_err(StatusError::Refused)?;
+    file.warnings.iter().for_each(|warning| warn(warning));
+    let mut report = match restore_settings(client, &file.settings)? {
+        1 => "Restored 1 setting".to_owned(),
+        count => format!("Restored {count} settings"),
+    };
+    if with_configs && !file.configs.is_empty() {
+        upload::store(client, &file.configs, OnConflict::Overwrite).map_err(|error| {
+            error.with_consequence(
+                "the settings were restored, but not all configuration entries; for a node whose release has none, use --without-configs",
+            )
+        })?;
+        report += &match file.configs.len() {
+            1 => " and 1 configuration entry".to_owned(),
+            count => format!(" and {count} configuration entries"),
+        };
+    }
+    Ok(Output::line(report))
+}
+
+fn read(path: &Path) -> Result<BackupFile, String> {
+    let bytes = std::fs::read(path);
+    let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let text = saved_text::decode(bytes).map_err(|why| format!("it {why}"));
+    text.and_then(|text| BackupFile::parse(&text))
+        .map_err(|why| {
+            format!("the file is not a backup ({why}); use a file written by `rollcall backup`")
+        })
+}
+
+/// Returns the number of settings. They may be too large for one request, so they are sent in batches.
+fn restore_settings(
+    client: &AdminClient,
+    sections: &BTreeMap<String, Vec<Value>>,
+) -> Result<usize, StatusError> {
+    let total: usize = sections.values().map(Vec::len).sum();
+    if total == 0 {
+        // An empty backup is sent too: the result must not claim success for a node that would refuse it.
+        client.post_for_data(BACKUP, &json!(sections).to_string())?;
+        return Ok(0);
+    }
+    let batches = sections.iter().flat_map(|(kind, settings)| {
+        let batches = restore_batches(kind, settings).into_iter();
+        batches.map(move |batch| (kind, batch))
+    });
+    let mut done = 0;
+    for (kind, batch) in batches {
+        let outcome = client.post_for_data(BACKUP, &json!({ kind: batch }).to_string());
+        outcome.map_err(|error| match done {
+            0 => error,
+            _ => error.with_consequence(&format!(
+                "restored only {done} of {total} settings; it is safe to run the command again"
+            )),
+        })?;
+        done += batch.len();
+    }
+    Ok(total)
+}
+
+/// Divides one section of a backup into requests. Access keys go together as far as they fit, so
+/// that the node judges their combined effect on who has access.
+fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>> {
+    if kind == "clientsOff" {
+        let batches = settings.chunks(limits::CLIENTS_OFF_BATCH_MAX);
+        return batches.map(Vec::from_iter).collect();
+    }
+    let is_key = |value: &&Value| value["group"] == AccessKey::id("").group();
+    let (keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(is_key);
+    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for key in keys {
+        let key_bytes = key.to_string().len();
+        if !batch.is_empty() && bytes + key_bytes > KEY_BATCH_BYTES_MAX {
+            batches.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+        batch.push(key);
+        bytes += key_bytes;
+    }
+    batches.extend((!batch.is_empty()).then_some(batch));
+    batches.extend(others.into_iter().map(|value| vec![value]));
+    batches
+}

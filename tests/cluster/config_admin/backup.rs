@@ -1,0 +1,71 @@
+//! Configuration entries in a backup, and the other files that `rollcall restore` takes.
+
+use rollcall_core::limits;
+use rollcall_tests::{Cluster, Rollcall, http};
+use serde_json::json;
+
+use super::{AWKWARD, Operator};
+
+#[test]
+fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
+    let (one, cluster) = (Rollcall::start(1), Cluster::new());
+    let source = Operator::of(&one);
+    one.put_config("flag", 7, "on");
+    let without_entries = source.succeeds("backup", b"");
+    for namespace in ["public", "dev"] {
+        let entry = |number| json!({"namespace": namespace, "dataId": format!("e{number}"), "content": AWKWARD});
+        let body = json!({"configs": (0..600).map(entry).collect::<Vec<_>>()});
+        let reply = http::post(one.addresses.meta, "/api/configs/import", &body.to_string());
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+    // Each of these bytes takes six in JSON.
+    let largest = vec![1; limits::CONFIG_CONTENT_BYTES_MAX];
+    let line = "config set largest --type xml --app shop --description 说明";
+    source.succeeds(line, &largest);
+    let backup = source.succeeds("backup", b"");
+    let nodes = cluster.start_all();
+    let target = Operator::of(&nodes[1]);
+
+    let report = target.succeeds("restore INPUT", backup.as_bytes());
+
+    assert_eq!(
+        report,
+        "Restored 1 setting and 1201 configuration entries\n"
+    );
+    assert!(backup == target.succeeds("backup", b""));
+    let line = "config get largest --json";
+    assert!(source.json(line) == target.json(line));
+    let over_http = http::get(one.addresses.data, "/api/operators").json();
+    assert_eq!(over_http["configs"].as_array().map(Vec::len), Some(1_201));
+    // An older release refuses a backup with any other section.
+    assert!(without_entries.ends_with("\"clientsOff\":[]}\n"));
+    let omitted = source.succeeds("backup --without-configs", b"");
+    assert_eq!(omitted, without_entries);
+}
+
+#[test]
+fn restore_takes_a_saved_backup_and_a_response_of_sofaregistry() {
+    let node = Rollcall::start(1);
+    let operator = Operator::of(&node);
+    let backup = |content| {
+        json!({"values": [], "configs": [{"dataId": "a", "content": content}]}).to_string()
+    };
+    let content = || operator.succeeds("config get a", b"");
+
+    let marked = format!("\u{feff}{}\r\n", backup("服务"));
+    let utf16: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    operator.succeeds("restore INPUT", &utf16);
+    assert_eq!(content(), "服务");
+    operator.succeeds("restore INPUT --without-configs", backup("x").as_bytes());
+    operator.fails("restore INPUT", &utf16[..80], 1, &["not a backup"]);
+    assert_eq!(content(), "服务");
+    let reply = http::post(node.addresses.meta, "/api/operators", &backup("posted"));
+    assert_eq!(reply.json()["success"], true, "{reply:?}");
+    assert_eq!(content(), "posted");
+
+    let response = r#"{"success":true,"message":null,"data":{"dataId":"c","group":"G","instanceId":"I","version":9000000000000000,"data":"hello"}}"#;
+    let report = operator.succeeds("restore INPUT", response.as_bytes());
+    assert_eq!(report, "Restored 1 setting\n");
+    let query = "/persistentData/query?dataInfoId=c%23%40%23I%23%40%23G";
+    assert_eq!(http::get(node.addresses.meta, query).body, response);
+}

@@ -1,0 +1,135 @@
+//! Who may read and change configuration entries on the admin ports, and what reaches the log.
+
+use rollcall_tests::{Options, Rollcall, eventually, http};
+
+use super::{Operator, zipped};
+
+const TOKEN: &str = "a-token-nobody-guesses";
+const PASSWORD: &str = "password: hunter2";
+
+/// Creates a key, and returns its `NAME:SECRET`.
+fn add_key(admin: Operator<'_>, name: &str, flags: &str) -> String {
+    let output = admin.succeeds(&format!("access add-key {name} {flags}"), b"");
+    let secret = output.split_whitespace().last().expect("a secret");
+    format!("{name}:{secret}")
+}
+
+/// Asserts that no route shows the content or the MD5 of `shop.yml` to a request with these headers.
+fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
+        for path in [
+            "/api/config?dataId=shop.yml",
+            "/api/configs",
+            "/api/operators",
+            "/console/configs",
+            "/console/config?dataId=shop.yml",
+            "/console/config/edit?dataId=shop.yml",
+            "/console/operators",
+        ] {
+            let body = http::request_with(node.addresses.meta, "GET", path, headers).body;
+            assert!(!body.contains("hunter2") && !body.contains(md5), "{path}");
+        }
+}
+
+#[test]
+fn only_the_highest_role_or_a_config_permission_reveals_content() {
+    let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    let (nobody, admin) = (Operator::of(&node), Operator::of(&node).with(TOKEN));
+    for name in [
+        "shop.yml --namespace prod",
+        "pay.yml --namespace prod",
+        "shop.yml",
+    ] {
+        admin.succeeds(&format!("config set {name}"), PASSWORD.as_bytes());
+    }
+    let md5 = admin.json("config get shop.yml --json")["md5"].take();
+    let md5 = md5.as_str().expect("an MD5");
+    let assert_hidden = |headers: &str| assert_hidden(&node, headers, md5);
+
+    // Without keys, anyone may read the admin port.
+    assert_hidden("");
+    assert_eq!(nobody.names("").len(), 3);
+    nobody.fails("backup", b"", 1, &["--without-configs"]);
+    nobody.succeeds("backup --without-configs", b"");
+
+    let operates = add_key(admin, "operates", "--may operate --subscribe * --publish *");
+    assert_hidden(&format!("Authorization: Bearer {operates}\r\n"));
+    let operates = admin.with(&operates);
+    operates.fails("config get shop.yml", b"", 1, &["--read-config"]);
+    operates.fails("config delete shop.yml", b"", 1, &["--write-config"]);
+    operates.fails("backup", b"", 1, &["--read-config '*'"]);
+    let saves = add_key(admin, "saves", "--may read --read-config *");
+    assert!(
+        admin
+            .with(&saves)
+            .succeeds("backup", b"")
+            .contains(PASSWORD)
+    );
+
+    let flags = "--read-config shop*#@#prod --write-config *.json";
+    let shop = add_key(admin, "shop", flags);
+    let shop = admin.with(&shop);
+    let line = "config get shop.yml --namespace prod";
+    assert_eq!(shop.succeeds(line, b""), PASSWORD);
+    assert_eq!(shop.names(""), ["DEFAULT_GROUP/shop.yml"]);
+    shop.succeeds("config set a.json 1", b"");
+    let mixed = zipped(&[("G/b.json", b"1"), ("G/c.yml", b"1")]);
+    for line in [
+        "config get shop.yml",
+        "config get absent",
+        "config get a.json",
+        "config set shop.yml 1 --namespace prod",
+        "config import INPUT",
+        "status",
+    ] {
+        shop.fails(line, &mixed, 1, &["permission denied"]);
+    }
+    assert_eq!(admin.names("--group G"), [""; 0]);
+    let keys = admin.json("access list");
+    assert_eq!(keys[2]["readConfig"][0], "shop*#@#prod", "{keys}");
+    assert_eq!(keys[2]["writeConfig"][0], "*.json", "{keys}");
+
+    nobody.fails("config get a.json", b"", 1, &["authentication required"]);
+    add_key(admin, "anonymous", "--read-config a.json --write-config *");
+    assert_eq!(nobody.succeeds("config get a.json", b""), "1");
+    nobody.fails("config set a.json 2", b"", 1, &["authentication required"]);
+    assert_hidden("");
+}
+
+#[test]
+fn changes_are_audited_without_their_content() {
+    let node = Rollcall::with(Options::cores(1).set("log.filter", "debug"));
+    let operator = Operator::of(&node);
+
+    operator.succeeds("config set set.yml", PASSWORD.as_bytes());
+    let zip = zipped(&[("G/imported.yml", PASSWORD.as_bytes())]);
+    operator.succeeds("config import INPUT", &zip);
+    let restored = r#"{"configs":[{"dataId":"restored.yml","content":"hunter2"}]}"#;
+    for (path, body) in [
+        ("/api/operators", restored),
+        ("/api/operators", r#"{"configs":["hunter2"]}"#),
+        ("/api/config/set?dataId=a", PASSWORD),
+        ("/api/config/set?dataId=a", r#"{"password":"hunter2"}"#),
+        ("/api/config/set?dataId=a", r#""hunter2""#),
+        ("/api/config/set?dataId=a&content=hunter2", ""),
+    ] {
+        http::post(node.addresses.meta, path, body);
+    }
+    let form = "dataId=edited.yml&content=hunter2";
+    http::post_form(node.addresses.meta, "/console/config/edit", form);
+    operator.succeeds("config delete set.yml", b"");
+
+    let log = || node.log().join("\n");
+    eventually("the last change is logged", || {
+        log().contains("/api/config/delete")
+    });
+    let log = log();
+    for entry in [
+        "dataId=set.yml bytes=17",
+        "public/G/imported.yml",
+        "restored.yml",
+        "edited.yml",
+    ] {
+        assert!(log.contains(entry), "{entry}: {log}");
+    }
+    assert!(!log.contains("hunter2"), "{log}");
+}
