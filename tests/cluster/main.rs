@@ -13,6 +13,7 @@ mod big_lists;
 mod centers;
 mod claims;
 mod closes;
+mod config_admin;
 mod dns;
 mod door;
 mod drain;

@@ -5,6 +5,7 @@ pub(super) mod busiest;
 pub(super) mod centers;
 pub(super) mod clients;
 pub(super) mod cluster;
+pub(super) mod configs;
 pub(super) mod data;
 pub(super) mod discovery;
 pub(super) mod health;
@@ -30,6 +31,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpRequest;
 
 use crate::admin::auth::access::permission_denied;
+use crate::admin::auth::config_rights::ConfigRights;
 use crate::admin::params::Params;
 use crate::admin::reply::ApiError;
 use discovery::DiscoveryWarnings;
@@ -41,6 +43,7 @@ pub(super) struct ApiCall {
     pub(super) capture: String,
     /// The caller's admin role.
     pub(super) admin_role: AdminRole,
+    pub(super) configs: ConfigRights,
     pub(super) params: Params,
     pub(super) warnings: Rc<DiscoveryWarnings>,
 }

@@ -1,6 +1,6 @@
 //! Identifies the handler of each route, and the admin role that each change requires.
 
-use rollcall_core::auth::AdminRole;
+use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
 
@@ -24,6 +24,8 @@ pub(super) enum Endpoint {
     Keys,
     Instances,
     Overrides,
+    Config,
+    Configs,
     Root,
     Console(ConsolePage),
     SignIn,
@@ -40,6 +42,22 @@ pub(super) enum Endpoint {
 }
 
 impl Endpoint {
+    /// The permission for configuration entries that admits a caller without the route's role. The
+    /// handler checks it for each entry.
+    pub(super) fn config_permission(self) -> Option<Permission> {
+        match self {
+            Self::Config | Self::Configs => Some(Permission::ReadConfig),
+            Self::Change(AdminChange::Config(_)) => Some(Permission::WriteConfig),
+            _ => None,
+        }
+    }
+
+    /// Whether the handler needs the caller's rights to configuration entries.
+    pub(super) fn uses_configs(self) -> bool {
+        self.config_permission().is_some()
+            || matches!(self, Self::Backup | Self::Console(ConsolePage::Config(_)))
+    }
+
     /// Whether the endpoint is unavailable while the node is starting.
     pub(super) fn needs_cores(self) -> bool {
         !matches!(
@@ -142,6 +160,7 @@ pub(super) enum AdminChange {
     Shutdown,
     MoveClients(NacosMove),
     Override(OverrideAction),
+    Config(ConfigAction),
 }
 
 impl AdminChange {
@@ -158,6 +177,7 @@ impl AdminChange {
             | Self::AddCenter
             | Self::RemoveCenter
             | Self::Restore
+            | Self::Config(_)
             | Self::Shutdown => AdminRole::Administer,
             Self::Connections(_)
             | Self::LocalClients(_)
@@ -184,6 +204,25 @@ pub(super) enum OverrideAction {
     /// Changes the fields in a form of the console.
     SetFromForm,
     Lift,
+}
+
+/// A change of configuration entries, through the API or a form of the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConfigAction {
+    Set,
+    Delete,
+    Import,
+    SetFromForm,
+    DeleteFromForm,
+}
+
+/// A page of the console about configuration entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConfigPage {
+    List,
+    Show,
+    Edit,
+    Delete,
 }
 
 /// Whether to disable or enable clients.
@@ -233,6 +272,7 @@ pub(super) enum ConsolePage {
     Service,
     Instance,
     InstanceOffline,
+    Config(ConfigPage),
     Connections,
     Operators,
     Confirm(ConsoleAction),
@@ -240,7 +280,7 @@ pub(super) enum ConsolePage {
     Asset(ConsoleAsset),
 }
 
-/// The console's paths for instances.
+/// The console's paths for instances and configuration entries.
 pub(super) mod console_path {
     /// The page of one instance. A POST changes its override.
     pub(in crate::admin) const INSTANCE: &str = "/console/instance";
@@ -248,6 +288,12 @@ pub(super) mod console_path {
     pub(in crate::admin) const OFFLINE: &str = "/console/instance/offline";
     /// A POST lifts the override.
     pub(in crate::admin) const LIFT: &str = "/console/instance/lift";
+    pub(in crate::admin) const CONFIGS: &str = "/console/configs";
+    pub(in crate::admin) const CONFIG: &str = "/console/config";
+    /// The form for an entry. A POST saves it.
+    pub(in crate::admin) const CONFIG_EDIT: &str = "/console/config/edit";
+    /// The page that confirms a deletion. A POST performs it.
+    pub(in crate::admin) const CONFIG_DELETE: &str = "/console/config/delete";
 }
 
 /// A static file of the console.

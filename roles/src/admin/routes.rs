@@ -31,6 +31,11 @@ impl Route {
         matches!(self.endpoint, Endpoint::Change(_))
     }
 
+    /// Whether the body may hold the content of configuration entries.
+    pub(super) fn carries_configs(&self) -> bool {
+        matches!(self.endpoint, Endpoint::Change(AdminChange::Config(_)))
+    }
+
     /// The admin role that the route requires.
     pub(super) fn required_role(&self) -> AdminRole {
         match self.endpoint {

@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 use hyper::Method;
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_core::limits;
 use rollcall_io::http::{
     Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRefusal, HttpRequest, HttpResponse,
     HttpServer, HttpService, RequestHead, Urgency,
@@ -20,7 +21,8 @@ use super::auth::audit::AuditLog;
 use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
 use super::endpoint::{
-    AdminChange, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, SessionEndpoint,
+    AdminChange, ConfigAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
+    SessionEndpoint,
 };
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
@@ -129,7 +131,7 @@ impl AdminServer {
         admitted_route: AdmittedRoute,
         request: HttpRequest,
     ) -> HttpResponse {
-        let AdmittedRoute { found, grant } = admitted_route;
+        let AdmittedRoute { found, mut grant } = admitted_route;
         let RouteMatch { route, capture } = found;
         let query = request.head.uri.query();
         let (params, malformed) = match Params::for_request(query, route.urgency == Urgency::Vital)
@@ -141,13 +143,14 @@ impl AdminServer {
         let call = ApiCall {
             capture,
             admin_role: grant.admin_role,
+            configs: std::mem::take(&mut grant.configs),
             params,
             warnings: Rc::clone(&self.warnings),
             request,
         };
         let audited = route
             .is_change()
-            .then(|| auth::audit::AuditEntry::new(role, grant, &call.request, &call.params));
+            .then(|| auth::audit::AuditEntry::new(role, route, grant, &call.request, &call.params));
         let outcome = if let Some(error) = malformed {
             Err(error)
         } else if route.endpoint.needs_cores() && self.node.facts().phase == NodePhase::Starting {
@@ -159,6 +162,9 @@ impl AdminServer {
         };
         if let Some(entry) = audited {
             entry.finish(&outcome, self.node.wall_ms());
+        } else if let Err(error @ ApiError::Forbidden { .. }) = &outcome {
+            let HttpRequest { head, peer, .. } = &call.request;
+            self.audit.log_rejection(role, head, *peer, error);
         }
         if let Err(error) = &outcome {
             self.refuse(Protocol::Admin, call.request.peer, error);
@@ -215,7 +221,9 @@ impl AdminServer {
             Endpoint::Slot => api::cluster::slot(&**node, call),
             Endpoint::Load => api::load::show(&**node, call).await,
             Endpoint::Busiest => Ok(api::busiest::show(&**node, call).await),
-            Endpoint::Backup => api::backup::show(&**node).await,
+            Endpoint::Backup => api::backup::show(&**node, call).await,
+            Endpoint::Config => api::configs::show(&**node, call),
+            Endpoint::Configs => api::configs::list(&**node, call).await,
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
             Endpoint::Instances => api::instances::list(&**node, call).await,
@@ -352,7 +360,27 @@ impl AdminServer {
             AdminChange::Remove => api::meta::remove(node, call, &self.access).await,
             AdminChange::Shutdown => api::meta::shutdown(node, call).await,
             AdminChange::Override(action) => api::instances::change(node, call, action).await,
+            AdminChange::Config(action) => self.dispatch_config(action, call).await,
             AdminChange::MoveClients(which) => api::nacos::move_clients(node, call, which).await,
+        }
+    }
+
+    async fn dispatch_config(
+        &self,
+        action: ConfigAction,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
+        let node = &*self.node;
+        match action {
+            ConfigAction::Set => api::configs::set(node, call).await,
+            ConfigAction::Delete => api::configs::delete(node, call).await,
+            ConfigAction::Import => api::configs::import(node, call).await,
+            ConfigAction::SetFromForm => {
+                console::configs::save(&self.page_context(call), &call.request).await
+            }
+            ConfigAction::DeleteFromForm => {
+                console::configs::delete(&self.page_context(call)).await
+            }
         }
     }
 
@@ -432,6 +460,13 @@ impl HttpService for AdminPort {
             admin.count(*role, &response);
             Box::new(response)
         })
+    }
+
+    fn body_bytes_max(&self, head: &RequestHead) -> Option<usize> {
+        let is_post = head.method == Method::POST;
+        let found = is_post.then(|| routes::find(self.role, &head.method, head.uri.path()));
+        let carries_configs = found?.ok()?.route.carries_configs();
+        carries_configs.then_some(limits::CONFIG_REQUEST_BYTES_MAX)
     }
 
     fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {

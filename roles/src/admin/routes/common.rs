@@ -6,14 +6,18 @@ use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, vital};
 use crate::admin::Role;
-use crate::admin::endpoint::{AdminChange, Endpoint, OverrideAction};
+use crate::admin::endpoint::{AdminChange, ConfigAction, Endpoint, OverrideAction};
 use crate::admin::reply::Produces;
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
     change(Method::POST, path, what)
 }
 
-const fn common(role: Role) -> [Route; 30] {
+const fn config(path: &'static str, action: ConfigAction) -> Route {
+    post(path, AdminChange::Config(action))
+}
+
+const fn common(role: Role) -> [Route; 35] {
     [
         vital("/health/check", Produces::Json, Endpoint::Health(role)),
         vital("/livez", Produces::Anything, Endpoint::Alive),
@@ -51,6 +55,11 @@ const fn common(role: Role) -> [Route; 30] {
             "/api/instances/lift",
             AdminChange::Override(OverrideAction::Lift),
         ),
+        get("/api/configs", Produces::Json, Endpoint::Configs),
+        get("/api/config", Produces::Json, Endpoint::Config),
+        config("/api/config/set", ConfigAction::Set),
+        config("/api/config/delete", ConfigAction::Delete),
+        config("/api/configs/import", ConfigAction::Import),
         get("/api/centers", Produces::Json, Endpoint::Centers),
         post("/api/centers/add", AdminChange::AddCenter),
         post("/api/centers/remove", AdminChange::RemoveCenter),

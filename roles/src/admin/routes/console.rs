@@ -7,8 +7,8 @@ use rollcall_io::http::Urgency;
 
 use super::{Route, change, get, vital};
 use crate::admin::endpoint::{
-    AdminChange, ClientAction, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint, OverrideAction,
-    console_path,
+    AdminChange, ClientAction, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage,
+    Endpoint, OverrideAction, console_path,
 };
 use crate::admin::reply::Produces;
 
@@ -59,6 +59,24 @@ pub(super) static PAGES: &[Route] = &[
     submit(
         console_path::LIFT,
         AdminChange::Override(OverrideAction::Lift),
+    ),
+    page(console_path::CONFIGS, ConsolePage::Config(ConfigPage::List)),
+    page(console_path::CONFIG, ConsolePage::Config(ConfigPage::Show)),
+    page(
+        console_path::CONFIG_EDIT,
+        ConsolePage::Config(ConfigPage::Edit),
+    ),
+    page(
+        console_path::CONFIG_DELETE,
+        ConsolePage::Config(ConfigPage::Delete),
+    ),
+    submit(
+        console_path::CONFIG_EDIT,
+        AdminChange::Config(ConfigAction::SetFromForm),
+    ),
+    submit(
+        console_path::CONFIG_DELETE,
+        AdminChange::Config(ConfigAction::DeleteFromForm),
     ),
     page("/console/connections", ConsolePage::Connections),
     page("/console/operators", ConsolePage::Operators),
