@@ -6,9 +6,9 @@ use crate::model::names::{
 };
 use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
 use crate::protocol::nacos::InstanceFilter;
+use crate::protocol::sofa::packed::Compression;
 use crate::protocol::sofa::{
-    self, BaseRegister, Boxes, EventType, MessageError, RegistrationFields, packed,
-    publisher_register,
+    self, BaseRegister, Boxes, EventType, MessageError, RegistrationFields, publisher_register,
 };
 
 use crate::auth::Permission;
@@ -36,8 +36,8 @@ pub enum ClientRequest {
         info: RegistrationInfo,
         /// The scope of the subscription.
         scope: Scope,
-        /// Whether the client accepts compressed lists.
-        accepts_compressed: bool,
+        /// The format in which the client gets long lists, if it accepts one.
+        compression: Option<Compression>,
         /// False ends the subscription.
         registers: bool,
     },
@@ -119,9 +119,7 @@ impl ClientRequest {
                     .map(|(info, registers)| Self::Subscriber {
                         info,
                         scope: register.scope,
-                        accepts_compressed: packed::is_accepted(
-                            register.accept_encoding.as_deref(),
-                        ),
+                        compression: Compression::negotiate(register.accept_encoding.as_deref()),
                         registers,
                     })
                     .unwrap_or_else(|refusal| {

@@ -322,13 +322,15 @@ mod tests {
         let body = encode_body(zones.into_iter());
         let prefix = &whole[..whole.len() - body.len()];
 
-        let compressed = packed::compress(body.into());
-        let push = [prefix, &compressed].concat();
+        for format in [packed::Compression::Zstd, packed::Compression::Snappy] {
+            let compressed = packed::compress(body.clone().into(), format);
+            let push = [prefix, &compressed].concat();
 
-        assert!(push.len() < whole.len() / 2);
-        assert_eq!(ReceivedData::decode(&push), ReceivedData::decode(&whole));
-        let twice = packed::compress(vec![0x20; 10_000].into());
-        assert!(ReceivedData::decode(&[prefix, &twice].concat()).is_err());
+            assert!(push.len() < whole.len() / 2, "{format:?}");
+            assert_eq!(ReceivedData::decode(&push), ReceivedData::decode(&whole));
+            let twice = packed::compress(vec![0x20; 10_000].into(), format);
+            assert!(ReceivedData::decode(&[prefix, &twice].concat()).is_err());
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use std::fmt::Display;
 
+use super::fields::{read_message, read_string};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::protocol::bolt::{Frame, Head, Kind, Status};
 
@@ -25,6 +26,20 @@ pub fn encode(out: &mut Vec<u8>, message: &str) {
     writer.reference(0);
     writer.typed_list(STACK_TRACE_TYPE, 0);
     writer.end();
+}
+
+/// Reads the message of an exception, if the content has one.
+pub(crate) fn message(content: &[u8]) -> Option<String> {
+    let mut message = None;
+    // The message is of use even if a later field cannot be read.
+    let _ = read_message(content, CLASS, |name, reader| {
+        let is_message = name == b"detailMessage";
+        if is_message {
+            message = read_string(reader, "detailMessage")?;
+        }
+        Ok(is_message)
+    });
+    message
 }
 
 /// Appends the response frame for a failed request. Appends nothing for a one-way request.

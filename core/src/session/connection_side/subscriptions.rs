@@ -53,7 +53,7 @@ impl SubscriptionRequest {
             self.group.topic.projection,
             Projection::All
                 | Projection::Zone(_)
-                | Projection::Compressed(_)
+                | Projection::Compressed(..)
                 | Projection::Instances(_)
         );
         (self.registers && compares_versions).then_some(&self.info.data_info_id)
@@ -313,7 +313,7 @@ impl SubscriptionHandler<'_> {
 fn sees_centers(group: &GroupKey) -> bool {
     let sees_all_zones = matches!(
         group.topic.projection,
-        Projection::All | Projection::Compressed(None)
+        Projection::All | Projection::Compressed(None, _)
     );
     group.scope == Scope::Global && sees_all_zones
 }

@@ -41,7 +41,7 @@ fn subscribe(node: &mut TestSessionNode, on: ConnectId, app: &str, id: &str) {
     let request = ClientRequest::Subscriber {
         info: registration_of(app, id, 1),
         scope: Scope::DataCenter,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     };
     node.request(on, request);

@@ -76,7 +76,7 @@ impl ClusterFixture {
         fixture.request(ClientRequest::Subscriber {
             info: registration_info("s", "sub", 1, ZONE),
             scope: Scope::DataCenter,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         });
         fixture.request(ClientRequest::Publisher {

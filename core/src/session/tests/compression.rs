@@ -2,13 +2,19 @@
 
 use super::node::{TestSessionNode, ZONE, registration_info};
 use crate::model::names::{ConnectId, Scope};
+use crate::protocol::sofa::packed::Compression::{self, Snappy, Zstd};
 use crate::session::request::ClientRequest;
 
-fn subscribe(node: &mut TestSessionNode, on: ConnectId, scope: Scope, accepts_compressed: bool) {
+fn subscribe(
+    node: &mut TestSessionNode,
+    on: ConnectId,
+    scope: Scope,
+    compression: Option<Compression>,
+) {
     let request = ClientRequest::Subscriber {
         info: registration_info("s", "sub", 1, ZONE),
         scope,
-        accepts_compressed,
+        compression,
         registers: true,
     };
     node.request(on, request);
@@ -24,14 +30,18 @@ fn a_long_list_is_encoded_once_and_compressed_for_clients_that_accept_it() {
         let before = node.stats().bodies_encoded;
         let mut pushed = Vec::new();
 
-        for (core, accepts_compressed) in [(0, false), (0, true), (1, true), (1, false)] {
+        let formats = [None, Some(Zstd), Some(Snappy)];
+        for (core, compression) in [0, 1]
+            .into_iter()
+            .flat_map(|core| formats.map(|it| (core, it)))
+        {
             let client = node.open(core);
-            subscribe(&mut node, client, scope, accepts_compressed);
+            subscribe(&mut node, client, scope, compression);
             let pushes = node.delivered();
             let [push] = &pushes[..] else {
                 panic!("{pushes:?}");
             };
-            assert_eq!(node.push_bytes < 2_000, accepts_compressed);
+            assert_eq!(node.push_bytes < 2_000, compression.is_some());
             pushed.push((push.version, push.zones.clone()));
         }
 
@@ -44,8 +54,8 @@ fn a_long_list_is_encoded_once_and_compressed_for_clients_that_accept_it() {
 fn a_client_can_switch_compression_on_and_off() {
     let mut node = TestSessionNode::new(1);
     let client = node.open(0);
-    for (version, accepts_compressed) in [(1, false), (2, true), (3, false)] {
-        subscribe(&mut node, client, Scope::Global, accepts_compressed);
+    for (version, compression) in [(1, None), (2, Some(Zstd)), (3, Some(Snappy)), (4, None)] {
+        subscribe(&mut node, client, Scope::Global, compression);
         node.settle();
 
         node.publish(client, "s", version, &version.to_string());

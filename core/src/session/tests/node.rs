@@ -293,7 +293,7 @@ impl TestSessionNode {
         let request = ClientRequest::Subscriber {
             info: registration_info(id, register_id, 1, zone),
             scope,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         };
         self.request(on, request);
@@ -304,7 +304,7 @@ impl TestSessionNode {
         let request = ClientRequest::Subscriber {
             info: registration_info(id, register_id, 2, ZONE),
             scope: Scope::DataCenter,
-            accepts_compressed: false,
+            compression: None,
             registers: false,
         };
         self.request(on, request);

@@ -306,7 +306,7 @@ fn a_fan_out_ends_although_others_join_and_newer_versions_come() {
     let joins = crate::session::request::ClientRequest::Subscriber {
         info: super::node::registration_info("s", "late", 1, ZONE),
         scope: Scope::DataCenter,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     };
     node.request(late, joins);

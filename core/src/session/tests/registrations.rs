@@ -204,7 +204,7 @@ fn resubscribing_with_longer_names_needs_more_memory() {
         let request = ClientRequest::Subscriber {
             info: registration_info("s", "sub", 1, zone),
             scope: Scope::DataCenter,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         };
         node.request(client, request);
@@ -224,7 +224,7 @@ fn the_subscriber_zones_of_a_connection_are_limited() {
         let request = ClientRequest::Subscriber {
             info: registration_info("s", &id.to_string(), 1, &zone.to_string()),
             scope: Scope::Zone,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         };
         node.request(client, request);

@@ -77,7 +77,7 @@ fn a_new_subscriber_of_another_service_gets_its_first_push_within_two_turns() {
     let request = ClientRequest::Subscriber {
         info: registration_info("quiet", "sub", 1, ZONE),
         scope: Scope::DataCenter,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     };
     hot.node.request(joins, request);

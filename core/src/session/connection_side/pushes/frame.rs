@@ -106,7 +106,7 @@ impl PushScheduler {
             Projection::Config => received_config_data::CLASS,
             Projection::All
             | Projection::Zone(_)
-            | Projection::Compressed(_)
+            | Projection::Compressed(..)
             | Projection::Center(_)
             | Projection::Empty => received_data::CLASS,
             // Bolt clients cannot subscribe to these projections.

@@ -53,7 +53,7 @@ impl<'a> ListEncoder<'a> {
     /// refuse such a list, but may have stored it under a higher limit.
     pub(super) fn encode(&self, view: &DatumView, projection: &Projection) -> Vec<u8> {
         let zones = match projection {
-            Projection::Zone(zone) | Projection::Compressed(Some(zone)) => view
+            Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => view
                 .publishers
                 .zone(zone)
                 .map_or(&[][..], std::slice::from_ref),

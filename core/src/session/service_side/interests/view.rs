@@ -92,11 +92,11 @@ impl DatumView {
     /// The version of the last change that affected this projection.
     pub(super) fn projection_version(&self, projection: &Projection) -> DatumVersion {
         match projection {
-            Projection::Zone(zone) | Projection::Compressed(Some(zone)) => {
+            Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => {
                 self.zone_versions.get(zone).copied().unwrap_or(self.base)
             }
             Projection::All
-            | Projection::Compressed(None)
+            | Projection::Compressed(None, _)
             | Projection::Center(_)
             | Projection::Instances(_)
             | Projection::Json

@@ -67,7 +67,7 @@ impl WatchedService {
         version: DatumVersion,
         encode: impl FnOnce() -> Bytes,
     ) -> (Bytes, usize) {
-        let Some(uncompressed) = projection.uncompressed() else {
+        let Some((uncompressed, compression)) = projection.uncompressed() else {
             let bytes = encode();
             return (bytes.clone(), bytes.len());
         };
@@ -75,7 +75,7 @@ impl WatchedService {
         let existing = existing.filter(|body| body.version == version);
         let bytes = existing.and_then(|body| body.bytes.clone());
         let bytes = bytes.unwrap_or_else(encode);
-        (packed::compress(bytes.clone()), bytes.len())
+        (packed::compress(bytes.clone(), compression), bytes.len())
     }
 
     /// Removes the entry of a projection that has neither subscribers nor a cached body.

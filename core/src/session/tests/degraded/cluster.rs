@@ -146,7 +146,7 @@ impl TestCluster {
         let request = ClientRequest::Subscriber {
             info: registration_info(SERVICE, "sub", 1, ZONE),
             scope: Scope::Zone,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         };
         self.send(node, request_event(client.1, request));
