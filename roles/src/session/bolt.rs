@@ -2,6 +2,7 @@
 //! into bytes (`perform`).
 
 pub(crate) mod cancel;
+mod trace;
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -29,6 +30,7 @@ use crate::session::connections::ConnectionListener;
 use crate::session::permissions::BoltPermissions;
 
 use cancel::CancelPolicy;
+use trace::{CallTracer, TracedRequest};
 
 /// The framing of Bolt connections.
 #[derive(Debug)]
@@ -55,6 +57,7 @@ pub(crate) struct ClientHandler {
     listeners: Vec<Box<dyn ConnectionListener>>,
     cancel_policy: CancelPolicy,
     pub(crate) permissions: BoltPermissions,
+    pub(crate) tracer: CallTracer,
 }
 
 impl FrameService<Bolt> for ClientHandler {
@@ -128,6 +131,7 @@ impl FrameService<Bolt> for ClientHandler {
     fn closed(&mut self, connect_id: ConnectId, closed_by: SocketEndedBy) {
         self.count_closed(closed_by);
         self.permissions.on_closed(connect_id);
+        self.tracer.on_closed(connect_id);
         for listener in &mut self.listeners {
             listener.disconnected(connect_id, closed_by);
         }
@@ -168,6 +172,7 @@ impl ClientHandler {
             listeners,
             cancel_policy,
             permissions: BoltPermissions::default(),
+            tracer: CallTracer::default(),
         }
     }
 
@@ -189,12 +194,37 @@ impl ClientHandler {
             }
             Kind::HeartbeatAck { .. } => {}
             Kind::Request { .. } | Kind::OneWay { .. } => {
+                if CallTracer::is_on() {
+                    return self.on_traced_request(connect_id, frame, out);
+                }
                 return self.on_request(connect_id, frame, out);
             }
         }
         Flow::Continue
     }
 
+    #[cold]
+    #[inline(never)]
+    fn on_traced_request(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        out: &mut Outgoing,
+    ) -> Flow {
+        let peer = self.engine.session().peer(connect_id);
+        let request = peer.map(|peer| TracedRequest::new(frame, peer));
+        let written = out.bytes().len();
+        let flow = self.on_request(connect_id, frame, out);
+        // A paused request is offered again.
+        if let (Some(request), Flow::Continue) = (request, &flow) {
+            self.tracer
+                .on_request(connect_id, request, &out.bytes()[written..]);
+        }
+        flow
+    }
+
+    // Inlined, so that its second caller adds no call to the path of an untraced request.
+    #[inline(always)]
     fn on_request(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
         let mut request = match ClientRequest::decode(frame, &mut self.names, &self.zone) {
             Ok(request) => request,
