@@ -8,11 +8,17 @@
 //! poll_transmit ──► frames that this server has not seen        client/connection.rs
 //! on_frame ◀── responses: accepted, or retried later; lists     client/list.rs
 //! ```
+//!
+//! [`ConnectionPool`] spreads a client over several of these machines, and tracks its calls.
 
+pub mod balance;
+mod calls;
 mod connection;
 mod list;
+mod placement;
+mod pool;
 mod registration;
-mod servers;
+mod request;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -24,15 +30,19 @@ use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, Name, Scope};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt::{Frame, Head, Kind, Protocol, Status, write_heartbeat_ack};
+use crate::protocol::sofa::packed::Compression;
 use crate::protocol::sofa::{
     Boxes, MessageError, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse,
     received_config_data, received_data, register_response, result,
 };
 
+pub use balance::Balancer;
+pub use calls::{CallEvent, CallFailure, CallId};
 pub use connection::HeartbeatTimeout;
 pub use list::{Change, List, Provider, ProviderLists};
+pub use pool::{ConnectionPool, PoolOptions};
 pub use registration::RegistrationKey;
-pub use servers::ServerList;
+pub use request::{Delivery, Request, RequestRefusal, Response};
 
 use connection::{PendingRegistration, ServerConnection};
 use registration::{RegistrationPhase, RegistrationState};
@@ -56,6 +66,29 @@ pub struct ClientMachine {
     last_registration: u64,
     last_connection: u32,
     last_request: u32,
+    /// The format that subscribers ask for.
+    compression: Compression,
+    /// What has happened to requests, if a pool collects that.
+    steps: Option<Vec<RequestStep>>,
+}
+
+/// What happened to the request of a registration.
+#[derive(Debug)]
+enum RequestStep {
+    Sent {
+        request_id: u32,
+        registration: RegistrationKey,
+        is_removal: bool,
+        delivery: Delivery,
+    },
+    Answered {
+        request_id: u32,
+        status: Status,
+        outcome: RegistrationOutcome,
+    },
+    TimedOut {
+        request_id: u32,
+    },
 }
 
 /// How a client identifies itself to servers.
@@ -133,6 +166,8 @@ impl ClientMachine {
             last_registration: 0,
             last_connection: 0,
             last_request: 0,
+            compression: Compression::Zstd,
+            steps: None,
         }
     }
 
@@ -154,6 +189,16 @@ impl ClientMachine {
 
     /// Adds a registration, or updates a publisher's strings. Returns whether anything changed.
     pub fn register(&mut self, now: Instant, registration: RegistrationKey, boxes: Boxes) -> bool {
+        self.register_as(now, registration, boxes, Delivery::Acknowledged)
+    }
+
+    fn register_as(
+        &mut self,
+        now: Instant,
+        registration: RegistrationKey,
+        boxes: Boxes,
+        delivery: Delivery,
+    ) -> bool {
         let state = match self.registrations.entry(registration.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -161,7 +206,9 @@ impl ClientMachine {
                 entry.insert(RegistrationState::new(self.last_registration))
             }
         };
-        if state.boxes.as_ref() == Some(&boxes) || state.reregister {
+        // Repeating a oneway registration is a change if it asks for the missing response.
+        let confirms = delivery == Delivery::Acknowledged && state.is_oneway();
+        if (state.boxes.as_ref() == Some(&boxes) && !confirms) || state.reregister {
             return false;
         }
         self.active_count += usize::from(state.boxes.is_none());
@@ -169,7 +216,7 @@ impl ClientMachine {
             state.reregister = true;
             return true;
         }
-        state.change(Some(boxes));
+        state.change(Some(boxes), delivery);
         if let Some(connection) = &mut self.connection {
             connection.on_change(now, registration, state);
         }
@@ -178,6 +225,10 @@ impl ClientMachine {
 
     /// Removes a registration.
     pub fn unregister(&mut self, now: Instant, registration: &RegistrationKey) {
+        self.unregister_as(now, registration, Delivery::Acknowledged);
+    }
+
+    fn unregister_as(&mut self, now: Instant, registration: &RegistrationKey, delivery: Delivery) {
         let Some(state) = self.registrations.get_mut(registration) else {
             return;
         };
@@ -188,7 +239,7 @@ impl ClientMachine {
         if std::mem::take(&mut state.reregister) {
             return;
         }
-        state.change(None);
+        state.change(None, delivery);
         if state.is_unsent() {
             self.registrations.remove(registration);
         } else if let Some(connection) = &mut self.connection {
@@ -222,23 +273,50 @@ impl ClientMachine {
             return Ok(());
         };
         if connection.poll_heartbeat(now.monotonic, self.heartbeat_interval)? {
-            self.last_request = self.last_request.wrapping_add(1);
-            Head::heartbeat(Protocol::V1, self.last_request).write(out, |_| {});
+            Head::heartbeat(Protocol::V1, next_id(&mut self.last_request)).write(out, |_| {});
         }
-        connection.retry_timed_out(now.monotonic, &mut self.registrations);
+        while let Some(request_id) =
+            connection.retry_timed_out(now.monotonic, &mut self.registrations)
+        {
+            if let Some(steps) = &mut self.steps {
+                steps.push(RequestStep::TimedOut { request_id });
+            }
+        }
         while let Some(registration) = connection.next(now.monotonic, &mut self.registrations) {
             let Some(state) = self.registrations.get_mut(&registration) else {
                 continue;
             };
-            self.last_request = self.last_request.wrapping_add(1);
+            let request_id = next_id(&mut self.last_request);
+            let (delivery, is_removal) = (state.delivery, state.boxes.is_none());
             state.write(
                 &self.identity,
+                self.compression,
                 &registration,
                 now.wall_ms,
-                self.last_request,
+                request_id,
                 out,
             );
-            connection.on_sent(now.monotonic, self.last_request, registration, state);
+            let awaited = match delivery {
+                Delivery::Acknowledged => Some(request_id),
+                // A removal that is lost with its connection must be repeated, so it is remembered
+                // until the server has read past it.
+                Delivery::Oneway if is_removal => {
+                    let heartbeat = next_id(&mut self.last_request);
+                    Head::heartbeat(Protocol::V1, heartbeat).write(out, |_| {});
+                    Some(heartbeat)
+                }
+                Delivery::Oneway => None,
+            };
+            if let Some(steps) = &mut self.steps {
+                let registration = registration.clone();
+                steps.push(RequestStep::Sent {
+                    request_id,
+                    registration,
+                    is_removal,
+                    delivery,
+                });
+            }
+            connection.on_sent(now.monotonic, awaited, registration, state);
         }
         Ok(())
     }
@@ -272,40 +350,56 @@ impl ClientMachine {
                 }
                 Ok(event)
             }
-            Kind::HeartbeatAck { .. } => Ok(None),
+            Kind::HeartbeatAck { .. } => {
+                let connection = self.connection.as_mut();
+                let removal = connection.and_then(|it| it.take_pending(frame.request_id, true));
+                let outcome = RegistrationOutcome::Accepted;
+                Ok(removal.and_then(|it| self.on_outcome(now, frame.request_id, it, outcome)))
+            }
         }
     }
 
-    /// Handles the response to a registration. A registration that has changed since is resent at
-    /// once, and a rejected one after a backoff.
+    /// Handles the response to a registration.
     fn on_response(
         &mut self,
         now: Instant,
         status: Status,
         frame: &Frame<'_>,
     ) -> Result<Option<ServerEvent>, MessageError> {
-        let Some(connection) = &mut self.connection else {
+        let (connection, request_id) = (self.connection.as_mut(), frame.request_id);
+        let Some(pending) = connection.and_then(|it| it.take_pending(request_id, false)) else {
             return Ok(None);
         };
-        let Some(pending) = connection.take_pending(frame.request_id) else {
-            return Ok(None);
-        };
-        let PendingRegistration {
-            registration,
-            version,
-            ..
-        } = pending;
-        let outcome = RegistrationOutcome::read(status, frame, version)?;
-        let Some(state) = self.registrations.get_mut(&registration) else {
-            return Ok(None);
-        };
-        if state.version != version {
-            connection.schedule(now, registration, state);
-            return Ok(None);
+        let outcome = RegistrationOutcome::read(status, frame, pending.version)?;
+        if let Some(steps) = &mut self.steps {
+            let outcome = outcome.clone();
+            steps.push(RequestStep::Answered {
+                request_id,
+                status,
+                outcome,
+            });
         }
-        Ok(Some(match outcome {
+        Ok(self.on_outcome(now, request_id, pending, outcome))
+    }
+
+    /// Completes a request. A registration that has changed since is resent at once, and a rejected
+    /// one after a backoff.
+    fn on_outcome(
+        &mut self,
+        now: Instant,
+        request_id: u32,
+        pending: PendingRegistration,
+        outcome: RegistrationOutcome,
+    ) -> Option<ServerEvent> {
+        let (connection, registration) = (self.connection.as_mut()?, pending.registration);
+        let state = self.registrations.get_mut(&registration)?;
+        if state.version != pending.version {
+            connection.schedule(now, registration, state);
+            return None;
+        }
+        Some(match outcome {
             RegistrationOutcome::Retry(reason) => {
-                let delay = state.retry_delay(self.identity.id ^ u64::from(frame.request_id));
+                let delay = state.retry_delay(self.identity.id ^ u64::from(request_id));
                 connection.schedule(now + delay, registration.clone(), state);
                 ServerEvent::Refused {
                     registration,
@@ -317,7 +411,7 @@ impl ClientMachine {
             _ if state.reregister => {
                 state.register_again();
                 connection.schedule(now, registration, state);
-                return Ok(None);
+                return None;
             }
             _ if state.boxes.is_none() => {
                 self.registrations.remove(&registration);
@@ -335,7 +429,7 @@ impl ClientMachine {
                     is_permanent: true,
                 }
             }
-        }))
+        })
     }
 
     /// Converts a pushed list to an event, unless the subscription has ended.
@@ -373,6 +467,7 @@ impl ClientMachine {
 }
 
 /// The server's decision on a registration.
+#[derive(Clone, Debug)]
 enum RegistrationOutcome {
     Accepted,
     /// Rejected temporarily, with the reason.
@@ -397,6 +492,12 @@ impl RegistrationOutcome {
             Self::Retry(reason)
         })
     }
+}
+
+/// Issues the request id after `last`.
+fn next_id(last: &mut u32) -> u32 {
+    *last = last.wrapping_add(1);
+    *last
 }
 
 /// Acknowledges a push, whether or not it is new.

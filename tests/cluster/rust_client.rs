@@ -1,5 +1,24 @@
 //! The `rollcall-client` crate, in both its blocking and its tokio form.
 
+/// Runs the same code with a client of each form.
+macro_rules! with_both_clients {
+    ($settings:expr, |$client:ident| $body:block) => {
+        for form in Rust::both(&$settings) {
+            match form {
+                Rust::Waits($client) => $body,
+                Rust::Tokio(_runtime, $client) => $body,
+            }
+        }
+    };
+}
+
+mod calls;
+mod compression;
+mod examples;
+mod pool;
+mod tap;
+mod traces;
+
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 

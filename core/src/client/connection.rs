@@ -1,6 +1,7 @@
 //! The state of one connection to a server: what was sent, what is unanswered, and whether the
 //! server is alive.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use crate::limits;
 use crate::machine::Instant;
 
 use super::registration::{RegistrationKey, RegistrationPhase, RegistrationState};
+use super::request::Delivery;
 
 /// The maximum number of unanswered registrations. The next one is sent when a response arrives.
 pub(super) const UNANSWERED_MAX: usize = 256;
@@ -24,6 +26,8 @@ pub(super) struct ServerConnection {
     /// When the next heartbeat is due, and how many are unanswered.
     heartbeat_at: Instant,
     missed_heartbeats: u32,
+    /// The socket takes no more bytes for now, so no request is sent.
+    pub(super) is_congested: bool,
 }
 
 /// The progress of sending the registrations that existed when the connection started.
@@ -40,6 +44,8 @@ pub(super) struct PendingRegistration {
     pub(super) registration: RegistrationKey,
     pub(super) version: i64,
     sent_at: Instant,
+    /// The request was a oneway removal, and the awaited response is that of the heartbeat after it.
+    pub(super) is_oneway: bool,
 }
 
 /// The server has stopped answering heartbeats.
@@ -56,6 +62,7 @@ impl ServerConnection {
             unanswered: BTreeMap::new(),
             heartbeat_at,
             missed_heartbeats: 0,
+            is_congested: false,
         }
     }
 
@@ -97,7 +104,7 @@ impl ServerConnection {
     }
 
     fn has_room(&self) -> bool {
-        self.unanswered.len() < UNANSWERED_MAX
+        self.unanswered.len() < UNANSWERED_MAX && !self.is_congested
     }
 
     /// Returns the next registration to send.
@@ -136,49 +143,67 @@ impl ServerConnection {
                 }
                 state.register_again();
             }
+            // What an earlier server had must not be lost unnoticed.
+            if state.was_sent {
+                state.delivery = Delivery::Acknowledged;
+            }
             return Some(registration);
         }
     }
 
-    /// Records that a registration was sent.
+    /// Records that a registration was sent. `awaited` is the request whose response completes it.
     pub(super) fn on_sent(
         &mut self,
         sent_at: Instant,
-        request: u32,
+        awaited: Option<u32>,
         registration: RegistrationKey,
         state: &mut RegistrationState,
     ) {
         state.connection = self.number;
+        state.was_sent = true;
+        let delivery = std::mem::replace(&mut state.delivery, Delivery::Acknowledged);
+        let Some(request) = awaited else {
+            state.phase = RegistrationPhase::Unconfirmed;
+            return;
+        };
         state.phase = RegistrationPhase::Sent;
-        let version = state.version;
         let pending = PendingRegistration {
             registration,
-            version,
+            version: state.version,
             sent_at,
+            is_oneway: delivery == Delivery::Oneway,
         };
         self.unanswered.insert(request, pending);
     }
 
-    /// Removes and returns the pending request with this id, unless it has timed out.
-    pub(super) fn take_pending(&mut self, request: u32) -> Option<PendingRegistration> {
-        self.unanswered.remove(&request)
+    /// Removes and returns the pending request that a response or a heartbeat's response completes,
+    /// unless it has timed out.
+    pub(super) fn take_pending(
+        &mut self,
+        request: u32,
+        is_heartbeat: bool,
+    ) -> Option<PendingRegistration> {
+        match self.unanswered.entry(request) {
+            Entry::Occupied(entry) if entry.get().is_oneway == is_heartbeat => Some(entry.remove()),
+            _ => None,
+        }
     }
 
-    /// Schedules a resend of the requests that have timed out.
+    /// Schedules a resend of the oldest request if it has timed out, and returns its id.
     pub(super) fn retry_timed_out(
         &mut self,
         now: Instant,
         registrations: &mut BTreeMap<RegistrationKey, RegistrationState>,
-    ) {
-        while let Some(oldest) = self.unanswered.first_entry() {
-            if now < oldest.get().sent_at + limits::CLIENT_RESPONSE_TIMEOUT {
-                return;
-            }
-            let PendingRegistration { registration, .. } = oldest.remove();
-            if let Some(state) = registrations.get_mut(&registration) {
-                self.schedule(now, registration, state);
-            }
+    ) -> Option<u32> {
+        let oldest = self.unanswered.first_entry()?;
+        if now < oldest.get().sent_at + limits::CLIENT_RESPONSE_TIMEOUT {
+            return None;
         }
+        let (request, PendingRegistration { registration, .. }) = oldest.remove_entry();
+        if let Some(state) = registrations.get_mut(&registration) {
+            self.schedule(now, registration, state);
+        }
+        Some(request)
     }
 
     /// Schedules a changed registration. It is sent once the previous version is answered.

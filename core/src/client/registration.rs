@@ -3,13 +3,14 @@
 use crate::cluster::link::Backoff;
 use crate::limits;
 use crate::model::names::{DataInfoId, Scope};
-use crate::protocol::bolt::{Head, Protocol};
+use crate::protocol::sofa::packed::Compression;
 use crate::protocol::sofa::{
     BaseRegister, Boxes, ConfiguratorRegister, EventType, PublisherRegister, SubscriberRegister,
-    configurator_register, packed, publisher_register, subscriber_register,
+    configurator_register, publisher_register, subscriber_register,
 };
 
 use super::ClientIdentity;
+use super::request::Delivery;
 
 /// Identifies one registration of a client. Registrations are sent in this order, publishers first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +40,8 @@ impl RegistrationKey {
         !matches!(self, Self::Publisher(..))
     }
 
-    fn class(&self) -> &'static str {
+    /// Returns the class name of the registration's requests.
+    pub fn class(&self) -> &'static str {
         match self {
             Self::Publisher(..) => publisher_register::CLASS,
             Self::Subscriber(..) => subscriber_register::CLASS,
@@ -60,8 +62,12 @@ pub(super) struct RegistrationState {
     /// Whether to register again once the removal completes. A server that saw no change would push
     /// no list.
     pub(super) reregister: bool,
+    /// How the next request is sent. Only the first request of a version can be oneway.
+    pub(super) delivery: Delivery,
+    /// Whether any server may know the registration's id.
+    pub(super) was_sent: bool,
     pub(super) phase: RegistrationPhase,
-    /// The connection that `phase` refers to, or 0 if the registration was never sent.
+    /// The connection that `phase` refers to, or 0 if there is none.
     pub(super) connection: u32,
     backoff: Backoff,
 }
@@ -73,6 +79,8 @@ pub(super) enum RegistrationPhase {
     Due,
     /// Sent and not yet answered.
     Sent,
+    /// Sent as a oneway request, so its outcome is unknown.
+    Unconfirmed,
     /// Accepted by the server.
     Accepted,
     /// Refused permanently, as it would be by every server.
@@ -86,6 +94,8 @@ impl RegistrationState {
             version: 0,
             boxes: None,
             reregister: false,
+            delivery: Delivery::Acknowledged,
+            was_sent: false,
             phase: RegistrationPhase::Due,
             connection: 0,
             backoff: Backoff::default(),
@@ -93,8 +103,9 @@ impl RegistrationState {
     }
 
     /// Sets the desired state. `None` unregisters.
-    pub(super) fn change(&mut self, boxes: Option<Boxes>) {
+    pub(super) fn change(&mut self, boxes: Option<Boxes>, delivery: Delivery) {
         self.boxes = boxes;
+        self.delivery = delivery;
         self.version += 1;
         if self.phase == RegistrationPhase::Refused {
             // No server has refused the changed registration.
@@ -106,16 +117,21 @@ impl RegistrationState {
     /// Registers again after a completed removal.
     pub(super) fn register_again(&mut self) {
         self.reregister = false;
-        self.change(Some(Boxes::default()));
+        self.change(Some(Boxes::default()), Delivery::Acknowledged);
     }
 
     pub(super) fn is_unregistering(&self) -> bool {
         self.boxes.is_none() && self.version > 0
     }
 
-    /// Returns whether the registration was never sent to a server.
+    /// Returns whether the registration was never sent to a server, and is not scheduled.
     pub(super) fn is_unsent(&self) -> bool {
-        self.connection == 0
+        self.connection == 0 && !self.was_sent
+    }
+
+    /// Returns whether the current version was or will be sent without a response.
+    pub(super) fn is_oneway(&self) -> bool {
+        self.delivery == Delivery::Oneway || self.phase == RegistrationPhase::Unconfirmed
     }
 
     pub(super) fn mark_accepted(&mut self) {
@@ -133,6 +149,7 @@ impl RegistrationState {
     pub(super) fn write(
         &self,
         identity: &ClientIdentity,
+        compression: Compression,
         registration: &RegistrationKey,
         now_ms: u64,
         request: u32,
@@ -155,9 +172,8 @@ impl RegistrationState {
             timestamp: i64::try_from(now_ms).ok(),
             ip: None,
         };
-        let timeout_ms =
-            i32::try_from(limits::CLIENT_RESPONSE_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
-        let head = Head::request(Protocol::V1, request, timeout_ms, registration.class());
+        let timeout = limits::CLIENT_RESPONSE_TIMEOUT;
+        let head = self.delivery.head(request, timeout, registration.class());
         head.write(out, |out| {
             match registration {
                 RegistrationKey::Publisher(..) => PublisherRegister {
@@ -168,7 +184,7 @@ impl RegistrationState {
                 RegistrationKey::Subscriber(_, scope) => SubscriberRegister {
                     base,
                     scope: *scope,
-                    accept_encoding: Some(packed::ENCODING.into()),
+                    accept_encoding: Some(compression.accept_encoding().into()),
                     accept_multi: false,
                 }
                 .encode(out),

@@ -16,39 +16,25 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rollcall_core::client::balance;
+
 use crate::Provider;
 use crate::clock;
 
 /// Picks a random provider, in proportion to its weight.
 pub fn random(providers: &[Provider]) -> Option<&Provider> {
-    at(providers, clock::random())
+    balance::random(providers, clock::random())
 }
 
 /// Picks a random provider whose address has this host, regardless of weight. If there is none, falls back to [`random`].
 pub fn local<'a>(providers: &'a [Provider], host: &str) -> Option<&'a Provider> {
-    let is_here = |provider: &&Provider| {
-        let address = provider.address();
-        address.rsplit_once(':').map_or(address, |(host, _)| host) == host
-    };
-    let mut here = providers.iter().filter(is_here);
-    let count = here.clone().count().max(1) as u64;
-    let one = here.nth((clock::random() % count) as usize);
-    one.or_else(|| random(providers))
+    balance::local(providers, host, clock::random())
 }
 
 /// Picks a provider by weighted rendezvous hashing. Every client picks the same provider for the same key. When a provider is added or
 /// removed, only the keys that it gains or loses move.
 pub fn by_key<'a>(providers: &'a [Provider], key: &str) -> Option<&'a Provider> {
-    // Each provider draws a weighted number for this key, and the highest wins.
-    let (key, least) = (hash(key, 0), minimum_weight(providers));
-    let draw = |provider: &Provider| {
-        let number = hash(provider.address(), key) >> 11;
-        let share = (number as f64 + 0.5) / (1_u64 << 53) as f64;
-        f64::from(provider.weight().max(least)) / -share.ln()
-    };
-    let draws = providers.iter().map(|provider| (draw(provider), provider));
-    let highest = draws.max_by(|(one, _), (other, _)| one.total_cmp(other));
-    highest.map(|(_, provider)| provider)
+    balance::by_key(providers, key)
 }
 
 /// Picks providers in turn. It can be shared between threads.
@@ -66,65 +52,17 @@ impl RoundRobin {
 
     /// Picks the next provider, ignoring weights.
     pub fn next<'a>(&self, providers: &'a [Provider]) -> Option<&'a Provider> {
-        let count = providers.len().max(1) as u64;
-        providers.get((self.turn() % count) as usize)
+        balance::in_turn(providers, self.turn())
     }
 
     /// Picks the next provider in proportion to its weight. The picks of each provider are spread evenly over time.
     pub fn next_by_weight<'a>(&self, providers: &'a [Provider]) -> Option<&'a Provider> {
-        let total = total(providers).max(1);
-        // Golden-ratio steps spread the picks evenly. A step coprime to the total visits each
-        // position once.
-        let mut step = (total as f64 * 0.618_034) as u64 | 1;
-        while greatest_common_divisor(step, total) != 1 {
-            step += 1;
-        }
-        at(providers, (self.turn() % total).wrapping_mul(step))
+        balance::in_turn_by_weight(providers, self.turn())
     }
 
     fn turn(&self) -> u64 {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
-}
-
-/// The provider at this position when all weights are laid end to end, wrapping around.
-fn at(providers: &[Provider], position: u64) -> Option<&Provider> {
-    let least = minimum_weight(providers);
-    let mut position = position % total(providers).max(1);
-    providers.iter().find(|provider| {
-        let weight = u64::from(provider.weight().max(least));
-        let is_it = position < weight;
-        position = position.saturating_sub(weight);
-        is_it
-    })
-}
-
-fn total(providers: &[Provider]) -> u64 {
-    let least = minimum_weight(providers);
-    let weights = providers.iter().map(|it| u64::from(it.weight().max(least)));
-    weights.sum()
-}
-
-/// The effective weight of a provider with weight 0: 1 if all have weight 0, and otherwise 0.
-fn minimum_weight(providers: &[Provider]) -> u32 {
-    u32::from(providers.iter().all(|provider| provider.weight() == 0))
-}
-
-fn greatest_common_divisor(one: u64, other: u64) -> u64 {
-    match other {
-        0 => one,
-        _ => greatest_common_divisor(other, one % other),
-    }
-}
-
-/// A hash that must be the same on every platform and in every version: FNV-1a with a final mix.
-fn hash(text: &str, seed: u64) -> u64 {
-    let begin = 0xcbf2_9ce4_8422_2325 ^ seed;
-    let hash = text.bytes().fold(begin, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    let mixed = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
-    mixed ^ mixed >> 33
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::limits;
+
 use crate::dial::refresh_in_background;
 use crate::registry::Registry;
 use crate::tls_mode::ClientTlsMode;
@@ -19,6 +21,8 @@ pub(crate) const READ_BYTES: usize = 16 << 10;
 /// The buffers and TLS state of a connection.
 pub(crate) struct ServerLink {
     registry: Arc<Registry>,
+    /// The member of the pool that has this connection.
+    member: usize,
     tls_mode: ClientTlsMode,
     /// The received part of an incomplete frame.
     partial: Vec<u8>,
@@ -31,9 +35,10 @@ pub(crate) struct ServerLink {
 }
 
 impl ServerLink {
-    pub(crate) fn new(registry: Arc<Registry>, tls_mode: ClientTlsMode) -> Self {
+    pub(crate) fn new(registry: Arc<Registry>, member: usize, tls_mode: ClientTlsMode) -> Self {
         Self {
             registry,
+            member,
             tls_mode,
             partial: Vec::new(),
             output: Vec::new(),
@@ -60,13 +65,17 @@ impl ServerLink {
         }
         if self.partial.is_empty() && self.tls_mode.is_plain() {
             // Most frames arrive whole and are decoded in place.
-            let taken = self.registry.receive(received, &mut self.output)?;
+            let taken = self
+                .registry
+                .receive(self.member, received, &mut self.output)?;
             self.partial.extend_from_slice(&received[taken..]);
             return Ok(());
         }
         let decoded = self.tls_mode.decode(received, &mut self.partial);
         decoded.map_err(|error| error.to_string())?;
-        let taken = self.registry.receive(&self.partial, &mut self.output)?;
+        let taken = self
+            .registry
+            .receive(self.member, &self.partial, &mut self.output)?;
         self.partial.drain(..taken);
         if self.partial.is_empty() && self.partial.capacity() > RETAINED_BUFFER_BYTES {
             self.partial = Vec::new();
@@ -82,10 +91,23 @@ impl ServerLink {
     /// Sends as much pending output as the socket takes. Returns the time until the next timer, or
     /// the reason to disconnect.
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> Result<Duration, String> {
-        let idle_for = self.registry.write_due(&mut self.output)?;
+        let was_congested = self.is_congested();
+        let idle_for = self
+            .registry
+            .write_due(self.member, was_congested, &mut self.output)?;
         self.send(socket).map_err(|error| error.to_string())?;
         refresh_in_background(&self.registry);
-        Ok(idle_for)
+        let has_drained = was_congested && !self.is_congested();
+        Ok(if has_drained {
+            Duration::ZERO
+        } else {
+            idle_for
+        })
+    }
+
+    /// Whether new requests must wait. Oneway requests have no responses that would slow them down.
+    fn is_congested(&self) -> bool {
+        self.unsent.len() >= limits::CLIENT_UNSENT_BYTES_MAX || self.tls_mode.is_handshaking()
     }
 
     fn send(&mut self, socket: &mut impl Write) -> io::Result<()> {
@@ -110,8 +132,6 @@ impl ServerLink {
 
 #[cfg(test)]
 mod tests {
-    use std::task::Waker;
-
     use rollcall_core::protocol::bolt::{Head, Protocol};
 
     use super::*;
@@ -119,8 +139,8 @@ mod tests {
 
     #[test]
     fn a_server_that_never_reads_its_responses_is_dropped() {
-        let registry = Registry::new(Settings::servers(["127.0.0.1:9600"]), Waker::noop().clone());
-        let mut link = ServerLink::new(registry, ClientTlsMode::Plain);
+        let registry = Registry::new(Settings::servers(["127.0.0.1:9600"]));
+        let mut link = ServerLink::new(registry, 0, ClientTlsMode::Plain);
         let mut heartbeat = Vec::new();
         Head::heartbeat(Protocol::V1, 1).write(&mut heartbeat, |_| {});
         let flood = heartbeat.repeat(UNREAD_BYTES_MAX / heartbeat.len() * 2 / 3);

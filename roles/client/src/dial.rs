@@ -10,9 +10,10 @@ use rollcall_core::limits;
 use rollcall_core::protocol::http;
 
 use crate::Settings;
-use crate::clock::random;
+use crate::clock::{self, random};
 use crate::registry::Registry;
 use crate::tls_mode::ClientTlsMode;
+use crate::trace::Endpoints;
 
 /// The timeout for each read and write of a discovery request.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,13 +25,21 @@ pub(crate) struct ServerSocket {
     pub(crate) stream: TcpStream,
     pub(crate) tls_mode: ClientTlsMode,
     pub(crate) server: String,
+    pub(crate) endpoints: Endpoints,
 }
 
-/// Refreshes the server list and connects to one server. An error names the address and the cause.
-pub(crate) fn dial(registry: &Registry) -> Result<ServerSocket, String> {
+/// Refreshes the server list and connects a member of the pool to its next server. Returns `None` if
+/// the member has no work left. An error names the address and the cause.
+pub(crate) fn dial(registry: &Registry, member: usize) -> Result<Option<ServerSocket>, String> {
     registry.state().mark_refreshed();
     let discovery_error = refresh_servers(registry).err();
-    let server = registry.state().servers.next(random()).map(str::to_owned);
+    let server = {
+        let mut state = registry.state();
+        if !state.pool.needs_server(member) {
+            return Ok(None);
+        }
+        state.pool.next_server(member).map(str::to_owned)
+    };
     let Some(server) = server else {
         return Err(
             discovery_error.unwrap_or_else(|| "the registry lists no available server".to_owned())
@@ -41,11 +50,15 @@ pub(crate) fn dial(registry: &Registry) -> Result<ServerSocket, String> {
         Ok((stream, new_tls_mode(&registry.settings, &server)?))
     });
     match connected {
-        Ok((stream, tls_mode)) => Ok(ServerSocket {
+        Ok((stream, tls_mode)) => Ok(Some(ServerSocket {
+            endpoints: Endpoints {
+                peer: stream.peer_addr().ok(),
+                local: stream.local_addr().ok(),
+            },
             stream,
             tls_mode,
             server,
-        }),
+        })),
         Err(error) => Err(format!("{server}: {error}")),
     }
 }
@@ -79,7 +92,8 @@ fn refresh_servers(registry: &Registry) -> Result<(), String> {
     for node in nodes.iter().cycle().skip(first).take(nodes.len()) {
         match fetch_servers(&registry.settings, node) {
             Ok(servers) => {
-                registry.state().servers.replace_from_discovery(&servers);
+                let now = clock::monotonic();
+                registry.change(|state| state.pool.replace_servers(now, servers.split(';')));
                 return Ok(());
             }
             Err(error) => why.push(format!("{node}: {error}")),

@@ -1,5 +1,5 @@
-//! The background thread of the blocking client. It waits for its socket, its timers and its
-//! handles at once.
+//! The background threads of the blocking client, one for each member of its pool. A thread waits for
+//! its socket, its timers and the handles at once.
 
 use std::convert::Infallible;
 use std::io::{self, Read};
@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::clock::random;
 use crate::connection::{READ_BYTES, ServerLink};
 use crate::dial::{ServerSocket, dial};
 use crate::registry::Registry;
@@ -32,36 +31,47 @@ impl Wake for PollWaker {
 
 pub(crate) struct ThreadDriver {
     registry: Arc<Registry>,
+    member: usize,
     poll: Poll,
     events: Events,
 }
 
 impl ThreadDriver {
-    /// Validates the settings and starts the thread.
+    /// Validates the settings and starts the threads.
     pub(crate) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
         settings.check()?;
-        let started = || -> io::Result<_> {
-            let poll = Poll::new()?;
-            let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?));
-            let registry = Registry::new(settings, waker.into());
-            let driver = Self {
-                registry: Arc::clone(&registry),
-                poll,
-                events: Events::with_capacity(2),
-            };
-            let thread = thread::Builder::new().name("rollcall client".to_owned());
-            thread.spawn(move || driver.run())?;
-            Ok(registry)
+        let registry = Registry::new(settings);
+        let mut members = 0..registry.settings.pool.size;
+        if let Err(error) = members.try_for_each(|member| Self::spawn(&registry, member)) {
+            registry.change(|state| state.pool.close());
+            return Err(Error::Settings(format!(
+                "cannot start the client thread: {error}"
+            )));
+        }
+        Ok(registry)
+    }
+
+    fn spawn(registry: &Arc<Registry>, member: usize) -> io::Result<()> {
+        let poll = Poll::new()?;
+        let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?));
+        registry.state().members[member].driver = waker.into();
+        let driver = Self {
+            registry: Arc::clone(registry),
+            member,
+            poll,
+            events: Events::with_capacity(2),
         };
-        started()
-            .map_err(|error| Error::Settings(format!("cannot start the client thread: {error}")))
+        let thread = thread::Builder::new().name("rollcall client".to_owned());
+        thread.spawn(move || driver.run()).map(drop)
     }
 
     fn run(mut self) {
         while self.wait_until_needed() {
-            let Err(why) = dial(&self.registry).and_then(|socket| self.serve(socket));
-            self.registry.disconnected(why);
-            let pause = self.registry.state().servers.retry_delay(random());
+            let Some(dialed) = dial(&self.registry, self.member).transpose() else {
+                continue;
+            };
+            let Err(why) = dialed.and_then(|socket| self.serve(socket));
+            let pause = self.registry.disconnected(self.member, why);
             self.back_off(pause);
         }
     }
@@ -70,10 +80,10 @@ impl ThreadDriver {
     fn wait_until_needed(&mut self) -> bool {
         loop {
             let state = self.registry.state();
-            if state.has_ended() {
+            if state.pool.has_ended(self.member) {
                 return false;
             }
-            if state.needs_server() {
+            if state.pool.needs_server(self.member) {
                 return true;
             }
             drop(state);
@@ -87,13 +97,14 @@ impl ThreadDriver {
             stream,
             tls_mode,
             server,
+            endpoints,
         } = socket;
         let mut stream = TcpStream::from_std(stream);
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registered = self.poll.registry().register(&mut stream, SOCKET, interest);
         registered.map_err(|error| error.to_string())?;
-        self.registry.connected(&server);
-        let mut link = ServerLink::new(Arc::clone(&self.registry), tls_mode);
+        self.registry.connected(self.member, &server, endpoints);
+        let mut link = ServerLink::new(Arc::clone(&self.registry), self.member, tls_mode);
         let mut buffer = [0; READ_BYTES];
         loop {
             loop {
@@ -112,7 +123,7 @@ impl ThreadDriver {
     /// Sleeps for `pause`, or until the client shuts down.
     fn back_off(&mut self, pause: Duration) {
         let end = Instant::now() + pause;
-        while !self.registry.state().has_ended()
+        while !self.registry.state().pool.has_ended(self.member)
             && let Some(left) = end.checked_duration_since(Instant::now())
         {
             self.wait(Some(left));

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use rollcall_core::client::{Change, List, RegistrationKey};
 use rollcall_core::limits;
 use rollcall_core::protocol::sofa::Boxes;
 
+use crate::action::{Action, RegistrationChange};
 use crate::registry::Registry;
 use crate::tracked::{AckStatus, TrackedRegistration};
 use crate::wait::wait;
-use crate::{Error, Scope, Service};
+use crate::{Call, Error, Scope, Service};
 
 /// Shared by a client and all its handles. Dropping the last reference shuts the client down.
 pub(crate) struct ClientGuard {
@@ -23,7 +23,7 @@ pub(crate) struct ClientGuard {
 
 impl Drop for ClientGuard {
     fn drop(&mut self) {
-        self.registry.change(|state| state.end());
+        self.registry.change(|state| state.pool.close());
         if self.waits_on_drop {
             wait(Some(limits::CLIENT_CLOSE_TIMEOUT), |context| {
                 self.registry.state().poll_ended(context)
@@ -40,91 +40,70 @@ pub(crate) struct RegistrationHandle {
 }
 
 impl RegistrationHandle {
-    fn new(
-        shared: &Arc<ClientGuard>,
-        registration: impl FnOnce(u64) -> RegistrationKey,
-        boxes: Boxes,
-    ) -> Self {
-        shared.registry.change(|state| {
-            let number = state.next_number();
-            let registration = registration(number);
-            state.register(&registration, boxes).handles += 1;
-            Self {
-                shared: Arc::clone(shared),
-                registration,
-                number,
-            }
-        })
+    /// Creates a handle without registering anything.
+    fn new(shared: &Arc<ClientGuard>, registration: impl FnOnce(u64) -> RegistrationKey) -> Self {
+        let mut state = shared.registry.state();
+        let number = state.next_number();
+        let registration = registration(number);
+        state.retain(&registration);
+        Self {
+            shared: Arc::clone(shared),
+            registration,
+            number,
+        }
     }
 
-    /// Registers a publisher with these strings.
-    pub(crate) fn publisher(
+    /// Prepares a call that registers a publisher. `wrap` makes the public type.
+    pub(crate) fn publish_call<P: 'static>(
         shared: &Arc<ClientGuard>,
         service: &Service,
-        texts: Boxes,
-    ) -> Result<Self, Error> {
-        let id = service.id()?;
-        Ok(Self::new(
-            shared,
-            |number| RegistrationKey::Publisher(id, number),
-            texts,
-        ))
-    }
-
-    /// Replaces the published strings.
-    pub(crate) fn republish(&self, texts: Boxes) {
-        let registry = &self.shared.registry;
-        registry.change(|state| {
-            state.register(&self.registration, texts);
+        texts: Result<Boxes, Error>,
+        wrap: fn(Self) -> P,
+    ) -> Call<P> {
+        let prepared = texts.and_then(|texts| {
+            let id = service.id()?;
+            let handle = Self::new(shared, |number| RegistrationKey::Publisher(id, number));
+            Ok((
+                handle.action(RegistrationChange::Publish(texts)),
+                move || wrap(handle),
+            ))
         });
+        Call::new(Arc::clone(shared), prepared)
     }
 
-    /// Ready when a server has acknowledged the current version, or refused it permanently.
-    pub(crate) fn poll_acknowledged(&self, context: &Context<'_>) -> Poll<Result<(), Error>> {
-        self.with_state(|topic| match &topic.status {
-            AckStatus::Accepted => Poll::Ready(Ok(())),
-            AckStatus::Refused(why) => Poll::Ready(Err(Error::Refused {
-                service: self.service().to_owned(),
-                why: why.clone(),
-            })),
-            AckStatus::Pending | AckStatus::Retrying(_) => {
-                topic.wait(self.number, context);
-                Poll::Pending
-            }
-        })
+    /// Prepares a call that replaces the published strings.
+    pub(crate) fn republish_call(&self, texts: Result<Boxes, Error>) -> Call<()> {
+        let prepared =
+            texts.map(|texts| (self.action(RegistrationChange::Republish(texts)), || ()));
+        Call::new(Arc::clone(&self.shared), prepared)
     }
 
-    /// The error for an acknowledgement that timed out.
-    pub(crate) fn timeout_error(&self) -> Error {
-        Error::NotTaken {
-            service: self.service().to_owned(),
-            within: self.timeout(),
-            why: self
-                .last_error()
-                .unwrap_or_else(|| "no response".to_owned()),
-        }
+    /// Prepares a call that unregisters. The handle lives until the call ends.
+    pub(crate) fn unregister_call(self) -> Call<()> {
+        let (shared, action) = (
+            Arc::clone(&self.shared),
+            self.action(RegistrationChange::Unregister),
+        );
+        Call::new(shared, Ok((action, move || drop(self))))
     }
 
-    /// Unregisters while the handle still exists.
-    pub(crate) fn unregister(&self) {
-        let registry = &self.shared.registry;
-        registry.change(|state| state.unregister(&self.registration));
+    /// Prepares a call that registers a subscriber or a configurator.
+    fn subscribe_call<S>(
+        shared: &Arc<ClientGuard>,
+        registration: Result<RegistrationKey, Error>,
+        wrap: impl FnOnce(Self) -> S + Send + Sync + 'static,
+    ) -> Call<S> {
+        let prepared = registration.map(|registration| {
+            let handle = Self::new(shared, |_| registration);
+            (handle.action(RegistrationChange::Subscribe), move || {
+                wrap(handle)
+            })
+        });
+        Call::new(Arc::clone(shared), prepared)
     }
 
-    /// Ready when a server has acknowledged the unregistration.
-    pub(crate) fn poll_unregistered(&self, context: &Context<'_>) -> Poll<()> {
-        let mut state = self.shared.registry.state();
-        if !state.client.is_unregistering(&self.registration) {
-            return Poll::Ready(());
-        }
-        if let Some(topic) = state.topics.get_mut(&self.registration) {
-            topic.wait(self.number, context);
-        }
-        Poll::Pending
-    }
-
-    pub(crate) fn timeout(&self) -> Duration {
-        self.shared.registry.settings.patience
+    fn action(&self, change: RegistrationChange) -> Action {
+        Action::Change(self.registration.clone(), change)
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {
@@ -156,15 +135,18 @@ pub(crate) struct SubscriptionHandle {
 }
 
 impl SubscriptionHandle {
-    pub(crate) fn new(
+    /// Prepares a call that subscribes. `wrap` makes the public type.
+    pub(crate) fn call<S: 'static>(
         shared: &Arc<ClientGuard>,
         service: &Service,
         scope: Scope,
-    ) -> Result<Self, Error> {
-        let id = service.id()?;
-        let registration = |_| RegistrationKey::Subscriber(id, scope);
-        let handle = RegistrationHandle::new(shared, registration, Boxes::default());
-        Ok(Self { handle, seen: None })
+        wrap: fn(Self) -> S,
+    ) -> Call<S> {
+        let registration = service
+            .id()
+            .map(|id| RegistrationKey::Subscriber(id, scope));
+        let wrap = move |handle| wrap(Self { handle, seen: None });
+        RegistrationHandle::subscribe_call(shared, registration, wrap)
     }
 
     pub(crate) fn peek(&self) -> Option<List> {
@@ -198,14 +180,15 @@ pub(crate) struct ConfigWatchHandle {
 }
 
 impl ConfigWatchHandle {
-    pub(crate) fn new(shared: &Arc<ClientGuard>, name: &Service) -> Result<Self, Error> {
-        let id = name.id()?;
-        let handle = RegistrationHandle::new(
-            shared,
-            |_| RegistrationKey::Configurator(id),
-            Boxes::default(),
-        );
-        Ok(Self { handle, seen: None })
+    /// Prepares a call that subscribes. `wrap` makes the public type.
+    pub(crate) fn call<C: 'static>(
+        shared: &Arc<ClientGuard>,
+        name: &Service,
+        wrap: fn(Self) -> C,
+    ) -> Call<C> {
+        let registration = name.id().map(RegistrationKey::Configurator);
+        let wrap = move |handle| wrap(Self { handle, seen: None });
+        RegistrationHandle::subscribe_call(shared, registration, wrap)
     }
 
     pub(crate) fn peek(&self) -> Option<String> {

@@ -36,13 +36,24 @@
 //!
 //! [`balance`] picks a provider from a list. [`Settings`] sets the application name, zone, access key, timeout and [`Event`] callback.
 //!
+//! | To | See |
+//! |---|---|
+//! | Send a request in the blocking, future, callback or oneway style | [`Call`] |
+//! | Use a pool of connections with a load balancer | [`Settings::connections`] |
+//! | Trace calls with a hook or with `tracing` spans | [`Settings::on_call`] |
+//! | Receive lists that are compressed with Snappy | [`Settings::compression`] |
+//! | Send other Bolt requests | [`Client::call`] |
+//!
 //! # Features
 //!
 //! - `tokio`: the async client, in the `tokio` module.
 //! - `tls`: TLS connections and client certificates. Building it requires a C compiler.
 #![forbid(unsafe_code)]
 
+mod action;
 pub mod balance;
+mod call;
+mod callbacks;
 mod client;
 mod clock;
 mod connection;
@@ -51,25 +62,34 @@ mod driver;
 mod error;
 mod event;
 mod handle;
+mod progress;
 mod registry;
 mod service;
 mod settings;
+mod timer;
 #[cfg(feature = "tls")]
 mod tls;
 mod tls_mode;
 #[cfg(feature = "tokio")]
 pub mod tokio;
+mod trace;
 mod tracked;
 mod wait;
 
+pub use call::{Call, CallFuture};
 pub use client::{Calls, Client, Configurator, Publisher, Subscriber};
 pub use error::Error;
 pub use event::Event;
 #[doc(inline)]
-pub use rollcall_core::client::{Change, List, Provider};
+pub use rollcall_core::client::{Balancer, Change, List, Provider, Request, Response};
 #[doc(inline)]
 pub use rollcall_core::model::names::Scope;
+#[doc(inline)]
+pub use rollcall_core::protocol::bolt::Status;
+#[doc(inline)]
+pub use rollcall_core::protocol::sofa::packed::Compression;
 pub use service::Service;
 pub use settings::Settings;
 #[cfg(feature = "tls")]
 pub use tls::Tls;
+pub use trace::{CallInfo, CallStep, CallStyle, Operation};

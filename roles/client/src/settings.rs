@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::auth::Signer;
-use rollcall_core::client::{ClientIdentity, ServerList};
+use rollcall_core::client::{ClientIdentity, PoolOptions};
+use rollcall_core::limits;
 use rollcall_core::model::names::DEFAULT_ZONE;
 
-use crate::{Error, Event};
+use crate::{Balancer, CallInfo, CallStep, Compression, Error, Event};
 
 #[cfg(feature = "tls")]
 use crate::tls::Tls;
@@ -40,12 +41,15 @@ pub struct Settings {
     zone: String,
     key: Option<Signer>,
     pub(crate) patience: Duration,
+    pub(crate) pool: PoolOptions,
     on_event: Option<OnEvent>,
+    pub(crate) on_call: Option<OnCall>,
     #[cfg(feature = "tls")]
     pub(crate) tls: Option<Tls>,
 }
 
 type OnEvent = Arc<dyn Fn(&Event) + Send + Sync>;
+pub(crate) type OnCall = Arc<dyn Fn(&CallInfo, &CallStep) + Send + Sync>;
 
 impl Settings {
     /// Fetches the server list from these nodes. Give the HTTP port of each, 9603 by default. The client refreshes the list before each
@@ -55,6 +59,7 @@ impl Settings {
     }
 
     /// Connects directly to one of these servers, without discovery. Give the Bolt port of session nodes, 9600 by default.
+    /// An address may have a weight for the [`Balancer`], as in `10.0.0.1:9600?weight=50`. The default is 100.
     pub fn servers<T: AsRef<str>>(servers: impl IntoIterator<Item = T>) -> Self {
         Self::with(Vec::new(), addresses(servers))
     }
@@ -67,7 +72,13 @@ impl Settings {
             zone: DEFAULT_ZONE.to_owned(),
             key: None,
             patience: DEFAULT_TIMEOUT,
+            pool: PoolOptions {
+                size: 1,
+                balancer: Balancer::default(),
+                compression: Compression::Zstd,
+            },
             on_event: None,
+            on_call: None,
             #[cfg(feature = "tls")]
             tls: None,
         }
@@ -96,7 +107,8 @@ impl Settings {
     }
 
     /// Sets how long [`publish`](crate::Client::publish), [`republish`](crate::Publisher::republish) and
-    /// [`unregister`](crate::Publisher::unregister) wait for an acknowledgement. The default is 5 seconds.
+    /// [`unregister`](crate::Publisher::unregister) wait for an acknowledgement, and the default timeout of a
+    /// [`Call`](crate::Call). The default is 5 seconds.
     #[must_use]
     pub fn patience(mut self, timeout: Duration) -> Self {
         self.patience = timeout;
@@ -110,6 +122,53 @@ impl Settings {
         self
     }
 
+    /// Sets the number of connections in the pool, from 1 to 64. The default is 1.
+    ///
+    /// The connections are spread over the servers. Each is opened when it first has something to send, and is reopened in the
+    /// background if it fails. All registrations of one service use the same connection, so they stay in order.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/pool.rs")]
+    /// ```
+    #[must_use]
+    pub fn connections(mut self, count: usize) -> Self {
+        self.pool.size = count;
+        self
+    }
+
+    /// Sets how the pool chooses the connection of a service or a general request. The default is [`Balancer::Random`].
+    #[must_use]
+    pub fn balancer(mut self, balancer: Balancer) -> Self {
+        self.pool.balancer = balancer;
+        self
+    }
+
+    /// Sets the format in which the server compresses long lists. The default is [`Compression::Zstd`]. A server without that format
+    /// uses zstd or no compression.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/snappy.rs")]
+    /// ```
+    #[must_use]
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.pool.compression = compression;
+        self
+    }
+
+    /// Sets a hook for every [`CallStep`] of every call. It mostly runs on the client's background threads or tasks, so it must
+    /// return quickly. A panic in it is ignored.
+    ///
+    /// With or without a hook, each call has a `tracing` span with the target `rollcall_client::call` and the level `DEBUG`.
+    ///
+    /// ```no_run
+    #[doc = include_str!("../examples/trace_calls.rs")]
+    /// ```
+    #[must_use]
+    pub fn on_call(mut self, hook: impl Fn(&CallInfo, &CallStep) + Send + Sync + 'static) -> Self {
+        self.on_call = Some(Arc::new(hook));
+        self
+    }
+
     /// Uses TLS for all connections, including discovery.
     #[cfg(feature = "tls")]
     #[must_use]
@@ -118,9 +177,15 @@ impl Settings {
         self
     }
 
-    /// Validates the addresses and the TLS files.
+    /// Validates the addresses, the pool size and the TLS files.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        let all = || self.discovery_nodes.iter().chain(&self.servers);
+        let (size, limit) = (self.pool.size, limits::CLIENT_CONNECTIONS_MAX);
+        if !(1..=limit).contains(&size) {
+            let text = format!("{size} connections: must be 1 to {limit}");
+            return Err(Error::Settings(text));
+        }
+        let servers = || self.servers.iter().map(|server| without_weight(server));
+        let all = || self.discovery_nodes.iter().map(|it| &**it).chain(servers());
         if all().next().is_none() {
             let text = "no registry address: give at least one, like 127.0.0.1:9603";
             return Err(Error::Settings(text.to_owned()));
@@ -160,11 +225,13 @@ impl Settings {
             key: self.key.clone(),
         }
     }
+}
 
-    pub(crate) fn initial_servers(&self) -> ServerList {
-        let mut servers = ServerList::default();
-        servers.replace(self.servers.iter().cloned());
-        servers
+/// Strips a valid weight from an address.
+fn without_weight(server: &str) -> &str {
+    match server.split_once("?weight=") {
+        Some((address, weight)) if weight.parse::<u32>().is_ok() => address,
+        _ => server,
     }
 }
 
@@ -217,6 +284,16 @@ mod tests {
             assert!(fault.ends_with("must be host:port"), "{fault}");
         }
         assert!(fault(" ").expect("a fault").contains("like 127.0.0.1:9603"));
+    }
+
+    #[test]
+    fn weights_and_the_pool_size_are_checked() {
+        let pool = |server: &str, size| Settings::servers([server]).connections(size).check();
+
+        assert_eq!(pool("10.0.0.1:9600?weight=0", 64), Ok(()));
+        assert!(pool("10.0.0.1:9600?weight=-1", 1).is_err());
+        assert!(pool("10.0.0.1:9600", 0).is_err());
+        assert!(pool("10.0.0.1:9600", 65).is_err());
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Tls {
     /// Creates a session with `host` that does no I/O itself.
     pub(crate) fn session(&self, host: &str) -> io::Result<ClientTlsSession> {
         let mut connection = self.connection(host)?;
-        // Output is buffered until the handshake completes. The state machine limits its size.
+        // The state machine limits the size of the output.
         connection.set_buffer_limit(None);
         Ok(ClientTlsSession(connection))
     }
@@ -110,6 +110,10 @@ fn file_error(file: &Path, why: impl fmt::Display) -> Error {
 pub(crate) struct ClientTlsSession(ClientConnection);
 
 impl ClientTlsSession {
+    pub(crate) fn is_handshaking(&self) -> bool {
+        self.0.is_handshaking()
+    }
+
     pub(crate) fn encrypt(&mut self, text: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
         self.0.writer().write_all(text)?;
         while self.0.wants_write() {

@@ -18,6 +18,15 @@ impl ClientTlsMode {
         matches!(self, Self::Plain)
     }
 
+    /// Whether frames would only be buffered, because the handshake is not complete.
+    pub(crate) fn is_handshaking(&self) -> bool {
+        match self {
+            Self::Plain => false,
+            #[cfg(feature = "tls")]
+            Self::Tls(session) => session.is_handshaking(),
+        }
+    }
+
     /// Moves the encoded frames into `unsent`, encrypting them if needed.
     pub(crate) fn encode(&mut self, frames: &mut Vec<u8>, unsent: &mut Vec<u8>) -> io::Result<()> {
         match self {

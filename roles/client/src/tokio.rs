@@ -20,23 +20,23 @@ mod ack_delay;
 mod driver;
 
 use std::fmt;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use ::tokio::time::timeout;
 use futures_core::Stream;
 
 use crate::handle::{
     ClientGuard, ConfigWatchHandle, RegistrationHandle, SubscriptionHandle, texts,
 };
-use crate::{Change, Error, List, Scope, Service, Settings};
+use crate::{Call, Change, Error, List, Request, Response, Scope, Service, Settings};
 
 /// An async registry client for tokio.
 ///
-/// A client uses one connection and one background task for all its registrations. Clones share both. The client shuts down when the last
-/// clone, [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped, or when the runtime shuts down.
+/// A client uses one connection unless [`Settings::connections`] asks for more, and one background task for each. Clones share them.
+/// The client shuts down when the last clone, open [`Call`],
+/// [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped, or when the runtime shuts down.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<ClientGuard>,
@@ -72,9 +72,7 @@ impl Client {
         service: impl Into<Service>,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
-        let publisher = self.announce(service, strings)?;
-        publisher.wait_for_ack().await?;
-        Ok(publisher)
+        self.publish_call(service, strings).run_on_tokio().await
     }
 
     /// Like [`publish`](Self::publish), but returns at once and retries in the background until it succeeds. Use it in programs that must
@@ -84,8 +82,7 @@ impl Client {
         service: impl Into<Service>,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<Publisher, Error> {
-        let handle = RegistrationHandle::publisher(&self.shared, &service.into(), texts(strings)?)?;
-        Ok(Publisher { handle })
+        self.publish_call(service, strings).in_background()
     }
 
     /// Subscribes to the providers of a service in this data center.
@@ -99,14 +96,40 @@ impl Client {
         scope: Scope,
         service: impl Into<Service>,
     ) -> Result<Subscriber, Error> {
-        let subscription = SubscriptionHandle::new(&self.shared, &service.into(), scope)?;
-        Ok(Subscriber { subscription })
+        self.subscribe_call(scope, service).in_background()
     }
 
     /// Watches a configuration value that operators store under this name (`persistentData` in SOFARegistry).
     pub fn configure(&self, name: impl Into<Service>) -> Result<Configurator, Error> {
-        let watch = ConfigWatchHandle::new(&self.shared, &name.into())?;
-        Ok(Configurator { watch })
+        self.configure_call(name).in_background()
+    }
+
+    /// Prepares [`publish`](Self::publish) for any of the four call styles. If the call fails, the registration is withdrawn.
+    pub fn publish_call<T: AsRef<str>>(
+        &self,
+        service: impl Into<Service>,
+        strings: impl IntoIterator<Item = T>,
+    ) -> Call<Publisher> {
+        let wrap = |handle| Publisher { handle };
+        RegistrationHandle::publish_call(&self.shared, &service.into(), texts(strings), wrap)
+    }
+
+    /// Prepares [`subscribe_in`](Self::subscribe_in) for any of the four call styles. The call ends when the registry acknowledges the
+    /// subscription, which may be before the first list arrives.
+    pub fn subscribe_call(&self, scope: Scope, service: impl Into<Service>) -> Call<Subscriber> {
+        let wrap = |subscription| Subscriber { subscription };
+        SubscriptionHandle::call(&self.shared, &service.into(), scope, wrap)
+    }
+
+    /// Prepares [`configure`](Self::configure) for any of the four call styles.
+    pub fn configure_call(&self, name: impl Into<Service>) -> Call<Configurator> {
+        ConfigWatchHandle::call(&self.shared, &name.into(), |watch| Configurator { watch })
+    }
+
+    /// Prepares a general Bolt request for any of the four call styles. It is sent at most once, over a connection that the balancer
+    /// chooses. With [`Settings::servers`], the servers may be any Bolt servers. The access key does not sign the request.
+    pub fn call(&self, request: Request) -> Call<Response, ()> {
+        Call::of_request(&self.shared, request)
     }
 }
 
@@ -130,8 +153,7 @@ impl Publisher {
         &self,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
-        self.announce(strings)?;
-        self.wait_for_ack().await
+        self.republish_call(strings).run_on_tokio().await
     }
 
     /// Like [`republish`](Self::republish), but returns at once. Of several updates in quick succession, only the last may be sent.
@@ -139,30 +161,29 @@ impl Publisher {
         &self,
         strings: impl IntoIterator<Item = T>,
     ) -> Result<(), Error> {
-        self.handle.republish(texts(strings)?);
-        Ok(())
+        self.republish_call(strings).in_background()
     }
 
     /// Unregisters the provider and waits for the registry's acknowledgement, for at most [`Settings::patience`]. Dropping the publisher
     /// also unregisters it, without waiting; if the runtime shuts down right away, that request may not be sent.
     pub async fn unregister(self) -> Result<(), Error> {
-        self.handle.unregister();
-        let gone = poll_fn(|context| self.handle.poll_unregistered(context));
-        let gone = timeout(self.handle.timeout(), gone).await;
-        gone.map_err(|_| self.handle.timeout_error())
+        self.unregister_call().run_on_tokio().await
+    }
+
+    /// Prepares [`republish`](Self::republish) for any of the four call styles. If the publisher is dropped first, the call fails with
+    /// [`Error::Cancelled`].
+    pub fn republish_call<T: AsRef<str>>(&self, strings: impl IntoIterator<Item = T>) -> Call<()> {
+        self.handle.republish_call(texts(strings))
+    }
+
+    /// Prepares [`unregister`](Self::unregister) for any of the four call styles.
+    pub fn unregister_call(self) -> Call<()> {
+        self.handle.unregister_call()
     }
 
     /// Returns the reason why the registry has not accepted this publisher, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
         self.handle.last_error()
-    }
-
-    fn wait_for_ack(&self) -> impl Future<Output = Result<(), Error>> {
-        let taken = poll_fn(|context| self.handle.poll_acknowledged(context));
-        async {
-            let taken = timeout(self.handle.timeout(), taken).await;
-            taken.unwrap_or_else(|_| Err(self.handle.timeout_error()))
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The background task of the async client, the counterpart of the blocking client's thread.
+//! The background tasks of the async client, the counterparts of the blocking client's threads.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use ::tokio::sync::oneshot;
 use ::tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::ack_delay::delay_ack;
-use crate::clock::random;
 use crate::connection::{READ_BYTES, ServerLink};
 use crate::dial::{ServerSocket, dial};
 use crate::registry::{Registry, RegistryState};
@@ -25,32 +24,34 @@ use crate::{Error, Settings};
 
 struct TaskDriver {
     registry: Arc<Registry>,
+    member: usize,
 }
 
-/// Validates the settings and spawns the task on the current runtime.
+/// Validates the settings and spawns a task for each member of the pool on the current runtime.
 pub(super) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
     settings.check()?;
     let runtime = Handle::try_current().map_err(|_| {
         let text = "no tokio runtime is running: connect inside one, or use the blocking rollcall_client::Client";
         Error::Settings(text.to_owned())
     })?;
-    // The task sets its own waker when it first runs.
-    let registry = Registry::new(settings, Waker::noop().clone());
-    let driver = TaskDriver {
-        registry: Arc::clone(&registry),
-    };
-    runtime.spawn(driver.run());
+    let registry = Registry::new(settings);
+    for member in 0..registry.settings.pool.size {
+        let registry = Arc::clone(&registry);
+        runtime.spawn(TaskDriver { registry, member }.run());
+    }
     Ok(registry)
 }
 
 impl TaskDriver {
     async fn run(self) {
         while self.wait_until_needed().await {
-            let served = async { self.serve(self.dial().await?).await };
+            let Some(dialed) = self.dial().await.transpose() else {
+                continue;
+            };
+            let served = async { self.serve(dialed?).await };
             let Err(why) = served.await;
-            self.registry.disconnected(why);
-            let pause = self.registry.state().servers.retry_delay(random());
-            let ended = self.until(|state| state.has_ended().then_some(()));
+            let pause = self.registry.disconnected(self.member, why);
+            let ended = self.until(|state| state.pool.has_ended(self.member).then_some(()));
             // Either way, the loop tries another server if one is still needed.
             let _ = timeout(pause, ended).await;
         }
@@ -59,21 +60,23 @@ impl TaskDriver {
     /// Waits until a server is needed. Returns false if the client has shut down.
     async fn wait_until_needed(&self) -> bool {
         self.until(|state| {
-            if state.has_ended() {
+            if state.pool.has_ended(self.member) {
                 Some(false)
             } else {
-                state.needs_server().then_some(true)
+                state.pool.needs_server(self.member).then_some(true)
             }
         })
         .await
     }
 
-    /// Waits until the closure returns a value. From the first call on, every state change wakes
-    /// this task.
+    /// Waits until the closure returns a value. From the first call on, every change for this member
+    /// wakes this task.
     async fn until<T>(&self, check: impl Fn(&RegistryState) -> Option<T>) -> T {
         poll_fn(|context| {
             let mut state = self.registry.state();
-            state.driver.clone_from(context.waker());
+            state.members[self.member]
+                .driver
+                .clone_from(context.waker());
             check(&state).map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -81,11 +84,11 @@ impl TaskDriver {
 
     /// Connects on a dedicated thread, because the runtime's shutdown would wait for one of its
     /// own.
-    async fn dial(&self) -> Result<ServerSocket, String> {
-        let registry = Arc::clone(&self.registry);
+    async fn dial(&self) -> Result<Option<ServerSocket>, String> {
+        let (registry, member) = (Arc::clone(&self.registry), self.member);
         let (sender, receiver) = oneshot::channel();
         let thread = thread::Builder::new().name("rollcall dial".to_owned());
-        let spawned = thread.spawn(move || drop(sender.send(dial(&registry))));
+        let spawned = thread.spawn(move || drop(sender.send(dial(&registry, member))));
         spawned.map_err(|error| error.to_string())?;
         receiver.await.map_err(|error| error.to_string())?
     }
@@ -94,8 +97,9 @@ impl TaskDriver {
     async fn serve(&self, socket: ServerSocket) -> Result<Infallible, String> {
         let stream = TcpStream::from_std(socket.stream);
         let mut stream = stream.map_err(|error| error.to_string())?;
-        self.registry.connected(&socket.server);
-        let mut link = ServerLink::new(Arc::clone(&self.registry), socket.tls_mode);
+        self.registry
+            .connected(self.member, &socket.server, socket.endpoints);
+        let mut link = ServerLink::new(Arc::clone(&self.registry), self.member, socket.tls_mode);
         let mut alarm = pin!(sleep(Duration::ZERO));
         loop {
             let mut has_yielded = false;
