@@ -220,7 +220,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
         let request = ClientRequest::Subscriber {
             info: declared(&register_id, 1),
             scope: Scope::DataCenter,
-            accepts_compressed: false,
+            compression: None,
             registers: true,
         };
         node.send_request(subscriber, request);

@@ -298,7 +298,7 @@ fn subscription(info: RegistrationInfo) -> ClientRequest {
     ClientRequest::Subscriber {
         info,
         scope: Scope::DataCenter,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     }
 }

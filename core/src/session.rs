@@ -276,10 +276,10 @@ impl Session {
             ClientRequest::Subscriber {
                 info,
                 scope,
-                accepts_compressed,
+                compression,
                 registers,
             } => {
-                let projection = Projection::for_subscriber(scope, &info.zone, accepts_compressed);
+                let projection = Projection::for_subscriber(scope, &info.zone, compression);
                 subscription(info, projection, scope, registers)
             }
             ClientRequest::Instances {

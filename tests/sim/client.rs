@@ -179,7 +179,7 @@ impl ClientSubscriber {
         ClientRequest::Subscriber {
             info: declared(id, &self.register_id, self.wire_version(), 0, self.zone),
             scope: self.scope,
-            accepts_compressed: false,
+            compression: None,
             registers: self.is_registered,
         }
     }

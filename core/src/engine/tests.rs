@@ -81,7 +81,7 @@ fn subscribe() -> Event {
     request_event(ClientRequest::Subscriber {
         info: registration(0),
         scope: Scope::DataCenter,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     })
 }

@@ -16,3 +16,6 @@ pub const CHANGE_TRACE_LINES_MAX: u32 = 1_000;
 /// Maximum number of log lines queued for a slow reader of standard error. Further lines are
 /// dropped and counted.
 pub const LOG_QUEUE_LINES_MAX: usize = 8_192;
+/// Maximum number of unanswered Bolt requests that one core traces. The responses to further
+/// requests are not traced.
+pub const TRACED_REQUESTS_MAX: usize = 65_536;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::memory;
 use crate::model::names::{DataInfoId, Name, Scope};
 use crate::protocol::nacos::InstanceFilter;
+use crate::protocol::sofa::packed::Compression;
 
 /// Identifies a topic: one projection of one service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -40,7 +41,7 @@ pub enum Projection {
     Zone(Name),
     /// One zone or all zones, for clients that accept compressed lists.
     #[serde(rename = "Packed")]
-    Compressed(Option<Name>),
+    Compressed(Option<Name>, Compression),
     /// The empty list that a blacklisted or disabled subscriber receives.
     #[serde(rename = "Nothing")]
     Empty,
@@ -57,20 +58,24 @@ pub enum Projection {
 
 impl Projection {
     /// The projection for a Bolt subscriber with this scope and zone.
-    pub(crate) fn for_subscriber(scope: Scope, zone: &Name, accepts_compressed: bool) -> Self {
+    pub(crate) fn for_subscriber(
+        scope: Scope,
+        zone: &Name,
+        compression: Option<Compression>,
+    ) -> Self {
         let zone = (scope == Scope::Zone).then(|| Name::clone(zone));
-        match (zone, accepts_compressed) {
-            (zone, true) => Self::Compressed(zone),
-            (Some(zone), false) => Self::Zone(zone),
-            (None, false) => Self::All,
+        match (zone, compression) {
+            (zone, Some(compression)) => Self::Compressed(zone, compression),
+            (Some(zone), None) => Self::Zone(zone),
+            (None, None) => Self::All,
         }
     }
 
-    /// The uncompressed counterpart, if this projection is compressed.
-    pub(crate) fn uncompressed(&self) -> Option<Self> {
+    /// The uncompressed counterpart and the format, if this projection is compressed.
+    pub(crate) fn uncompressed(&self) -> Option<(Self, Compression)> {
         match self {
-            Self::Compressed(None) => Some(Self::All),
-            Self::Compressed(Some(zone)) => Some(Self::Zone(Name::clone(zone))),
+            Self::Compressed(None, format) => Some((Self::All, *format)),
+            Self::Compressed(Some(zone), format) => Some((Self::Zone(Name::clone(zone)), *format)),
             _ => None,
         }
     }

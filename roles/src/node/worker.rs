@@ -359,6 +359,7 @@ impl Worker {
     fn send_to_clients(&mut self) {
         // Taken out because writing a push needs the session, which the engine also owns.
         let mut effects = std::mem::take(&mut self.handler.engine.output.clients);
+        self.handler.tracer.on_effects(&effects);
         for effect in effects.drain(..) {
             if let ClientEffect::Response {
                 connect_id,

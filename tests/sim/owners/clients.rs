@@ -291,7 +291,7 @@ pub(super) fn subscription(service: usize, ids: &[DataInfoId]) -> ClientRequest 
     ClientRequest::Subscriber {
         info: declared(&ids[service], &format!("s{service}"), 1, 0),
         scope: Scope::Global,
-        accepts_compressed: false,
+        compression: None,
         registers: true,
     }
 }
