@@ -4,13 +4,20 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use crate::drivers::{require, run};
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// Builds our package and returns its path.
+/// Builds our package, once, and returns its path. `ROLLCALL_PACKAGE` names one to test instead.
 pub fn debian() -> PathBuf {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    let given = std::env::var_os("ROLLCALL_PACKAGE").map(PathBuf::from);
+    given.unwrap_or_else(|| BUILT.get_or_init(build).clone())
+}
+
+fn build() -> PathBuf {
     require("the Debian package", &["dpkg"]);
     let made = Path::new(PROJECT).join("target/debian");
     // Remove any stale package of another version.

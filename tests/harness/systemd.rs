@@ -111,6 +111,19 @@ impl SystemdHost {
         self.systemctl("daemon-reload").expect("it is up");
     }
 
+    /// Installs a Debian package, or upgrades to it. Needs [`Self::boot_on_overlay`].
+    pub fn install_package(&self, package: &Path) {
+        fs::copy(package, self.path("/tmp/package.deb")).expect("room for the package");
+        let installed = self.run("dpkg", &["--install", "/tmp/package.deb"]);
+        installed.expect("the package installs");
+    }
+
+    /// Runs commands from the documentation as root, for whom `sudo` is not needed.
+    pub fn shell(&self, script: &str) -> Result<String, String> {
+        let script = format!("sudo() {{ \"$@\"; }}\n{script}");
+        self.run("bash", &["-e", "-o", "pipefail", "-c", &script])
+    }
+
     /// Writes a file in the container that only root can read.
     pub fn write(&self, path: &str, text: &str) {
         let path = self.path(path);
@@ -152,7 +165,12 @@ impl SystemdHost {
 
     /// A property of the unit `rollcall`.
     pub fn property(&self, name: &str) -> String {
-        let args = format!("show rollcall --value --property={name}");
+        self.property_of("rollcall", name)
+    }
+
+    /// A property of any unit.
+    pub fn property_of(&self, unit: &str, name: &str) -> String {
+        let args = format!("show {unit} --value --property={name}");
         let value = self.systemctl(&args).expect("a property");
         value.trim().to_owned()
     }

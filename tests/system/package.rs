@@ -1,22 +1,26 @@
 //! The Debian package on a systemd host: install, upgrade, remove and purge.
 
-use std::fs;
-
 use rollcall_tests::systemd::SystemdHost;
 use rollcall_tests::{RawClient, Registration, eventually, package};
+
+const INSTANCE: &str = "rollcall@meta";
+/// Starts an instance of the template as a cluster of one, on another address than the package's node.
+const START_INSTANCE: &str = r#"
+(umask 077; echo correct-horse-battery-staple > /etc/rollcall/secret)
+sed 's/127.0.0.1:/127.0.0.2:/; s/^meta = .*/meta = ["127.0.0.2"]/' /usr/share/rollcall/examples/meta.toml > /etc/rollcall/meta.toml
+systemctl enable --now rollcall@meta
+"#;
 
 #[test]
 fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_purged() {
     // Build first: booting the host moves this thread into a network without outside access.
     let made = package::debian();
     let host = SystemdHost::boot_on_overlay();
-    fs::copy(made, host.path("/tmp/rollcall.deb")).expect("a host of ours");
-    let install = || host.run("dpkg", &["--install", "/tmp/rollcall.deb"]);
     let clients = "127.0.0.1:9600".parse().expect("an address");
 
-    install().expect("nothing is missing");
+    host.install_package(&made);
 
-    let packed = host.run("dpkg", &["--contents", "/tmp/rollcall.deb"]);
+    let packed = host.run("dpkg", &["--contents", "/tmp/package.deb"]);
     let packed = packed.expect("it is there");
     for told in ["changelog.gz", "rollcall.cdx.json"] {
         let path = format!("/usr/share/doc/rollcall/{told}\n");
@@ -27,9 +31,14 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
     let service = Registration::new("service", "publisher");
     publisher.register_ok(&service.publish(Some(&["here".into()])));
 
-    // Reinstalling the package acts as an upgrade.
-    install().expect("it is there");
+    host.shell(START_INSTANCE).expect("the instance starts");
+    let before = host.property_of(INSTANCE, "MainPID");
 
+    // Reinstalling the package acts as an upgrade.
+    host.install_package(&made);
+
+    assert_eq!(host.property_of(INSTANCE, "StatusText"), "serving");
+    assert_ne!(host.property_of(INSTANCE, "MainPID"), before);
     eventually("it serves again", || {
         host.property("StatusText") == "serving"
     });
@@ -41,8 +50,15 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
     host.run("dpkg", &["--remove", "rollcall"])
         .expect("it is there");
     assert!(!is_there("/usr/bin/rollcall"));
+    assert_eq!(host.property_of(INSTANCE, "ActiveState"), "inactive");
+    assert!(is_there("/var/lib/private/rollcall-nodes/meta/raft.redb"));
+    host.shell("rm /etc/rollcall/{secret,meta.toml}")
+        .expect("they were kept");
     assert!(is_there("/var/lib/private/rollcall") && is_there("/etc/rollcall/rollcall.toml"));
     host.run("dpkg", &["--purge", "rollcall"])
         .expect("some of it is there");
     assert!(!is_there("/var/lib/private/rollcall") && !is_there("/etc/rollcall"));
+    assert!(!is_there("/var/lib/private/rollcall-nodes"));
+    let enabled = "/etc/systemd/system/multi-user.target.wants/rollcall@meta.service";
+    assert!(!host.path(enabled).is_symlink());
 }

@@ -55,13 +55,13 @@ const UNSHOWN_OUTPUT: [(&str, &str); 8] = [
 ];
 
 /// One `sh` block and the output that it must print.
-struct Step {
-    script: &'static str,
-    shown: Option<&'static str>,
+pub(crate) struct Step {
+    pub(crate) script: &'static str,
+    pub(crate) shown: Option<&'static str>,
 }
 
 impl Step {
-    fn all_of(page: &'static str) -> Vec<Self> {
+    pub(crate) fn all_of(page: &'static str) -> Vec<Self> {
         let mut steps: Vec<Self> = Vec::new();
         for block in page.split("```").skip(1).step_by(2) {
             match block.split_once('\n').expect("a fenced block") {
@@ -98,7 +98,7 @@ impl Step {
 }
 
 /// Whether `printed` contains `expected`, in which `...` stands for any text.
-fn is_match(printed: &str, expected: &str) -> bool {
+pub(crate) fn is_match(printed: &str, expected: &str) -> bool {
     let printed = normalized(printed);
     let mut rest = printed.as_str();
     normalized(expected).split("...").all(|part| {

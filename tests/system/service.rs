@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use rollcall_tests::systemd::SystemdHost;
 use rollcall_tests::{Certificates, RawClient, Registration, eventually, http};
 
+use crate::readme::Step;
+
 const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9600);
 const META: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9615);
 
@@ -72,4 +74,27 @@ fn a_unit_is_handed_what_only_root_can_read() {
 
     let status = certificates.run_as_operator("operator", &["status"], META);
     assert!(status.status.success(), "{status:?}");
+}
+
+#[test]
+fn the_cluster_secret_reaches_the_unit_as_documented() {
+    let page = include_str!("../../docs/operations/clusters.md");
+    let steps = Step::all_of(page);
+    let host = SystemdHost::boot();
+    let cluster = "ROLLCALL__CLUSTER__META=127.0.0.1\nROLLCALL__CLUSTER__NAME=prod\n";
+    host.write("/etc/rollcall/environment", cluster);
+
+    for marker in ["> /etc/rollcall/secret", "LoadCredential="] {
+        let step = steps.iter().find(|step| step.script.contains(marker));
+        // The page indents its blocks, which a reader does not see.
+        let script = step.expect("the step").script.replace("\n   ", "\n");
+        host.shell(&script).expect("the step succeeds");
+    }
+
+    host.systemctl("start rollcall").expect("it starts");
+    assert!(
+        host.property("Environment")
+            .contains("SECRET_FILE=/run/credentials/")
+    );
+    assert_eq!(http::get(META, "/api/cluster").json()["cluster"], "prod");
 }
