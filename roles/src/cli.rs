@@ -14,6 +14,7 @@ pub mod journal;
 pub mod output;
 mod saved_text;
 pub mod shell;
+pub mod sofaregistry;
 pub mod status;
 pub(crate) mod table;
 pub mod top;

@@ -13,7 +13,7 @@ use rollcall::cli::args::{
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report, warn};
-use rollcall::cli::{backup, completion, demo, journal, status, top};
+use rollcall::cli::{backup, completion, demo, journal, sofaregistry, status, top};
 use rollcall::config::Config;
 use rollcall::node;
 use rollcall::runtime::admin_client::AdminClient;
@@ -86,14 +86,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             node,
             cancel,
             admin,
-        } => {
-            let admin = open(args.flags, admin)?;
-            if cancel {
-                Ok(admin.undrain(&node)?)
-            } else {
-                admin.drain(&node)
-            }
-        }
+        } => drain(&open(args.flags, admin)?, &node, cancel),
         Command::Copies { count, admin } => Ok(open(args.flags, admin)?.set_replica_count(count)?),
         Command::Meta { subcommand } => change_meta(args.flags, subcommand),
         Command::Center { subcommand } => change_centers(args.flags, subcommand),
@@ -119,6 +112,9 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             &file,
             !without_configs,
         )?),
+        Command::ExportSofaregistry { servers, ids } => {
+            print(sofaregistry::export(&servers, &ids)?)
+        }
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(change_access(args.flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(args.flags, subcommand),
@@ -130,6 +126,14 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::Man {
             out_dir: Some(directory),
         } => manual::write_pages(&directory),
+    }
+}
+
+fn drain(admin: &AdminClient, node: &str, cancel: bool) -> Result<(), Error> {
+    if cancel {
+        Ok(admin.undrain(node)?)
+    } else {
+        admin.drain(node)
     }
 }
 

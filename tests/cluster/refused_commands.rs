@@ -67,8 +67,9 @@ const INSTANCE_COMMANDS: [&str; 6] = [
     "instance metadata shop 127.0.0.1:80 a=b",
     "instance lift shop 127.0.0.1:80",
 ];
-/// The commands that send no request.
-const LOCAL_COMMANDS: [&str; 8] = [
+/// The commands that send no request to a Rollcall node.
+const LOCAL_COMMANDS: [&str; 9] = [
+    "export-sofaregistry",
     "serve",
     "check-config",
     "journal",

@@ -184,6 +184,15 @@ pub enum Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Print the persistent data of a running SOFARegistry, for `restore`
+    ExportSofaregistry {
+        /// Its session servers, with their HTTP port if that is not 9603
+        #[arg(value_name = "HOST[:PORT],…", value_delimiter = ',', required = true)]
+        servers: Vec<String>,
+        /// Also export this value: a data id, or DATA_ID#@#INSTANCE_ID#@#GROUP; repeatable
+        #[arg(long = "id", value_name = "ID")]
+        ids: Vec<String>,
+    },
     /// Manage access keys and their permissions
     Access {
         /// The subcommand

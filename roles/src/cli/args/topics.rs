@@ -211,7 +211,10 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. A registry that was\n\
                   upgraded from a release with the legacy scale therefore keeps that scale. Switch to `milliseconds` after all\n\
                   nodes are upgraded, and then restart the running Nacos clients.",
-        examples: &["rollcall last-ref-time", "rollcall last-ref-time milliseconds"],
+        examples: &[
+            "rollcall last-ref-time",
+            "rollcall last-ref-time milliseconds",
+        ],
     },
     HelpTopic {
         path: "rollcall center",
@@ -242,6 +245,12 @@ pub(super) const TOPICS: &[HelpTopic] = &[
                   The command prints a warning if it gives a key or a client more access.\n\n\
                   The file may instead hold one or more responses of SOFARegistry to `GET /persistentData/query`.",
         examples: &["rollcall restore operators.json"],
+    },
+    HelpTopic {
+        path: "rollcall export-sofaregistry",
+        details: "SOFARegistry cannot list its values. The command exports the blacklist and the values that connected\n\
+                  clients watch; name any others with --id. It stores nothing in SOFARegistry.",
+        examples: &["rollcall export-sofaregistry 10.9.0.1,10.9.0.2 > old.json"],
     },
     HelpTopic {
         path: "rollcall access",
