@@ -4,6 +4,7 @@
 //! so has the same state. This module does not know whether one process or Raft orders them. In a
 //! cluster, they are part of the replicated [`cluster`] state, behind the [`consensus`] interface.
 
+pub mod address_lists;
 pub mod balance;
 pub mod bootstrap;
 pub mod centers;

@@ -11,7 +11,7 @@ use rollcall_tests::{
 };
 use serde_json::Value as Json;
 
-const STOPPED: &str = r#"{"pushSwitch":"closed"}"#;
+const STOPPED: &str = r#"{"pushSwitch":"closed","stopPush":"true"}"#;
 
 fn cluster_of(node: &Rollcall) -> Json {
     http::get(node.addresses.session, "/api/cluster").json()

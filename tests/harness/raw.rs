@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
@@ -53,6 +53,16 @@ impl RawClient {
     /// Connects from an ephemeral port.
     pub fn connect(session: SocketAddr) -> Self {
         Self::try_connect(session).expect("the session takes connections")
+    }
+
+    /// Connects from this local address, such as another one in 127.0.0.0/8.
+    pub fn connect_from(ip: IpAddr, session: SocketAddr) -> Self {
+        let socket = Socket::new(Domain::for_address(session), Type::STREAM, None);
+        let socket = socket.expect("a socket");
+        let bound = socket.bind(&SocketAddr::new(ip, 0).into());
+        let connected = bound.and_then(|()| socket.connect(&session.into()));
+        connected.expect("the session takes connections");
+        Self::from_stream(socket.into()).expect("a connected socket")
     }
 
     /// Retries until one of these sessions accepts the connection.

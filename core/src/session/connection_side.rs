@@ -21,6 +21,7 @@ use crate::gateway::Revocation;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::RegistrationSide;
+use crate::meta::address_lists::AddressList;
 use crate::meta::centers::Center;
 use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
@@ -549,6 +550,12 @@ impl ConnectionSide {
 
     pub(super) fn set_push_stopped(&mut self, is_stopped: bool) {
         self.pushes.set_stopped(is_stopped);
+    }
+
+    /// Reads the clients that receive pushes while pushes are stopped from the operator settings.
+    pub(super) fn reload_gray_open(&mut self, context: &SessionContext) {
+        let ips = AddressList::GrayOpen.read(&context.meta);
+        self.pushes.set_exempt(ips.into_iter().collect());
     }
 
     /// Reads the other data centers from the operator settings.

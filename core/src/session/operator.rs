@@ -3,11 +3,13 @@
 //!
 //! These involve both sides of the session, so the router carries them out.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::gateway::Revocation;
 use crate::machine::Now;
+use crate::meta::address_lists::AddressList;
 use crate::meta::centers::Center;
 use crate::meta::{self, Blacklist, MetaCommand, MetaState};
 use crate::model::clients::ClientSelector;
@@ -30,6 +32,7 @@ impl Session {
         self.context.meta = meta;
         self.service_side.load_settings(&self.context);
         self.reload_centers();
+        self.connection_side.reload_gray_open(&self.context);
         self
     }
 
@@ -199,6 +202,9 @@ impl Session {
             self.connection_side.subscriptions().follow_centers();
             self.perform_push_actions(now, out);
         }
+        if data_info_id == AddressList::GrayOpen.id() {
+            self.connection_side.reload_gray_open(&self.context);
+        }
         self.connection_side
             .subscriptions()
             .set_config_body(now, &self.context.meta, data_info_id);
@@ -243,13 +249,22 @@ impl Session {
                 self.drop_subscribers(now, &subscribers, out);
                 self.renew_empty_lists(now, out);
             }
-            meta::Effect::ClientsOpened(clients) => self.unblock(clients, out),
+            meta::Effect::ClientsOpened(clients) => self.enable(clients, out),
         }
     }
 
     /// Closes the connections of unblocked clients, so that they reconnect and register again.
     fn unblock(&mut self, clients: ClientSelector, out: &mut Vec<Effect>) {
         self.close_clients(&clients, out);
+        self.connection_side.remember_unblocked(clients);
+    }
+
+    /// Like `unblock`, except that clients which were enabled with `reduce` stay connected.
+    fn enable(&mut self, clients: ClientSelector, out: &mut Vec<Effect>) {
+        let reduced = BTreeSet::from_iter(AddressList::Reduced.read(&self.context.meta));
+        let connections = self.connection_side.connections_of(&clients);
+        let closed = connections.filter(|it| !reduced.contains(&it.peer.ip().to_canonical()));
+        out.extend(closed.map(|it| Effect::Close(it.connect_id)));
         self.connection_side.remember_unblocked(clients);
     }
 

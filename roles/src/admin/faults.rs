@@ -74,11 +74,8 @@ pub(super) fn of_cluster(
         faults.push("the queried node is not in sync with the cluster".to_owned());
     }
     faults.extend(down_voters.iter().map(|&id| {
-        format!(
-            "meta node {} is down: start it, or remove it with `rollcall meta remove {:016x}`",
-            entry(id).map_or_else(|| voter_address(cluster, id), unhealthy_label),
-            id.0
-        )
+        let label = entry(id).map_or_else(|| voter_address(cluster, id), unhealthy_label);
+        voter_down(&label, id)
     }));
     // Nodes without the meta role are not all linked to each other, so a missing response is no
     // fault there unless the node is isolated.
@@ -88,6 +85,14 @@ pub(super) fn of_cluster(
         faults.extend(unexplained.map(|it| format!("node {} is not responding", label(it))));
     }
     faults
+}
+
+/// The fault of a voter that is down.
+pub(super) fn voter_down(label: &str, id: NodeId) -> String {
+    format!(
+        "meta node {label} is down: start it, or remove it with `rollcall meta remove {:016x}`",
+        id.0
+    )
 }
 
 fn describe(node: &UnhealthyNode) -> String {

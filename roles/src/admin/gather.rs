@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::node::{AdminNode, QueryError};
 use super::reply::{ApiError, JSON, typed_body};
+use crate::config::SofaFormat;
 
 /// The counts summed over all cores.
 pub(crate) async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {
@@ -179,6 +180,8 @@ pub(super) struct JsonStream {
     error: Option<QueryError>,
     /// Whether the caller may see registration ids.
     pub(super) shows_ids: bool,
+    /// The format of registrations.
+    pub(super) format: SofaFormat,
 }
 
 impl JsonStream {
@@ -199,6 +202,7 @@ impl JsonStream {
                 buffer: Vec::new(),
                 error: None,
                 shows_ids: true,
+                format: SofaFormat::V5,
             };
             let written = write(&mut out).await;
             let written = out.error.take().map_or(written, Err);

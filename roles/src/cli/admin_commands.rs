@@ -208,9 +208,13 @@ impl AdminClient {
         self.post_change(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
     }
 
-    /// Adds the meta node `new`, then removes the meta node `old`.
+    /// Adds the meta node `new`, then removes the meta node `old`. The node refuses the first step
+    /// if the second cannot follow.
     pub fn replace_meta(&self, old: &str, new: &str) -> Result<(), StatusError> {
-        self.add_meta(new)?;
+        let (node, replacing) = (escaped(new), escaped(old));
+        self.post_change(&format!(
+            "/api/cluster/meta/add?node={node}&replacing={replacing}"
+        ))?;
         self.remove_meta(old).map_err(|error| {
             error.with_consequence(&format!(
                 "{new} was added, but removing {old} failed; finish with `rollcall meta remove {old}`"

@@ -1,6 +1,7 @@
 //! `rollcall show`, `clients` and `who`: prints registrations and connections as tables.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::Deserialize;
 
@@ -80,7 +81,20 @@ impl ParsedRegistration {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SourceAddress {
-    address_string: String,
+    /// The format of SOFARegistry 6.x has only the other two fields.
+    address_string: Option<String>,
+    ip_address: Option<IpAddr>,
+    #[serde(default)]
+    port: u16,
+}
+
+impl SourceAddress {
+    fn text(&self) -> String {
+        let joined = self
+            .ip_address
+            .map(|ip| SocketAddr::new(ip, self.port).to_string());
+        self.address_string.clone().or(joined).unwrap_or_default()
+    }
 }
 
 #[derive(Deserialize)]
@@ -143,7 +157,7 @@ impl AdminClient {
         );
         let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id));
         let lists: RegistrationLists = self.request_json("GET", &path, "")?;
-        Ok(lists.table("CLIENT", |it| it.source_address.address_string.clone()))
+        Ok(lists.table("CLIENT", |it| it.source_address.text()))
     }
 
     /// A table of this node's clients.

@@ -258,9 +258,12 @@ impl ClusterStatus {
     /// The node's Raft role: `leader`, `voter` or `-`.
     pub(crate) fn raft_role(&self, node: &NodeStatus) -> &'static str {
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
+        // A node without the meta role reports no Raft state.
+        let is_meta_of_unknown_raft =
+            self.raft.is_none() && self.leader.is_some() && node.roles.contains("meta");
         if node.leads {
             "leader"
-        } else if voters.into_iter().any(|id| *id == node.id) {
+        } else if is_meta_of_unknown_raft || voters.into_iter().any(|id| *id == node.id) {
             "voter"
         } else {
             "-"

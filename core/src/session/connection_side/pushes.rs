@@ -21,7 +21,8 @@ mod topic;
 mod totals;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -96,6 +97,8 @@ pub(super) struct PushScheduler {
     run_queue: IntrusiveList<TopicIndex>,
     timers: BinaryHeap<Reverse<(Instant, PushTimer)>>,
     is_stopped: bool,
+    /// The clients that receive pushes while pushes are stopped.
+    exempt: BTreeSet<IpAddr>,
     highest_version: DatumVersion,
     /// The name of the local data center, as it appears in pushes.
     data_center: Name,
@@ -114,6 +117,7 @@ impl PushScheduler {
             run_queue: IntrusiveList::default(),
             timers: BinaryHeap::new(),
             is_stopped: false,
+            exempt: BTreeSet::new(),
             highest_version: DatumVersion::UNKNOWN,
             data_center,
         }
@@ -277,9 +281,20 @@ impl PushScheduler {
     pub(super) fn set_stopped(&mut self, is_stopped: bool) {
         let resumes = self.is_stopped && !is_stopped;
         self.is_stopped = is_stopped;
-        if !resumes {
-            return;
+        if resumes {
+            self.revisit_withheld();
         }
+    }
+
+    /// Sets the clients that the stop-push switch does not apply to.
+    pub(super) fn set_exempt(&mut self, ips: BTreeSet<IpAddr>) {
+        self.exempt = ips;
+        if !self.exempt.is_empty() {
+            self.revisit_withheld();
+        }
+    }
+
+    fn revisit_withheld(&mut self) {
         for position in 0..self.topics.capacity() {
             if let Some(topic) = self.topics.get_mut(position)
                 && std::mem::take(&mut topic.has_withheld)
@@ -399,7 +414,7 @@ impl PushScheduler {
         let Some(is_change) = group.due_push(version) else {
             return VisitOutcome::Done;
         };
-        if self.is_stopped {
+        if self.is_stopped && !is_exempt(&self.exempt, connection.peer.ip()) {
             stats.pushes_withheld += 1;
             topic.has_withheld = true;
             return VisitOutcome::Done;
@@ -466,4 +481,9 @@ impl PushScheduler {
         actions.push(PushAction::Watch(key));
         index
     }
+}
+
+#[cold]
+fn is_exempt(exempt: &BTreeSet<IpAddr>, ip: IpAddr) -> bool {
+    exempt.contains(&ip.to_canonical())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::node::{TestSessionNode, accepted, service};
+use crate::meta::address_lists::AddressList;
 use crate::meta::{Blacklist, MetaCommand, MetaState, OffClient, Switch};
 use crate::model::clients::ClientSelector;
 use crate::query::AdminCommand;
@@ -130,6 +131,39 @@ fn resuming_pushes_skips_unchanged_services() {
     node.send(0, Event::Meta(go_on));
 
     assert_eq!(node.stats().queue_behind, 1);
+}
+
+#[test]
+fn stopped_pushes_resume_only_for_the_listed_clients() {
+    let mut node = TestSessionNode::new(2);
+    let first = node.open_from(0, "10.1.1.1:7");
+    let second = node.open_from(0, "10.1.1.2:7");
+    node.subscribe(first, "s", "sub");
+    node.subscribe(second, "s", "sub");
+    node.settle();
+    stop_pushes(&mut node, true, 1);
+    node.publish(first, "s", 1, "one");
+    let recipients = |node: &mut TestSessionNode| -> Vec<_> {
+        node.delivered().iter().map(|it| it.connect_id).collect()
+    };
+    let gray_open = |node: &mut TestSessionNode, ips: &[&str]| {
+        let ips = ips.iter().map(|ip| ip.parse().expect("an address"));
+        let command = AddressList::GrayOpen.replace(node.session(0).settings(), ips.collect());
+        let command = command.expect("a change");
+        node.send_to_all(|| Event::Meta(command.clone()));
+    };
+    assert_eq!(recipients(&mut node), []);
+
+    gray_open(&mut node, &["10.1.1.1"]);
+    assert_eq!(recipients(&mut node), [first]);
+    node.publish(first, "s", 2, "two");
+    assert_eq!(recipients(&mut node), [first]);
+
+    gray_open(&mut node, &[]);
+    node.publish(first, "s", 3, "three");
+    assert_eq!(recipients(&mut node), []);
+    stop_pushes(&mut node, false, 2);
+    assert_eq!(recipients(&mut node).len(), 2);
 }
 
 #[test]

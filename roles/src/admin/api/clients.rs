@@ -5,9 +5,11 @@
 //! disabled until it is enabled. As an extension, a request can name one of the applications that
 //! share an address.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
+use rollcall_core::meta::address_lists::AddressList;
+use rollcall_core::meta::{MetaCommand, MetaRefusal, OffApp, OffClient};
 use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::Name;
 use rollcall_core::query::AdminCommand;
@@ -15,11 +17,12 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{ApiCall, discovery};
-use crate::admin::endpoint::ClientAction;
+use super::{ApiCall, address_lists, session_nodes};
+use crate::admin::endpoint::{ClientAction, PersistentChange};
 use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use crate::config::SofaFormat;
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
@@ -111,12 +114,17 @@ impl SelectedClients {
         Ok((!ips.is_empty()).then_some(Self { ips, app }))
     }
 
-    fn clients(self) -> ClientSelector {
-        match self.app {
+    /// The command that makes a one-time change.
+    fn into_one_time(self, action: ClientAction) -> AdminCommand {
+        let clients = match self.app {
             None => ClientSelector::by_addresses(self.ips),
             Some(app) => {
                 ClientSelector::by_apps(self.ips.into_iter().map(|ip| (ip, Name::clone(&app))))
             }
+        };
+        match action {
+            ClientAction::Disable => AdminCommand::DropRegistrations(clients),
+            ClientAction::Enable => AdminCommand::Reconnect(clients),
         }
     }
 
@@ -159,22 +167,30 @@ pub(in crate::admin) async fn on_this_node(
     let Some(selector) = SelectedClients::from_form(call)? else {
         return Ok(reply::refused("ips is empty"));
     };
-    let command = match action {
-        ClientAction::Disable => AdminCommand::DropRegistrations(selector.clients()),
-        ClientAction::Enable => AdminCommand::Reconnect(selector.clients()),
-    };
-    let affected = node.execute(command).await?;
+    let affected = node.execute(selector.into_one_time(action)).await?;
     Ok(applied(affected))
 }
 
-/// `/api/clientManager/clientOff` and `clientOpen` on the meta port: a persistent change on all
-/// session nodes.
-pub(in crate::admin) async fn persistent(
+/// `/api/clientManager/zone/clientOff` and `clientOpen`: the same on all session nodes of this zone.
+pub(in crate::admin) async fn in_this_zone(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
 ) -> Result<HttpResponse, ApiError> {
-    match change(node, call, action).await? {
+    let Some(selector) = SelectedClients::from_form(call)? else {
+        return Ok(reply::refused("ips is empty"));
+    };
+    let outcome = session_nodes::execute_in_zone(node, selector.into_one_time(action)).await?;
+    Ok(outcome.map_or_else(|why| reply::refused(&why), applied))
+}
+
+/// `/api/clientManager/…` on the meta port: a persistent change on all session nodes.
+pub(in crate::admin) async fn persistent(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    kind: PersistentChange,
+) -> Result<HttpResponse, ApiError> {
+    match change(node, call, kind).await? {
         Ok(proposed) => Ok(applied(proposed.affected)),
         Err(why) => Ok(reply::refused(&why)),
     }
@@ -185,9 +201,9 @@ pub(in crate::admin) async fn persistent(
 pub(in crate::admin) async fn versioned(
     node: &dyn AdminNode,
     call: &ApiCall,
-    action: ClientAction,
+    kind: PersistentChange,
 ) -> Result<HttpResponse, ApiError> {
-    let (version, result) = match change(node, call, action).await? {
+    let (version, result) = match change(node, call, kind).await? {
         Ok(proposed) => (
             Some(proposed.applied.version),
             ChangeResult::Applied(proposed.affected),
@@ -206,15 +222,12 @@ pub(in crate::admin) async fn versioned(
     Ok(reply::with_result(response, result))
 }
 
-/// `/api/clientManager/clientOffWithSub`: `ips` is a list of `{"address","pub","sub"}`, each with
-/// an optional `"app"`.
-pub(in crate::admin) async fn disable_by_side(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+/// The command for `clientOffWithSub`, whose `ips` is a list of `{"address","pub","sub"}`, each with
+/// an optional `"app"`. Returns `None` if the form has no list.
+fn by_side_command(call: &ApiCall, format: SofaFormat) -> Result<Option<MetaCommand>, ApiError> {
     let form = Params::from_form(call.headers(), &call.request.body)?;
     let Some(text) = form.value("ips") else {
-        return Ok(reply::refused("ips is empty"));
+        return Ok(None);
     };
     if form.raw("app").is_some() {
         return Err(ApiError::Parameter {
@@ -223,12 +236,9 @@ pub(in crate::admin) async fn disable_by_side(
         });
     }
     let clients: Vec<Value> = serde_json::from_str(text).map_err(|_| invalid_entry())?;
-    let clients = clients.iter().map(entry).collect::<Result<Vec<_>, _>>()?;
-    let clients = params::bounded("ips", clients)?;
-    match reply::split_refusal(node.propose(disable_command(clients)).await)? {
-        Ok(proposed) => Ok(applied(proposed.affected)),
-        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
-    }
+    let clients = clients.iter().map(|client| entry(client, format));
+    let clients = params::bounded("ips", clients.collect::<Result<_, _>>()?)?;
+    Ok(Some(disable_command(clients)))
 }
 
 fn invalid_entry() -> ApiError {
@@ -239,10 +249,12 @@ fn invalid_entry() -> ApiError {
     }
 }
 
-fn entry(client: &Value) -> Result<OffApp, ApiError> {
-    let is_set = |name: &str| client.get(name).and_then(Value::as_bool).unwrap_or(false);
+fn entry(client: &Value, format: SofaFormat) -> Result<OffApp, ApiError> {
+    let flag = |name: &str| client.get(name).and_then(Value::as_bool);
     let address = client.get("address").and_then(Value::as_str);
-    let (publishers, subscribers) = (is_set("pub"), is_set("sub"));
+    // In SOFARegistry 6.x, `pub` is true unless it is given.
+    let publishers = flag("pub").unwrap_or(format == SofaFormat::V6);
+    let subscribers = flag("sub").unwrap_or(false);
     if !publishers && !subscribers {
         return Err(invalid_entry());
     }
@@ -262,13 +274,43 @@ fn entry(client: &Value) -> Result<OffApp, ApiError> {
 async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
-    action: ClientAction,
+    kind: PersistentChange,
 ) -> Result<Result<ProposalOutcome, String>, ApiError> {
-    let Some(selector) = SelectedClients::from_form(call)? else {
+    let command = match kind {
+        PersistentChange::DisableBySide => by_side_command(call, node.facts().sofa_format)?,
+        PersistentChange::Disable => {
+            SelectedClients::from_form(call)?.map(|it| it.into_command(ClientAction::Disable))
+        }
+        PersistentChange::Enable | PersistentChange::Reduce => {
+            let selector = SelectedClients::from_form(call)?;
+            let ips = selector.iter().flat_map(|it| &it.ips).copied().collect();
+            let is_reduced = kind == PersistentChange::Reduce;
+            if let Err(refusal) = mark_reduced(node, ips, is_reduced).await? {
+                return Ok(Err(refusal.to_string()));
+            }
+            selector.map(|it| it.into_command(ClientAction::Enable))
+        }
+    };
+    let Some(command) = command else {
         return Ok(Err("ips is empty".into()));
     };
-    let proposed = reply::split_refusal(node.propose(selector.into_command(action)).await)?;
+    let proposed = reply::split_refusal(node.propose(command).await)?;
     Ok(proposed.map_err(|refusal| refusal.to_string()))
+}
+
+/// Records whether these clients keep their connections when the next command enables them.
+async fn mark_reduced(
+    node: &dyn AdminNode,
+    ips: BTreeSet<IpAddr>,
+    is_reduced: bool,
+) -> Result<Result<(), MetaRefusal>, ApiError> {
+    let mark = |reduced: &mut Vec<IpAddr>| {
+        reduced.retain(|ip| !ips.contains(ip));
+        if is_reduced {
+            reduced.extend(&ips);
+        }
+    };
+    address_lists::update(node, AddressList::Reduced, mark).await
 }
 
 /// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
@@ -279,7 +321,7 @@ pub(in crate::admin) fn query(node: &dyn AdminNode) -> HttpResponse {
     struct DisabledClientList {
         version: i64,
         client_off_address: Map<String, Value>,
-        reduces: [(); 0],
+        reduces: Vec<IpAddr>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         client_off_applications: Vec<Value>,
     }
@@ -304,28 +346,15 @@ pub(in crate::admin) fn query(node: &dyn AdminNode) -> HttpResponse {
             "version": off.version,
         })
     });
+    let disabled: BTreeSet<_> = meta.clients_off().map(|off| off.client.ip).collect();
+    let mut reduces = AddressList::Reduced.read(&meta);
+    reduces.retain(|ip| !disabled.contains(ip));
     let data = DisabledClientList {
         version: meta.clients_off_version(),
         client_off_address: entries.collect(),
-        reduces: [],
+        reduces,
         client_off_applications: apps.collect(),
     };
-    reply::json(&GenericResponse {
-        success: true,
-        message: None,
-        data,
-    })
-}
-
-/// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
-pub(in crate::admin) fn query_zone(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
-    let host = discovery::local_host(node, &node.facts(), &call.request);
-    let ips: Vec<String> = node
-        .meta()
-        .clients_off()
-        .map(|off| off.client.ip.to_string())
-        .collect();
-    let data = json!({ host: { "success": true, "ips": ips } });
     reply::json(&GenericResponse {
         success: true,
         message: None,

@@ -12,7 +12,7 @@ use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use super::{ApiCall, health, meta};
+use super::{ApiCall, health, meta, voter_list};
 use crate::admin::node::{AdminNode, ClusterFacts};
 use crate::admin::reply::ApiError;
 use crate::admin::{faults, gather, params, reply};
@@ -47,6 +47,8 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         nodes.push(entry(member, counts, &cluster));
     }
     let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
+    let mut all_faults = faults::of_cluster(&facts, &cluster, &silent);
+    all_faults.extend(stopped_voters(node, &cluster, &silent).await);
     let health = cluster.health.as_ref().map(|health| {
         let addresses = health.voter_addresses.iter();
         let addresses: BTreeMap<_, _> = addresses.map(|(id, address)| (hex(id.0), address)).collect();
@@ -71,7 +73,7 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "degradedMode": facts.is_isolated,
         "troubles": troubles,
         "unhealthy": unhealthy.iter().map(unhealthy_json).collect::<Vec<_>>(),
-        "faults": faults::of_cluster(&facts, &cluster, &silent),
+        "faults": all_faults,
         "runtime": facts.runtime,
         "warnings": &*facts.warnings,
         "slots": cluster.slots.as_ref().map(|slots| json!({
@@ -81,6 +83,28 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         })),
         "nodes": nodes,
     }))
+}
+
+/// One fault for each voter that has left the cluster in order. A node without the meta role learns
+/// of those only from the leader.
+async fn stopped_voters(
+    node: &dyn AdminNode,
+    cluster: &ClusterFacts,
+    silent: &[NodeId],
+) -> Vec<String> {
+    let is_member = |id: NodeId| cluster.nodes.iter().any(|it| it.id == id);
+    let responds = |id: NodeId| is_member(id) && !silent.contains(&id);
+    if cluster.health.is_some() || !cluster.leader.is_some_and(responds) {
+        return Vec::new();
+    }
+    let is_reported = |id: NodeId| cluster.unhealthy.iter().any(|it| it.id == id);
+    let voters = voter_list::current(node, cluster).await;
+    let stopped = voters
+        .iter()
+        .filter(|it| !is_member(it.id) && !is_reported(it.id));
+    stopped
+        .map(|it| faults::voter_down(&it.address, it.id))
+        .collect()
 }
 
 /// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node

@@ -13,35 +13,56 @@ use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection,
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use super::session::{role_of, text_line};
-use super::{ApiCall, discovery, json as shape};
+use super::session::text_line;
+use super::{ApiCall, format, json as shape};
 use crate::admin::gather::{self, JsonStream};
 use crate::admin::node::{AdminNode, QueryError, label};
 use crate::admin::params;
 use crate::admin::peer_query::AdminPeerQuery;
 use crate::admin::reply::{self, ApiError};
+use crate::config::SofaFormat;
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
 pub(in crate::admin) async fn datum(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
+    let facts = node.facts();
+    let (own, format) = (facts.data_center, facts.sofa_format);
     let name = |name| call.params.required(name);
-    let id = DataInfoId::new(name("dataId")?, name("instanceId")?, name("group")?);
-    let own = node.facts().data_center;
+    // SOFARegistry 6.x has defaults for the instance id and the data center.
+    let is_v6 = format == SofaFormat::V6;
+    let instance_id = match call.params.value("instanceId") {
+        None if is_v6 => "",
+        _ => name("instanceId")?,
+    };
+    let id = DataInfoId::new(name("dataId")?, instance_id, name("group")?);
     let requested = call.params.value("dataCenter");
-    if let Some(other) = requested.filter(|requested| *requested != own) {
-        return Ok(reply::json(&json!({ other: null })));
+    let requested = requested.or(is_v6.then_some(own.as_str()));
+    let absent = || reply::json(&requested.map_or(json!({}), |name| json!({ name: null })));
+    if requested.is_some_and(|requested| requested != own) {
+        return Ok(absent());
     }
     if let (Some((_, row)), Some(cluster)) = (node.slot_of(&id), node.cluster())
         && row.holders().all(|holder| holder != cluster.node)
     {
-        return remote_datum(&**node, &id, &row, call.may_see_ids()).await;
+        let mut datum = remote_datum(&**node, &id, &row).await?;
+        if !call.may_see_ids() {
+            shape::redact_ids(&mut datum);
+        }
+        if is_v6 {
+            format::convert_to_v6(&mut datum, &Value::Null);
+        }
+        let is_absent = datum == json!({});
+        return Ok(if is_absent {
+            absent()
+        } else {
+            reply::json(&datum)
+        });
     }
-    match (gather::find_datum(&**node, &id).await?, requested) {
-        (Some(datum), _) => write_datum(node, own, datum, call.may_see_ids()).await,
-        (None, Some(requested)) => Ok(reply::json(&json!({ requested: null }))),
-        (None, None) => Ok(reply::json(&json!({}))),
+    match gather::find_datum(&**node, &id).await? {
+        Some(datum) => write_datum(node, datum, call.may_see_ids(), format).await,
+        None => Ok(absent()),
     }
 }
 
@@ -50,21 +71,11 @@ async fn remote_datum(
     node: &dyn AdminNode,
     id: &DataInfoId,
     row: &SlotRow,
-    shows_ids: bool,
-) -> Result<HttpResponse, ApiError> {
+) -> Result<Value, ApiError> {
     for holder in row.holders() {
-        let Some(body) = node
-            .query_peer(holder, AdminPeerQuery::Datum(id.clone()))
-            .await
-        else {
-            continue;
-        };
-        if shows_ids {
-            return Ok(reply::typed(reply::JSON, body));
-        }
-        if let Ok(mut datum) = serde_json::from_slice(&body) {
-            shape::redact_ids(&mut datum);
-            return Ok(reply::json(&datum));
+        let body = node.query_peer(holder, AdminPeerQuery::Datum(id.clone()));
+        if let Some(Ok(datum)) = body.await.map(|body| serde_json::from_slice(&body)) {
+            return Ok(datum);
         }
     }
     let nodes = node.cluster().map(|cluster| cluster.nodes);
@@ -78,14 +89,13 @@ async fn remote_datum(
     Err(ApiError::Unavailable { why })
 }
 
-/// This node's replica of a datum.
+/// This node's replica of a datum, for another node.
 pub(in crate::admin) async fn local_datum(
     node: &Rc<dyn AdminNode>,
     id: &DataInfoId,
-    shows_ids: bool,
 ) -> Result<HttpResponse, ApiError> {
     match gather::find_datum(&**node, id).await? {
-        Some(datum) => write_datum(node, node.facts().data_center, datum, shows_ids).await,
+        Some(datum) => write_datum(node, datum, true, SofaFormat::V5).await,
         None => Ok(reply::json(&json!({}))),
     }
 }
@@ -94,13 +104,13 @@ pub(in crate::admin) async fn local_datum(
 /// so they may be newer than it.
 async fn write_datum(
     node: &Rc<dyn AdminNode>,
-    data_center: String,
     datum: DatumRow,
     shows_ids: bool,
+    format: SofaFormat,
 ) -> Result<HttpResponse, ApiError> {
-    let id = datum.data_info_id;
+    let (id, data_center) = (datum.data_info_id, node.facts().data_center);
     JsonStream::respond(node, async move |out| {
-        out.shows_ids = shows_ids;
+        (out.shows_ids, out.format) = (shows_ids, format);
         out.raw("{").await;
         out.value(&data_center).await;
         for (before, text) in [
@@ -116,11 +126,13 @@ async fn write_datum(
         out.raw(",\"pubMap\":{").await;
         out.rows("", stored(Selection::DataInfoId(id.clone())), write_entry)
             .await?;
-        out.raw(&format!(
-            "}},\"version\":{},\"containsUnPub\":false}}}}",
-            datum.version
-        ))
-        .await;
+        let last = match format {
+            SofaFormat::V5 => "\"containsUnPub\":false",
+            SofaFormat::V6 => "\"recentVersions\":[]",
+        };
+        let version = datum.version;
+        out.raw(&format!("}},\"version\":{version},{last}}}}}"))
+            .await;
         Ok(())
     })
     .await
@@ -138,7 +150,7 @@ async fn write_entry(out: &mut JsonStream, mut row: PublisherRow) {
     out.redact_id(&mut row.registration);
     out.value(&row.registration.regist_id.to_string()).await;
     out.raw(":").await;
-    out.value(&shape::publisher(&row)).await;
+    format::write(out, &shape::publisher(&row), &Value::Null).await;
 }
 
 /// `/digest/connect/query` with `{"ip":"port"}` or, as in 6.x, `{"ip:port":"sessionIp:port"}`: the
@@ -164,9 +176,9 @@ pub(in crate::admin) async fn by_connection(
         "connectId",
         connections.collect::<Result<Vec<_>, ApiError>>()?,
     )?;
-    let shows_ids = call.may_see_ids();
+    let (shows_ids, format) = (call.may_see_ids(), node.facts().sofa_format);
     JsonStream::respond(node, async move |out| {
-        out.shows_ids = shows_ids;
+        (out.shows_ids, out.format) = (shows_ids, format);
         let mut rest = &connections[..];
         let mut before = "{";
         while !rest.is_empty() {
@@ -305,9 +317,10 @@ pub(in crate::admin) async fn count(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
-    let data_center = node.facts().data_center;
+    let facts = node.facts();
+    let data_center = facts.data_center;
     let mut line = match counts.datums {
-        0 => "CacheDigest datum cache is empty".to_owned(),
+        0 if facts.sofa_format == SofaFormat::V5 => "CacheDigest datum cache is empty".to_owned(),
         datums => format!(
             "CacheDigest [Datum] size of datum in {data_center} is {datums},\
              [Publisher] size of publisher in {data_center} is {}",
@@ -363,22 +376,4 @@ pub(in crate::admin) async fn data_info_ids(
         out.list(query, write).await
     })
     .await
-}
-
-/// `/digest/{type}/serverList/query`: the hosts of a role by data center. As in SOFARegistry 5.4.2,
-/// the list of data nodes excludes this node.
-pub(in crate::admin) fn server_list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
-    let facts = node.facts();
-    let has_role = role_of(&call.capture)?;
-    let shows_itself = call.capture != "data" && has_role(&facts.roles);
-    let own = shows_itself.then(|| discovery::local_host(node, &facts, &call.request));
-    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
-    let hosts: Vec<String> = own
-        .into_iter()
-        .chain(others.map(|other| other.host.clone()))
-        .collect();
-    Ok(reply::json(&json!({ facts.data_center: hosts })))
 }

@@ -2,6 +2,9 @@
 //!
 //! A node that waits for its cluster reports that it is starting. It reports another state only
 //! after all parts of its roles are up. A node that cannot serve is unready on every port.
+//!
+//! Every node has all three admin ports. `/health/check` describes a port's role, so it fails if the
+//! node lacks that role. `/readyz` describes the process, so one probe suits all nodes.
 
 use hyper::StatusCode;
 use rollcall_io::http::HttpResponse;
@@ -12,8 +15,17 @@ use crate::admin::reply::{CommonResponse, json_with, text};
 use crate::runtime::messages::NodeReadiness;
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
-/// the reasons if the node is unready or degraded.
+/// the reasons if the node is unready or degraded. 404 if the node does not have the role.
 pub(in crate::admin) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
+    if !role.is_in(facts.roles) {
+        let (role, roles) = (role.as_str(), facts.roles);
+        let message = format!("this node does not have the {role} role; its roles are {roles}");
+        let outcome = CommonResponse {
+            success: false,
+            message: Some(&message),
+        };
+        return json_with(StatusCode::NOT_FOUND, &outcome);
+    }
     let started = facts.phase != NodePhase::Starting;
     let success = is_ready(role, facts);
     let mut message = match role {

@@ -1,9 +1,10 @@
-//! The handlers of the meta port (9615): node lists, switches and stored values.
+//! The handlers of the meta port (9615): the blacklist and stored values.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use rollcall_core::meta::address_lists::AddressList;
 use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
@@ -11,74 +12,11 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::json::Url;
-use super::openness;
-use super::{ApiCall, discovery};
+use super::{ApiCall, openness};
 use crate::admin::auth::access::AccessPolicy;
 use crate::admin::node::{AdminNode, ProposalOutcome};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
-
-/// `/digest/{type}/node/query`: the nodes of a role by data center and address.
-pub(in crate::admin) fn nodes(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
-    let facts = node.facts();
-    let has_role = super::session::role_of(&call.capture)?;
-    let own_host = discovery::local_host(node, &facts, &call.request);
-    let own = has_role(&facts.roles).then_some((own_host.as_str(), facts.zone.as_str()));
-    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
-    let all = own
-        .into_iter()
-        .chain(others.map(|other| (other.host.as_str(), other.zone.as_str())));
-    let entries = all.map(|(host, zone)| {
-        let entry = node_entry(&call.capture, host, zone, &facts.data_center);
-        (host.to_owned(), entry)
-    });
-    let entries: Map<String, Value> = entries.collect();
-    Ok(reply::json(&json!({ facts.data_center: entries })))
-}
-
-/// A node with the fields that SOFARegistry 5.4.2 shows for its role.
-fn node_entry(role: &str, host: &str, zone: &str, data_center: &str) -> Value {
-    let url = Url::of_host(host);
-    match role {
-        "session" => json!({
-            "nodeUrl": url, "regionId": zone, "name": null, "nodeStatus": "INIT", "nodeType": "SESSION", "ip": host,
-        }),
-        "data" => json!({
-            "nodeUrl": url, "nodeName": host, "dataCenter": data_center, "regionId": null, "nodeStatus": "INIT",
-            "registrationTimestamp": 0, "nodeType": "DATA", "ip": host,
-        }),
-        _ => json!({
-            "nodeType": "META", "nodeUrl": url, "dataCenter": data_center, "name": host, "regionId": null,
-            "nodeStatus": "INIT", "ip": host,
-        }),
-    }
-}
-
-/// `/digest/pushSwitch`.
-pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
-    match node.meta().switch(Switch::StopPush) {
-        Some(true) => reply::json(&json!({ "pushSwitch": "closed" })),
-        Some(false) => reply::json(&json!({ "pushSwitch": "open" })),
-        None => reply::json(&json!({ "msg": "OperationStatus is NOTFOUND", "pushSwitch": "open" })),
-    }
-}
-
-/// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
-pub(in crate::admin) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
-    let meta = node.meta();
-    let text = |switch| {
-        meta.switch(switch)
-            .map_or("null".to_owned(), |on| on.to_string())
-    };
-    reply::json(&json!({
-        "enableDataDatumExpire": text(Switch::DatumExpire),
-        "enableDataRenewSnapshot": text(Switch::SessionRenew),
-    }))
-}
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
@@ -89,25 +27,6 @@ pub(in crate::admin) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, Ap
             why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into(),
         }),
     }
-}
-
-/// `/stopPushDataSwitch/…` and `/renewSwitch/…`.
-pub(in crate::admin) async fn set_switches(
-    node: &dyn AdminNode,
-    switches: &[Switch],
-    on: bool,
-) -> Result<HttpResponse, ApiError> {
-    for &switch in switches {
-        let command = MetaCommand::SetSwitch {
-            switch,
-            on,
-            version: clock_version(node),
-        };
-        if let Err(refusal) = reply::split_refusal(node.propose(command).await)? {
-            return Ok(reply::refused(&refusal.to_string()));
-        }
-    }
-    Ok(reply::success())
 }
 
 /// `/blacklist/update`: replaces the blacklist.
@@ -295,6 +214,9 @@ pub(in crate::admin) fn put_command(
     if id == replicas_id() {
         let copies = super::cluster::parse_replica_count("data", &value)?;
         return Ok(MetaCommand::SetReplicas { copies, version });
+    }
+    if AddressList::ALL.iter().any(|list| list.id() == id) {
+        AddressList::parse(&value).map_err(|why| ApiError::Parameter { name: "data", why })?;
     }
     Ok(MetaCommand::Put {
         data_info_id: id,

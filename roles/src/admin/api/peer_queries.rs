@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
 use rollcall_core::limits;
+use serde_json::to_vec;
 
-use super::{data, services, session};
+use super::session_nodes::{self, ClientServices};
+use super::{data, nodes, services, session, voter_list};
 use crate::admin::node::AdminNode;
-use crate::admin::peer_query::AdminPeerQuery;
+use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
 use crate::admin::{overrides, survey};
 
 /// How long to wait for another node's answer.
@@ -19,23 +21,41 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// peer link.
 pub(crate) async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Vec<u8>> {
     let response = match query {
-        AdminPeerQuery::Registrations(kinds, id) => {
-            session::of_service(&node, kinds, id, Vec::new(), true).await
-        }
-        AdminPeerQuery::Datum(id) => data::local_datum(&node, &id, true).await,
+        AdminPeerQuery::Registrations(kinds, id) => session::of_service(&node, kinds, id).await,
+        AdminPeerQuery::Datum(id) => data::local_datum(&node, &id).await,
         AdminPeerQuery::Console(survey) => return survey::answer(&*node, &survey).await,
         AdminPeerQuery::Overrides(query) => return Some(overrides::answer(&*node, query).await),
+        AdminPeerQuery::Operator(query) => {
+            let json = answer_operator(&*node, query).await?;
+            return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);
+        }
         AdminPeerQuery::Services(of) => {
             let names = services::local_names(&*node, &of).await.ok()?;
-            let json = serde_json::to_vec(&names).ok()?;
+            let json = to_vec(&names).ok()?;
             return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);
         }
         AdminPeerQuery::Named(sought) => {
             let found = services::resolve_local(&*node, &sought).await.ok()?;
-            return serde_json::to_vec(&found).ok();
+            return to_vec(&found).ok();
         }
     };
     let body = Limited::new(response.ok()?.into_body(), limits::HTTP_DIGEST_BYTES_MAX);
     let collected = body.collect().await.ok()?;
     Some(collected.to_bytes().to_vec())
+}
+
+async fn answer_operator(node: &dyn AdminNode, query: OperatorQuery) -> Option<Vec<u8>> {
+    let json = match query {
+        OperatorQuery::DisabledVersion => to_vec(&session_nodes::applied_version(node).await.ok()?),
+        OperatorQuery::DisabledAddresses => to_vec(&session_nodes::disabled_addresses(node)),
+        OperatorQuery::Execute(command) => to_vec(&node.execute(command).await.ok()?),
+        OperatorQuery::ClientServices(ips) => {
+            to_vec(&ClientServices::gather(node, &ips).await.ok()?)
+        }
+        OperatorQuery::Voters => to_vec(&voter_list::of_this_node(&node.cluster()?)?),
+        OperatorQuery::CenterNodes(role) => {
+            to_vec(&nodes::remote::look_up(node, nodes::parse_role(&role).ok()?).await)
+        }
+    };
+    json.ok()
 }

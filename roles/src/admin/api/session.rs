@@ -1,11 +1,11 @@
 //! The handlers of the session port (9603), which show registrations and connections.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{
@@ -16,22 +16,24 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{ApiCall, discovery, json as shape};
+use super::session_nodes::{self, Reach};
+use super::{ApiCall, discovery, format, json as shape, nodes};
 use crate::admin::gather::{self, JsonStream};
-use crate::admin::node::{AdminNode, QueryError, Roles, label};
+use crate::admin::node::{AdminNode, QueryError, label};
 use crate::admin::params;
 use crate::admin::peer_query::{AdminPeerQuery, RegistrationKinds};
 use crate::admin::reply::{ApiError, JSON, json, text, typed, wants_text};
+use crate::config::SofaFormat;
 
 impl RegistrationKinds {
     fn parse(text: &str) -> Result<Self, ApiError> {
-        let (subscribers, watchers, publishers) = match text {
+        let (subscribers, watchers, publishers) = match text.to_ascii_lowercase().as_str() {
             "sub" => (true, false, false),
             "wat" => (false, true, false),
             "pub" => (false, false, true),
             "all" => (true, true, true),
-            other => {
-                let why = format!("must be pub, sub, wat or all, not {other:?}");
+            _ => {
+                let why = format!("must be pub, sub, wat or all, not {text:?}");
                 return Err(ApiError::Parameter { name: "type", why });
             }
         };
@@ -43,6 +45,52 @@ impl RegistrationKinds {
     }
 }
 
+/// How one response shows registrations.
+struct DigestStyle {
+    shows_ids: bool,
+    format: SofaFormat,
+    /// Whether the response goes to another node, which decides what its caller sees.
+    is_for_peer: bool,
+    /// This node's Bolt address in the format of 6.x.
+    session: Value,
+}
+
+impl DigestStyle {
+    fn of(node: &dyn AdminNode, call: &ApiCall) -> Self {
+        let facts = node.facts();
+        let host = discovery::local_host(node, &facts, &call.request);
+        Self {
+            shows_ids: call.may_see_ids(),
+            format: facts.sofa_format,
+            is_for_peer: false,
+            session: format::v6_url(&host, facts.bolt.port()),
+        }
+    }
+
+    fn shows_subscribers(&self, node: &dyn AdminNode, ip: IpAddr) -> bool {
+        self.is_for_peer || !format::hides_subscribers(self.format, &node.meta(), ip)
+    }
+
+    /// Applies the style to the response of the session node at `address`.
+    fn apply(&self, node: &dyn AdminNode, response: &mut Value, address: &str) {
+        if let Some(Value::Array(subscribers)) = response.get_mut("SUB") {
+            subscribers.retain(|row| {
+                let ip = row["sourceAddress"]["ipAddress"].as_str();
+                let ip = ip.and_then(|ip| ip.parse().ok());
+                ip.is_none_or(|ip| self.shows_subscribers(node, ip))
+            });
+        }
+        if !self.shows_ids {
+            shape::redact_ids(response);
+        }
+        if self.format == SofaFormat::V6 {
+            let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
+            let session = format::v6_url(nodes::host_of(address), port.unwrap_or(0));
+            format::convert_to_v6(response, &session);
+        }
+    }
+}
+
 /// `/digest/{type}/data/query?dataInfoId=`.
 pub(in crate::admin) async fn by_data_info_id(
     node: &Rc<dyn AdminNode>,
@@ -50,56 +98,48 @@ pub(in crate::admin) async fn by_data_info_id(
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
-    let mut remote = remote_registrations(&**node, kinds, &id).await?;
-    if !call.may_see_ids() {
-        remote.iter_mut().for_each(shape::redact_ids);
+    let (style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
+    for (address, mut response) in remote_registrations(&**node, Reach::Cluster, kinds, &id).await?
+    {
+        style.apply(&**node, &mut response, &address);
+        remote.push(response);
     }
-    of_service(node, kinds, id, remote, call.may_see_ids()).await
+    registrations(node, kinds, Selection::DataInfoId(id), remote, style).await
 }
 
-/// Fetches a service's registrations from every other session node. Fails if one does not respond.
+/// Fetches a service's registrations from the other session nodes, each with that node's Bolt
+/// address. Fails if one does not respond.
 async fn remote_registrations(
     node: &dyn AdminNode,
+    reach: Reach,
     kinds: RegistrationKinds,
     id: &DataInfoId,
-) -> Result<Vec<Value>, QueryError> {
-    let Some(cluster) = node.cluster() else {
-        return Ok(Vec::new());
-    };
-    let others = cluster.nodes.iter();
-    let others = others.filter(|it| it.id != cluster.node && it.roles.session);
-    // Send all queries before awaiting any.
-    let pending = others.map(|other| {
-        let query = AdminPeerQuery::Registrations(kinds, id.clone());
-        (other, node.query_peer(other.id, query))
+) -> Result<Vec<(Box<str>, Value)>, QueryError> {
+    let query = AdminPeerQuery::Registrations(kinds, id.clone());
+    let answers = session_nodes::ask(node, reach, query).await;
+    let responses = answers.into_iter().map(|(other, answer)| match answer {
+        Some(response) => Ok((other.advertised.clients.unwrap_or_default(), response)),
+        None => Err(QueryError {
+            core: None,
+            why: format!("node {} did not respond; retry", label(&other)),
+        }),
     });
-    let pending: Vec<_> = pending.collect();
-    let mut responses = Vec::with_capacity(pending.len());
-    for (other, answer) in pending {
-        let answer = answer.await;
-        let answer = answer.and_then(|json| serde_json::from_slice(&json).ok());
-        responses.push(answer.ok_or_else(|| no_response(other))?);
-    }
-    Ok(responses)
+    responses.collect()
 }
 
-fn no_response(other: &Listed) -> QueryError {
-    QueryError {
-        core: None,
-        why: format!("node {} did not respond; retry", label(other)),
-    }
-}
-
-/// A service's registrations on this node, followed by those that other nodes returned.
-pub(in crate::admin) async fn of_service(
+/// A service's registrations on this node, for another node.
+pub(super) async fn of_service(
     node: &Rc<dyn AdminNode>,
     kinds: RegistrationKinds,
     id: DataInfoId,
-    remote: Vec<Value>,
-    shows_ids: bool,
 ) -> Result<HttpResponse, ApiError> {
-    let of = Selection::DataInfoId(id);
-    registrations(node, kinds, of, remote, shows_ids).await
+    let style = DigestStyle {
+        shows_ids: true,
+        format: SofaFormat::V5,
+        is_for_peer: true,
+        session: Value::Null,
+    };
+    registrations(node, kinds, Selection::DataInfoId(id), Vec::new(), style).await
 }
 
 /// `/digest/{type}/connect/query` with `["ip:port"]`.
@@ -120,7 +160,7 @@ pub(in crate::admin) async fn by_connection(
     let addresses = params::bounded("connectId", addresses)?;
     let addresses = Arc::new(addresses.into_iter().collect());
     let of = Selection::Connections(addresses);
-    registrations(node, kinds, of, Vec::new(), call.may_see_ids()).await
+    registrations(node, kinds, of, Vec::new(), DigestStyle::of(&**node, call)).await
 }
 
 /// Writes `{"SUB":[…],"WAT":[…],"PUB":[…]}`, omitting empty lists. In each list, this node's rows
@@ -130,10 +170,11 @@ async fn registrations(
     kinds: RegistrationKinds,
     of: Selection,
     remote: Vec<Value>,
-    shows_ids: bool,
+    style: DigestStyle,
 ) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async move |out| {
-        out.shows_ids = shows_ids;
+        (out.shows_ids, out.format) = (style.shows_ids, style.format);
+        let (node, session) = (Rc::clone(&out.node), &style.session);
         out.raw("{").await;
         let mut separator = "";
         let others = |kind: &str| {
@@ -147,10 +188,14 @@ async fn registrations(
                 selection: of.clone(),
                 after,
             };
-            let rows = out.rows("\"SUB\":[", query, async |out, mut row: SubscriberRow| {
+            let is_shown = |row: &SubscriberRow| {
+                style.shows_subscribers(&*node, row.registration.address.ip())
+            };
+            let write = async |out: &mut JsonStream, mut row: SubscriberRow| {
                 out.redact_id(&mut row.registration);
-                out.value(&shape::subscriber(&row)).await;
-            });
+                format::write(out, &shape::subscriber(&row), session).await;
+            };
+            let rows = out.filtered_rows("\"SUB\":[", query, is_shown, write);
             separator = close_list(rows.await?, others("SUB"), "\"SUB\":[", out, separator).await;
         }
         if kinds.watchers {
@@ -161,7 +206,7 @@ async fn registrations(
             let before = format!("{separator}\"WAT\":[");
             let rows = out.rows(&before, query, async |out, mut row: ConfiguratorRow| {
                 out.redact_id(&mut row.registration);
-                out.value(&shape::configurator(&row)).await;
+                format::write(out, &shape::configurator(&row), session).await;
             });
             separator = close_list(rows.await?, others("WAT"), &before, out, separator).await;
         }
@@ -171,7 +216,8 @@ async fn registrations(
                 after,
             };
             let before = format!("{separator}\"PUB\":[");
-            let rows = out.rows(&before, query, write_publisher);
+            let write = async |out: &mut JsonStream, row| write_publisher(out, row, session).await;
+            let rows = out.rows::<SharedPublisher>(&before, query, write);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
@@ -181,7 +227,7 @@ async fn registrations(
 }
 
 /// Writes a publisher, with its instances if they are disabled, unhealthy or overridden.
-async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher) {
+async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher, session: &Value) {
     let marked: Vec<_> = {
         let meta = out.node.meta();
         let all = effective_instances(&meta, &shared.data_info_id, &shared.publisher);
@@ -190,7 +236,7 @@ async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher) {
     };
     let mut row = PublisherRow::from(shared);
     out.redact_id(&mut row.registration);
-    out.value(&shape::marked_publisher(&row, &marked)).await;
+    format::write(out, &shape::marked_publisher(&row, &marked), session).await;
 }
 
 /// Appends the rows of other nodes to a list that has `rows` local rows, and closes it. Writes
@@ -221,11 +267,34 @@ pub(in crate::admin) async fn count(
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
+    let hidden = hidden_subscribers(node).await?;
     let line = format!(
         "Subscriber count: {}, Publisher count: {}, Watcher count: {}",
-        counts.subscribers, counts.publishers, counts.configurators
+        counts.subscribers.saturating_sub(hidden),
+        counts.publishers,
+        counts.configurators
     );
     Ok(text_line(call, line))
+}
+
+/// The number of this node's subscribers that the digests omit.
+async fn hidden_subscribers(node: &dyn AdminNode) -> Result<u64, QueryError> {
+    let (format, mut hidden) = (node.facts().sofa_format, 0);
+    if node.meta().blacklist().subscribers.is_empty() {
+        return Ok(0);
+    }
+    let query = |after| Query::Connections {
+        address: None,
+        after,
+    };
+    let each = async |row: ConnectionRow| {
+        if format::hides_subscribers(format, &node.meta(), row.address.ip()) {
+            hidden += row.subscribers;
+        }
+        Ok(())
+    };
+    gather::for_each(node, gather::deadline(node), query, each).await?;
+    Ok(hidden)
 }
 
 /// A line of text, labelled as JSON as in SOFARegistry 5.4.2 unless the client accepts only text.
@@ -340,8 +409,12 @@ impl RegistrationCounts {
                 selection: of(),
                 after,
             };
+            let format = node.facts().sofa_format;
             let each = async |row: SubscriberRow| {
-                self.add(row.registration.data_info_id, 1);
+                let ip = row.registration.address.ip();
+                if !format::hides_subscribers(format, &node.meta(), ip) {
+                    self.add(row.registration.data_info_id, 1);
+                }
                 Ok(())
             };
             gather::for_each(node, until, query, each).await?;
@@ -384,9 +457,11 @@ impl RegistrationCounts {
 }
 
 /// `/digest/data/queryPublisher?dataInfoId=`: a short entry for each publisher of a service.
+/// `/digest/data/zone/queryPublisher` covers only the session nodes of this zone.
 pub(in crate::admin) async fn publishers_of(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
+    reach: Reach,
 ) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
@@ -396,6 +471,8 @@ pub(in crate::admin) async fn publishers_of(
         app_name: &'a str,
     }
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    let remote =
+        remote_registrations(&**node, reach, RegistrationKinds::parse("pub")?, &id).await?;
     JsonStream::respond(node, async move |out| {
         let query = |after| Query::Publishers {
             selection: Selection::DataInfoId(id.clone()),
@@ -410,42 +487,25 @@ pub(in crate::admin) async fn publishers_of(
             .await;
         };
         // The same format as `GenericResponse`.
-        out.raw("{\"success\":true,\"message\":null,\"data\":")
+        out.raw("{\"success\":true,\"message\":null,\"data\":[")
             .await;
-        out.list(query, write).await?;
-        out.raw("}").await;
+        let mut rows = out.rows("", query, write).await?;
+        let lists = remote.iter().filter_map(|(_, it)| it["PUB"].as_array());
+        for row in lists.flatten() {
+            let address = row["sourceAddress"]["addressString"].as_str();
+            out.raw(if rows == 0 { "" } else { "," }).await;
+            out.value(&PublisherSummary {
+                client_id: None,
+                source_address: address.unwrap_or_default().to_owned(),
+                app_name: row["appName"].as_str().unwrap_or_default(),
+            })
+            .await;
+            rows += 1;
+        }
+        out.raw("]}").await;
         Ok(())
     })
     .await
-}
-
-/// `/digest/{type}/serverList/query`: the hosts of a role.
-pub(in crate::admin) fn server_list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
-    let facts = node.facts();
-    let has_role = role_of(&call.capture)?;
-    let own = has_role(&facts.roles).then(|| discovery::local_host(node, &facts, &call.request));
-    let others = facts.peers.iter().filter(|other| has_role(&other.roles));
-    let hosts: Vec<String> = own
-        .into_iter()
-        .chain(others.map(|other| other.host.clone()))
-        .collect();
-    Ok(json(&hosts))
-}
-
-/// Returns a predicate that tests for the role with this name.
-pub(in crate::admin) fn role_of(name: &str) -> Result<fn(&Roles) -> bool, ApiError> {
-    match name {
-        "session" => Ok(|roles| roles.session),
-        "data" => Ok(|roles| roles.data),
-        "meta" => Ok(|roles| roles.meta),
-        other => {
-            let why = format!("must be session, data or meta, not {other:?}");
-            Err(ApiError::Parameter { name: "type", why })
-        }
-    }
 }
 
 /// `/connections/query`: the addresses of all clients.

@@ -1,19 +1,26 @@
 //! Changes the meta (Raft) membership, by node name or, as in SOFARegistry 5.4.2, by address.
 
-use std::collections::BTreeMap;
+mod change;
+mod plan;
 
-use rollcall_core::meta::cluster::NodeRecord as Listed;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use super::{ApiCall, cluster, discovery};
+use super::nodes::host_of;
+use super::{ApiCall, cluster, discovery, voter_list};
 use crate::admin::node::{AdminNode, ClusterFacts};
 use crate::admin::params::{Params, json_body};
 use crate::admin::reply::{self, ApiError, GenericResponse};
+use plan::Candidate;
 
 /// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: starts or stops the meta
 /// role on a node. A node that has left the cluster is given by its id.
+///
+/// With `replacing=`, a node is added only if that other node can be removed afterwards.
 pub(in crate::admin) async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
@@ -21,12 +28,33 @@ pub(in crate::admin) async fn change(
 ) -> Result<HttpResponse, ApiError> {
     let name = call.params.required("node")?;
     let cluster = cluster::require_cluster(node)?;
-    let gone = || absent_voter(&cluster, name).filter(|_| !runs_meta);
-    let target = match cluster::find(&cluster, name) {
-        Ok(member) => member.id,
-        Err(unknown) => gone().ok_or(unknown)?,
+    let find = |name: &str, may_be_absent: bool| match cluster::find(&cluster, name) {
+        Ok(member) => Ok(member.id),
+        Err(unknown) => {
+            let absent = absent_voter(&cluster, name).filter(|_| may_be_absent);
+            absent.ok_or(unknown)
+        }
     };
+    let target = find(name, !runs_meta)?;
+    if let Some(old) = call.params.value("replacing").filter(|_| runs_meta)
+        && let Err(why) = check_replacement(node, find(old, true)?, target).await
+    {
+        return Ok(reply::refused(&why));
+    }
     Ok(respond(node.change_meta(target, runs_meta).await))
+}
+
+async fn check_replacement(node: &dyn AdminNode, old: NodeId, new: NodeId) -> Result<(), String> {
+    let candidates = change::candidates(node).await?;
+    let mut wanted = voters_among(&candidates);
+    wanted.insert(new);
+    wanted.remove(&old);
+    plan::steps(&candidates, &wanted).map(drop)
+}
+
+fn voters_among(candidates: &[Candidate]) -> BTreeSet<NodeId> {
+    let voters = candidates.iter().filter(|it| it.is_voter);
+    voters.map(|it| it.id).collect()
 }
 
 /// Parses the id of a voter that is absent from the node list.
@@ -54,59 +82,31 @@ pub(in crate::admin) async fn recover(node: &dyn AdminNode) -> HttpResponse {
     }
 }
 
-/// `/manage/queryPeer`: the hosts of the meta nodes.
-pub(in crate::admin) fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+/// `/manage/queryPeer`: the hosts of the voters, including those that are down. Voters that share a
+/// host have their ports too.
+pub(in crate::admin) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let Some(cluster) = node.cluster() else {
         return reply::json(&[discovery::local_host(node, &node.facts(), &call.request)]);
     };
-    let metas = cluster.nodes.iter().filter(|member| member.roles.meta);
-    reply::json(&metas.map(host).collect::<Vec<_>>())
+    let voters = voter_list::current(node, &cluster).await;
+    let names = voters.iter().map(|voter| {
+        let host = host_of(&voter.address);
+        match voters
+            .iter()
+            .filter(|it| host_of(&it.address) == host)
+            .count()
+        {
+            1 => host,
+            _ => &voter.address,
+        }
+    });
+    reply::json(&names.collect::<BTreeSet<_>>())
 }
 
 /// `/manage/changePeer` with the form field `ipAddressList`: makes exactly these nodes the meta
-/// nodes.
+/// nodes, or changes nothing.
 pub(in crate::admin) async fn change_peers(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
-    let requested = match requested_addresses(call)? {
-        Ok(requested) => requested,
-        Err(refused) => return Ok(refused),
-    };
-    let Some(cluster) = node.cluster() else {
-        return Ok(standalone_response(&requested));
-    };
-    let (mut added, mut removed) = (Vec::new(), Vec::new());
-    for address in &requested {
-        match cluster.nodes.iter().find(|it| host(it) == address) {
-            Some(found) if !found.roles.meta => added.push(found.id),
-            Some(_) => {}
-            None => {
-                return Ok(reply::refused(&format!(
-                    "no node has the address {address}"
-                )));
-            }
-        }
-    }
-    for member in cluster.nodes.iter().filter(|member| member.roles.meta) {
-        if !requested.iter().any(|address| host(member) == address) {
-            removed.push(member.id);
-        }
-    }
-    let added = added.into_iter().map(|id| (id, true));
-    let removed = removed.into_iter().map(|id| (id, false));
-    for (id, runs_meta) in added.chain(removed) {
-        if let Err(why) = node.change_meta(id, runs_meta).await {
-            return Ok(reply::refused(&why));
-        }
-    }
-    Ok(reply::success())
-}
-
-/// `/manage/resetPeer` with the form field `ipAddressList`: makes this node the only meta node. The
-/// others join it when they restart.
-pub(in crate::admin) async fn reset_peers(
-    node: &dyn AdminNode,
+    node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let requested = match requested_addresses(call)? {
@@ -116,12 +116,41 @@ pub(in crate::admin) async fn reset_peers(
     if node.cluster().is_none() {
         return Ok(standalone_response(&requested));
     }
+    let changed = async {
+        let candidates = change::candidates(&**node).await?;
+        let wanted = requested.iter().map(|it| plan::resolve(&candidates, it));
+        change::apply(node, &candidates, wanted.collect::<Result<_, _>>()?).await
+    };
+    Ok(respond(changed.await))
+}
+
+/// `/manage/resetPeer` with this node in the form field `ipAddressList`: makes it the only meta
+/// node after the majority was lost.
+pub(in crate::admin) async fn reset_peers(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let requested = match requested_addresses(call)? {
+        Ok(requested) => requested,
+        Err(refused) => return Ok(refused),
+    };
+    let Some(endpoint) = node.facts().cluster else {
+        return Ok(standalone_response(&requested));
+    };
+    let own = endpoint.identity().advertised.links;
+    let is_own = |text: &str| text == &*own || text.trim_matches(['[', ']']) == host_of(&own);
+    if !matches!(&requested[..], [only] if is_own(only)) {
+        return Ok(reply::refused(&format!(
+            "resetPeer continues from one meta node, so ipAddressList must be only {own}; \
+             other meta nodes join when they start with empty data directories"
+        )));
+    }
     Ok(respond(node.recover().await.map(drop)))
 }
 
-/// `/manage/removePeer` with `{"ip":"dataCenter"}`: stops the meta role on these nodes.
+/// `/manage/removePeer` with `{"ip":"dataCenter"}`: removes all of these voters, or none.
 pub(in crate::admin) async fn remove_peers(
-    node: &dyn AdminNode,
+    node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
     let body = &call.request.body;
@@ -137,24 +166,31 @@ pub(in crate::admin) async fn remove_peers(
     if named.is_empty() {
         return Ok(reply::refused("Input node map is empty!"));
     }
-    let mut failed = 0;
-    for address in named.keys() {
-        let nodes = node.cluster().map(|cluster| cluster.nodes);
-        let nodes = nodes.unwrap_or_default();
-        let target = nodes.iter().find(|it| it.roles.meta && host(it) == address);
-        let removed = match target {
-            Some(target) => node.change_meta(target.id, false).await.is_ok(),
-            None => false,
-        };
-        failed += usize::from(!removed);
+    // The first sentence is the exact text of SOFARegistry, including the typo.
+    let count = named.len();
+    let explain = |why| format!("Nod remove all peer node,there are {count} exception! {why}");
+    Ok(respond(remove_voters(node, &named).await.map_err(explain)))
+}
+
+async fn remove_voters(
+    node: &Rc<dyn AdminNode>,
+    named: &BTreeMap<String, String>,
+) -> Result<(), String> {
+    let own = node.facts().data_center;
+    if let Some(other) = named.values().find(|center| **center != own) {
+        return Err(format!("this data center is {own:?}, not {other:?}"));
     }
-    Ok(match failed {
-        0 => reply::success(),
-        // The exact text of SOFARegistry, including the typo.
-        _ => reply::refused(&format!(
-            "Nod remove all peer node,there are {failed} exception!"
-        )),
-    })
+    if node.cluster().is_none() {
+        return Err("this node is not part of a cluster".to_owned());
+    }
+    let mut voters = change::candidates(&**node).await?;
+    voters.retain(|it| it.is_voter);
+    let mut wanted = voters_among(&voters);
+    for address in named.keys() {
+        let voter = plan::resolve(&voters, address);
+        wanted.remove(&voter.map_err(|why| format!("among the meta nodes, {why}"))?);
+    }
+    change::apply(node, &voters, wanted).await
 }
 
 /// The addresses in the form, or SOFARegistry 5.4.2's response to an empty list.
@@ -193,11 +229,4 @@ fn respond(outcome: Result<(), String>) -> HttpResponse {
         Ok(()) => reply::success(),
         Err(why) => reply::refused(&why),
     }
-}
-
-/// A node's address without the port, which is how SOFARegistry 5.4.2 identifies it.
-fn host(member: &Listed) -> &str {
-    let links = &*member.advertised.links;
-    let host = links.rsplit_once(':').map_or(links, |(host, _)| host);
-    host.trim_matches(['[', ']'])
 }

@@ -201,3 +201,16 @@ fn a_single_connection_over_the_memory_limit_is_returned() {
             .all(|it| it.as_object().is_some_and(|it| it.len() == 2))
     );
 }
+
+#[test]
+fn the_format_of_6_x_has_its_defaults_and_shows_what_is_absent() {
+    let node = empty();
+    node.facts.borrow_mut().sofa_format = crate::config::SofaFormat::V6;
+    let port = TestPort::of(&node, DATA);
+
+    let datum = port.get("/digest/datum/query?dataId=absent&group=DEFAULT_GROUP");
+    let count = port.get("/digest/datum/count").body;
+
+    assert_eq!(datum.json(), json!({ "DefaultDataCenter": null }));
+    assert!(count.ends_with("size of publisher in DefaultDataCenter is 0"));
+}

@@ -16,22 +16,22 @@ fn nodes_have_sofaregistrys_fields_in_order() {
     assert_eq!(
         port.get("/digest/session/node/query").body,
         nodes(
-            "{\"nodeUrl\":URL,\"regionId\":\"DEFAULT_ZONE\",\"name\":null,\"nodeStatus\":\"INIT\",\
-             \"nodeType\":\"SESSION\",\"ip\":\"127.0.0.1\"}"
+            "{\"nodeUrl\":URL,\"regionId\":\"DEFAULT_ZONE\",\"name\":null,\"nodeStatus\":\"WORKING\",\
+             \"nodeType\":\"SESSION\",\"ip\":\"127.0.0.1\",\"state\":\"ready\"}"
         )
     );
     assert_eq!(
         port.get("/digest/data/node/query").body,
         nodes(
             "{\"nodeUrl\":URL,\"nodeName\":\"127.0.0.1\",\"dataCenter\":\"DefaultDataCenter\",\"regionId\":null,\
-             \"nodeStatus\":\"INIT\",\"registrationTimestamp\":0,\"nodeType\":\"DATA\",\"ip\":\"127.0.0.1\"}"
+             \"nodeStatus\":\"WORKING\",\"registrationTimestamp\":0,\"nodeType\":\"DATA\",\"ip\":\"127.0.0.1\",\"state\":\"ready\"}"
         )
     );
     assert_eq!(
         port.get("/digest/meta/node/query").body,
         nodes(
             "{\"nodeType\":\"META\",\"nodeUrl\":URL,\"dataCenter\":\"DefaultDataCenter\",\"name\":\"127.0.0.1\",\
-             \"regionId\":null,\"nodeStatus\":\"INIT\",\"ip\":\"127.0.0.1\"}"
+             \"regionId\":null,\"nodeStatus\":\"WORKING\",\"ip\":\"127.0.0.1\",\"state\":\"ready\"}"
         )
     );
 }
@@ -48,18 +48,44 @@ fn the_push_switch_is_reported_on_both_ports() {
     };
     let (open, closed) = ("{\"pushSwitch\":\"open\"}", "{\"pushSwitch\":\"closed\"}");
 
-    let never = "{\"msg\":\"OperationStatus is NOTFOUND\",\"pushSwitch\":\"open\"}";
+    let never = r#"{"msg":"OperationStatus is NOTFOUND","pushSwitch":"open","stopPush":"false"}"#;
+    let stopped = r#"{"pushSwitch":"closed","stopPush":"true"}"#;
+    let resumed = r#"{"pushSwitch":"open","stopPush":"false"}"#;
     assert_eq!(reported(), (never.into(), open.into()));
     assert!(
         meta.get("/stopPushDataSwitch/open")
             .is_ok("application/json", SUCCESS)
     );
-    assert_eq!(reported(), (closed.into(), closed.into()));
+    assert_eq!(reported(), (stopped.into(), closed.into()));
     assert!(
         meta.get("/stopPushDataSwitch/close")
             .is_ok("application/json", SUCCESS)
     );
-    assert_eq!(reported(), (open.into(), open.into()));
+    assert_eq!(reported(), (resumed.into(), open.into()));
+}
+
+#[test]
+fn gray_open_takes_only_addresses_and_ends_with_the_next_change_of_the_switch() {
+    let port = TestPort::of(&golden(), META);
+    let gray_open = |body| port.post("/stopPushDataSwitch/grayOpen", body).status;
+    let listed = || port.get("/digest/pushSwitch").json()["grayPushSwitch"].clone();
+    let ips = r#"{"ips":["10.0.0.7"]}"#;
+
+    assert_eq!(gray_open(ips), StatusCode::OK);
+    for body in [
+        "",
+        "[]",
+        r#"{"ips":"10.0.0.8"}"#,
+        r#"{"ips":["host"]}"#,
+        r#"{"ip":[]}"#,
+    ] {
+        assert_eq!(gray_open(body), StatusCode::BAD_REQUEST, "{body}");
+    }
+    assert_eq!(listed(), ips);
+
+    port.get("/stopPushDataSwitch/open");
+
+    assert_eq!(listed(), Value::Null);
 }
 
 #[test]

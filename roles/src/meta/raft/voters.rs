@@ -74,7 +74,8 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// On the leader, removes a voter. The leader itself is never removed.
+    /// On the leader, removes a voter, or the learner that a failed join left. The leader itself is
+    /// never removed.
     pub(super) async fn on_remove_voter(&self, id: u64) -> Result<(), Declined> {
         self.one_at_a_time(async {
             let current = self.metrics.borrow().0.membership_config.clone();
@@ -83,7 +84,12 @@ impl<P: RaftPeers> RaftNode<P> {
                 return Err(Declined::LastVoter);
             }
             let (name, address) = (self.peers.name_of(NodeId(id)), self.address_of(id));
-            let changed = self.raft.change_membership(voters, false).await;
+            let change = if current.membership().learner_ids().any(|it| it == id) {
+                ChangeMembers::RemoveNodes(BTreeSet::from([id]))
+            } else {
+                ChangeMembers::ReplaceAllVoters(voters)
+            };
+            let changed = self.raft.change_membership(change, false).await;
             tracing::info!(
                 target: "rollcall::meta::voters",
                 node = format!("{id:016x}"),

@@ -29,6 +29,7 @@ impl ClusterMember {
                 .map(|node| node.id)
                 .filter(|&id| !self.machine().is_peer_ready(id))
                 .collect(),
+            stopping: self.stopping_nodes(),
             health: self.raft_status(),
             commits: self.sources.commit_latency.get(),
             unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
@@ -81,12 +82,17 @@ impl ClusterMember {
     /// because they refuse connections while they drain, and so are unready ones.
     pub(crate) fn peer_entries(&self) -> Vec<NodeEntry> {
         let (state, me) = (self.state(), self.me());
-        let stopping = |table| drained::stopping_nodes(state.settings(), table);
-        let stopping: Vec<_> = state.slots().into_iter().flat_map(stopping).collect();
+        let stopping = self.stopping_nodes();
         let others = state.nodes().filter(|node| node.id != me.id);
         let others = others.filter(|node| !stopping.contains(&node.id));
         let others = others.filter(|node| self.machine().is_peer_ready(node.id));
         others.filter_map(|node| self.entry(node)).collect()
+    }
+
+    fn stopping_nodes(&self) -> Vec<NodeId> {
+        let state = self.state();
+        let stopping = |table| drained::stopping_nodes(state.settings(), table);
+        state.slots().into_iter().flat_map(stopping).collect()
     }
 
     /// `None` for a node that advertises no client address.
