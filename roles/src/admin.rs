@@ -69,4 +69,13 @@ impl Role {
             Self::Data => "data",
         }
     }
+
+    /// Whether a node with these roles has this one.
+    fn is_in(self, roles: Roles) -> bool {
+        match self {
+            Self::Session => roles.session,
+            Self::Meta => roles.meta,
+            Self::Data => roles.data,
+        }
+    }
 }

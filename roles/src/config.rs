@@ -29,7 +29,7 @@ mod settings;
 mod tls;
 
 pub use access::{AccessConfig, Port};
-pub use admin::AdminConfig;
+pub use admin::{AdminConfig, SofaFormat};
 pub use advertise::Advertise;
 pub(crate) use advertise::is_host_name;
 pub use centers::DataCenters;

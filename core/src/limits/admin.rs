@@ -76,3 +76,21 @@ pub const SETTINGS_BYTES_MAX: usize = PROVIDED_BYTES_MAX
     + CLIENTS_OFF_MAX * (NAME_BYTES_MAX + SETTING_OVERHEAD_BYTES)
     + 2 * BLACKLIST_ADDRESSES_MAX * SETTING_OVERHEAD_BYTES
     + (4 << 10);
+/// Maximum number of addresses in the list of `grayOpen`, and in that of `reduce`.
+pub const ADDRESS_LIST_MAX: usize = 10_000;
+/// How often a request tries to change such a list while other requests change it too.
+pub const ADDRESS_LIST_ATTEMPTS_MAX: usize = 64;
+/// How long `checkVersion` waits for the session nodes, as in SOFARegistry 6.x.
+pub const CHECK_VERSION_WAIT: Duration = Duration::from_secs(3);
+/// How often it asks them.
+pub const CHECK_VERSION_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a change of the voters waits for a Raft leader, and for its result to reach this node.
+pub const VOTER_CHANGE_WAIT: Duration = Duration::from_secs(5);
+/// How often it checks for those.
+pub const VOTER_CHANGE_INTERVAL: Duration = Duration::from_millis(200);
+/// How long another data center may take to list its nodes.
+pub const CENTER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of such requests in progress. Beyond it, a data center counts as unreachable.
+pub const CENTER_LOOKUPS_MAX: usize = 128;
+/// Maximum number of nodes that are listed for one role of another data center.
+pub const CENTER_NODES_MAX: usize = 1_024;

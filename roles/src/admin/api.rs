@@ -1,5 +1,6 @@
 //! The handlers of the admin API, one module per resource.
 
+mod address_lists;
 pub(super) mod backup;
 pub(super) mod busiest;
 pub(super) mod centers;
@@ -8,6 +9,7 @@ pub(super) mod cluster;
 pub(super) mod configs;
 pub(super) mod data;
 pub(super) mod discovery;
+mod format;
 pub(super) mod health;
 pub(super) mod instances;
 pub(super) mod json;
@@ -16,10 +18,14 @@ pub(super) mod links;
 pub(super) mod load;
 pub(super) mod meta;
 pub(super) mod nacos;
+pub(super) mod nodes;
 mod openness;
 pub(crate) mod peer_queries;
 pub(super) mod services;
 pub(super) mod session;
+pub(super) mod session_nodes;
+pub(super) mod switches;
+mod voter_list;
 pub(super) mod voters;
 
 use std::rc::Rc;

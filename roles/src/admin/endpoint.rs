@@ -102,6 +102,9 @@ pub(super) enum SessionEndpoint {
     IdsChecksum,
     IdsByCount,
     Publishers,
+    ZonePublishers,
+    ClientServices,
+    CheckVersion,
     ServerList,
     Nacos(NacosView),
     Connections,
@@ -138,9 +141,10 @@ pub(super) enum MetaEndpoint {
 pub(super) enum AdminChange {
     Connections(ClientAction),
     LocalClients(ClientAction),
-    Clients(ClientAction),
-    ClientsVersioned(ClientAction),
-    ClientsOffBySide,
+    ZoneClients(ClientAction),
+    Clients(PersistentChange),
+    ClientsVersioned(PersistentChange),
+    GrayOpen,
     SetSwitches(&'static [Switch], bool),
     Node(NodeState),
     RunMeta(bool),
@@ -183,7 +187,8 @@ impl AdminChange {
             | Self::LocalClients(_)
             | Self::Clients(_)
             | Self::ClientsVersioned(_)
-            | Self::ClientsOffBySide
+            | Self::ZoneClients(_)
+            | Self::GrayOpen
             | Self::SetSwitches(..)
             | Self::Node(_)
             | Self::ReplicaCount
@@ -230,6 +235,18 @@ pub(super) enum ConfigPage {
 pub(super) enum ClientAction {
     Disable,
     Enable,
+}
+
+/// A change of the stored list of disabled clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PersistentChange {
+    Disable,
+    /// Disables the publishers of each client, its subscribers, or both.
+    DisableBySide,
+    /// Enables clients and closes their connections, so that they register again.
+    Enable,
+    /// Enables clients and leaves their connections open.
+    Reduce,
 }
 
 /// A read-only endpoint of the Nacos admin API.

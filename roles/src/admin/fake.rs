@@ -139,6 +139,8 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         cluster: None,
         tls_expires_ms: None,
         refused_settings: 0,
+        sofa_format: crate::config::SofaFormat::V5,
+        trust: None,
     };
     FakeNode {
         facts: RefCell::new(facts),
@@ -190,6 +192,7 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         commits: LatencyTotals::default(),
         unhealthy: Vec::new(),
         unready: Vec::new(),
+        stopping: Vec::new(),
     }
 }
 

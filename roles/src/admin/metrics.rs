@@ -287,6 +287,8 @@ mod tests {
             cluster: None,
             tls_expires_ms: None,
             refused_settings: 0,
+            sofa_format: crate::config::SofaFormat::V5,
+            trust: None,
         }
     }
 

@@ -19,8 +19,10 @@ use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_io::links::LinkEndpoint;
+use rollcall_io::tls::TlsClientFiles;
 
 use super::peer_query::AdminPeerQuery;
+use crate::config::SofaFormat;
 use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 use crate::runtime::messages::ClientMove;
 
@@ -151,6 +153,10 @@ pub struct NodeFacts {
     pub tls_expires_ms: Option<u64>,
     /// How many changes of the admin settings through this node have exceeded a limit.
     pub refused_settings: u64,
+    /// The SOFARegistry version whose responses the node gives where the versions collide.
+    pub sofa_format: SofaFormat,
+    /// How the node verifies other data centers, if it has a certificate authority.
+    pub trust: Option<Arc<TlsClientFiles>>,
 }
 
 /// The configured address for clients.
@@ -242,6 +248,8 @@ pub struct ClusterFacts {
     pub unhealthy: Vec<UnhealthyNode>,
     /// The members that are not ready, including those that are only joining.
     pub unready: Vec<NodeId>,
+    /// The members that are in an orderly stop.
+    pub stopping: Vec<NodeId>,
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.

@@ -4,11 +4,12 @@
 //! `AdminNode` trait depend on them. They are serialized on peer links, so the order of variants
 //! and fields is fixed.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::query::AdminCommand;
 use serde::{Deserialize, Serialize};
 
 /// A query that a node sends to a peer on behalf of a caller.
@@ -26,6 +27,8 @@ pub enum AdminPeerQuery {
     Named(Vec<NameSearch>),
     /// A query for an instance override. Its answer is bincode.
     Overrides(OverrideQuery),
+    /// A part of a request to SOFARegistry's operator API.
+    Operator(OperatorQuery),
 }
 
 impl AdminPeerQuery {
@@ -33,6 +36,7 @@ impl AdminPeerQuery {
     pub(crate) fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(_) => 3,
+            Self::Operator(_) => 4,
             _ => 1,
         }
     }
@@ -50,6 +54,23 @@ pub enum OverrideQuery {
     Version(DataInfoId),
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),
+}
+
+/// What a node asks others in order to answer SOFARegistry's operator API.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum OperatorQuery {
+    /// To a session node: the version of the list of disabled clients that it has applied.
+    DisabledVersion,
+    /// To a session node: the addresses in that list.
+    DisabledAddresses,
+    /// To a session node: run this command, and count the affected connections.
+    Execute(AdminCommand),
+    /// To a session node: the services of the clients at these addresses.
+    ClientServices(Vec<IpAddr>),
+    /// To a meta node: the voters.
+    Voters,
+    /// To a session node: the nodes of other data centers that have the role with this name.
+    CenterNodes(String),
 }
 
 /// The kinds of registrations to include.

@@ -15,6 +15,7 @@ use rollcall_io::http::{
     HttpServer, HttpService, RequestHead, Urgency,
 };
 
+use super::api::session_nodes::{self, Reach};
 use super::api::{self, ApiCall};
 use super::auth::access::{AccessPolicy, AdminGrant};
 use super::auth::audit::AuditLog;
@@ -234,11 +235,11 @@ impl AdminServer {
             Endpoint::SignOut => sign_in::sign_out(call),
             Endpoint::Change(change) => self.dispatch_change(change, call).await,
             Endpoint::ClientsOffQuery => Ok(api::clients::query(&**node)),
-            Endpoint::ClientsOffByZone => Ok(api::clients::query_zone(&**node, call)),
+            Endpoint::ClientsOffByZone => Ok(session_nodes::disabled_by_node(&**node, call).await),
             Endpoint::Discovery(endpoint) => self.dispatch_discovery(endpoint, call).await,
             Endpoint::Session(endpoint) => self.dispatch_session(endpoint, call).await,
             Endpoint::Data(endpoint) => self.dispatch_data(endpoint, call).await,
-            Endpoint::Meta(endpoint) => self.dispatch_meta(endpoint, call),
+            Endpoint::Meta(endpoint) => self.dispatch_meta(endpoint, call).await,
         }
     }
 
@@ -278,8 +279,17 @@ impl AdminServer {
             SessionEndpoint::Ids => api::session::data_info_ids(node).await,
             SessionEndpoint::IdsChecksum => api::session::data_info_ids_checksum(&**node).await,
             SessionEndpoint::IdsByCount => api::session::data_info_ids_by_count(node, call).await,
-            SessionEndpoint::Publishers => api::session::publishers_of(node, call).await,
-            SessionEndpoint::ServerList => api::session::server_list(&**node, call),
+            SessionEndpoint::Publishers => {
+                api::session::publishers_of(node, call, Reach::Cluster).await
+            }
+            SessionEndpoint::ZonePublishers => {
+                api::session::publishers_of(node, call, Reach::Zone).await
+            }
+            SessionEndpoint::ClientServices => {
+                session_nodes::services_of_clients(&**node, call).await
+            }
+            SessionEndpoint::CheckVersion => session_nodes::check_version(&**node, call).await,
+            SessionEndpoint::ServerList => api::nodes::server_list(&**node, call),
             SessionEndpoint::Nacos(view) => api::nacos::show(node, call, view).await,
             SessionEndpoint::Connections => api::session::connections(node).await,
             SessionEndpoint::ConnectionDetails => {
@@ -301,21 +311,21 @@ impl AdminServer {
             DataEndpoint::DatumSizes => api::data::sizes(&**node).await,
             DataEndpoint::DatumSummary => api::data::summary(node).await,
             DataEndpoint::DatumIds => api::data::data_info_ids(node).await,
-            DataEndpoint::ServerList => api::data::server_list(&**node, call),
+            DataEndpoint::ServerList => api::nodes::server_list_by_center(&**node, call).await,
         }
     }
 
-    fn dispatch_meta(
+    async fn dispatch_meta(
         &self,
         endpoint: MetaEndpoint,
         call: &ApiCall,
     ) -> Result<HttpResponse, ApiError> {
         let node = &self.node;
         match endpoint {
-            MetaEndpoint::Nodes => api::meta::nodes(&**node, call),
-            MetaEndpoint::Peers => Ok(api::voters::peers(&**node, call)),
-            MetaEndpoint::PushSwitch => Ok(api::meta::push_switch(&**node)),
-            MetaEndpoint::RenewSwitches => Ok(api::meta::renew_switches(&**node)),
+            MetaEndpoint::Nodes => api::nodes::query(&**node, call).await,
+            MetaEndpoint::Peers => Ok(api::voters::peers(&**node, call).await),
+            MetaEndpoint::PushSwitch => Ok(api::switches::push_switch(&**node)),
+            MetaEndpoint::RenewSwitches => Ok(api::switches::renew_switches(&**node)),
             MetaEndpoint::DecisionMode => api::meta::decision_mode(call),
             MetaEndpoint::Provided => api::meta::provided(&**node, call),
             MetaEndpoint::DataCenter => Ok(api::meta::data_center(&**node)),
@@ -339,16 +349,17 @@ impl AdminServer {
             AdminChange::ClientsVersioned(action) => {
                 api::clients::versioned(node, call, action).await
             }
-            AdminChange::ClientsOffBySide => api::clients::disable_by_side(node, call).await,
-            AdminChange::SetSwitches(switches, on) => {
-                api::meta::set_switches(node, switches, on).await
+            AdminChange::ZoneClients(action) => {
+                api::clients::in_this_zone(node, call, action).await
             }
+            AdminChange::GrayOpen => api::switches::gray_open(node, call).await,
+            AdminChange::SetSwitches(switches, on) => api::switches::set(node, switches, on).await,
             AdminChange::Node(state) => api::cluster::set_state(node, call, state).await,
             AdminChange::RunMeta(runs_meta) => api::voters::change(node, call, runs_meta).await,
             AdminChange::Recover => Ok(api::voters::recover(node).await),
-            AdminChange::SetPeers => api::voters::change_peers(node, call).await,
+            AdminChange::SetPeers => api::voters::change_peers(&self.node, call).await,
             AdminChange::ResetPeers => api::voters::reset_peers(node, call).await,
-            AdminChange::RemovePeers => api::voters::remove_peers(node, call).await,
+            AdminChange::RemovePeers => api::voters::remove_peers(&self.node, call).await,
             AdminChange::ReplicaCount => api::cluster::set_replica_count(node, call).await,
             AdminChange::AddKey => api::keys::add(node, call, &self.access).await,
             AdminChange::RemoveKey => api::keys::remove(node, call, &self.access).await,

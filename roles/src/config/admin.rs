@@ -25,6 +25,31 @@ pub struct AdminConfig {
     pub host_names: Vec<String>,
     /// The addresses that may send a Bolt `CancelAddressRequest`, in addition to trusted loopback.
     pub cancel_address_from: Vec<IpAddr>,
+    /// Whose responses the admin API gives where those of the two SOFARegistry versions collide.
+    pub sofaregistry_format: SofaFormat,
+}
+
+/// A version of SOFARegistry's operator API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum SofaFormat {
+    /// SOFARegistry 5.4.2.
+    #[serde(rename = "5.4.2")]
+    V5,
+    /// SOFARegistry 6.x.
+    #[serde(rename = "6.x")]
+    V6,
+}
+
+impl FromStr for SofaFormat {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        match text {
+            "5.4.2" | "5" => Ok(Self::V5),
+            "6.x" | "6" => Ok(Self::V6),
+            _ => Err(()),
+        }
+    }
 }
 
 impl AdminConfig {
@@ -57,6 +82,12 @@ impl AdminConfig {
                     addresses,
                 )
                 .0,
+            sofaregistry_format: settings.parsed(
+                section,
+                "sofaregistry_format",
+                SofaFormat::V5,
+                "must be \"5.4.2\" or \"6.x\"",
+            ),
         }
     }
 }

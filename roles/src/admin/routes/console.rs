@@ -7,8 +7,8 @@ use rollcall_io::http::Urgency;
 
 use super::{Route, change, get, vital};
 use crate::admin::endpoint::{
-    AdminChange, ClientAction, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage,
-    Endpoint, OverrideAction, console_path,
+    AdminChange, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint,
+    OverrideAction, PersistentChange, console_path,
 };
 use crate::admin::reply::Produces;
 
@@ -96,11 +96,11 @@ pub(super) static ACTIONS: &[Route] = ACTION_PAIRS.as_flattened();
 static ACTION_PAIRS: [[Route; 2]; 6] = [
     action_routes(
         ConsoleAction::DisableClients,
-        AdminChange::Clients(ClientAction::Disable),
+        AdminChange::Clients(PersistentChange::Disable),
     ),
     action_routes(
         ConsoleAction::EnableClients,
-        AdminChange::Clients(ClientAction::Enable),
+        AdminChange::Clients(PersistentChange::Enable),
     ),
     action_routes(
         ConsoleAction::StopPushing,

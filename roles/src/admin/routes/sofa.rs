@@ -7,7 +7,7 @@ use super::{Route, change, get, post_query, vital};
 use crate::admin::endpoint::Endpoint::{Data, Discovery, Meta, Session};
 use crate::admin::endpoint::{
     AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
-    SessionEndpoint,
+    PersistentChange, SessionEndpoint,
 };
 use crate::admin::reply::Produces;
 
@@ -65,12 +65,12 @@ pub(super) static SESSION: &[Route] = &[
     change(
         Method::POST,
         "/api/clientManager/zone/clientOff",
-        AdminChange::LocalClients(ClientAction::Disable),
+        AdminChange::ZoneClients(ClientAction::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/zone/clientOpen",
-        AdminChange::LocalClients(ClientAction::Enable),
+        AdminChange::ZoneClients(ClientAction::Enable),
     ),
     post_query(
         "/api/clientManager/zone/queryClientOff",
@@ -79,12 +79,27 @@ pub(super) static SESSION: &[Route] = &[
     change(
         Method::POST,
         "/api/clientManager/persistence/clientOff",
-        AdminChange::ClientsVersioned(ClientAction::Disable),
+        AdminChange::ClientsVersioned(PersistentChange::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/persistence/clientOpen",
-        AdminChange::ClientsVersioned(ClientAction::Enable),
+        AdminChange::ClientsVersioned(PersistentChange::Enable),
+    ),
+    change(
+        Method::POST,
+        "/api/clientManager/persistence/clientOffWithSub",
+        AdminChange::ClientsVersioned(PersistentChange::DisableBySide),
+    ),
+    change(
+        Method::POST,
+        "/api/clientManager/persistence/reduce",
+        AdminChange::ClientsVersioned(PersistentChange::Reduce),
+    ),
+    get(
+        "/api/clientManager/persistence/checkVersion",
+        Produces::Json,
+        Session(SessionEndpoint::CheckVersion),
     ),
     get(
         "/api/clientManager/persistence/query",
@@ -104,7 +119,12 @@ pub(super) static SESSION: &[Route] = &[
     get(
         "/digest/data/zone/queryPublisher",
         Produces::Json,
-        Session(SessionEndpoint::Publishers),
+        Session(SessionEndpoint::ZonePublishers),
+    ),
+    get(
+        "/digest/data/queryDetail",
+        Produces::Json,
+        Session(SessionEndpoint::ClientServices),
     ),
     get(
         "/digest/pushSwitch",
@@ -221,6 +241,11 @@ pub(super) static META: &[Route] = &[
         "/stopPushDataSwitch/close",
         AdminChange::SetSwitches(&[Switch::StopPush], false),
     ),
+    change(
+        Method::POST,
+        "/stopPushDataSwitch/grayOpen",
+        AdminChange::GrayOpen,
+    ),
     get(
         "/renewSwitch/get",
         Produces::Json,
@@ -268,17 +293,22 @@ pub(super) static META: &[Route] = &[
     change(
         Method::POST,
         "/api/clientManager/clientOff",
-        AdminChange::Clients(ClientAction::Disable),
+        AdminChange::Clients(PersistentChange::Disable),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOffWithSub",
-        AdminChange::ClientsOffBySide,
+        AdminChange::Clients(PersistentChange::DisableBySide),
+    ),
+    change(
+        Method::POST,
+        "/api/clientManager/reduce",
+        AdminChange::Clients(PersistentChange::Reduce),
     ),
     change(
         Method::POST,
         "/api/clientManager/clientOpen",
-        AdminChange::Clients(ClientAction::Enable),
+        AdminChange::Clients(PersistentChange::Enable),
     ),
     get(
         "/api/clientManager/query",

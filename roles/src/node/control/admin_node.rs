@@ -234,6 +234,8 @@ pub(crate) fn initial_facts(
         raft: None,
         cluster,
         refused_settings: 0,
+        sofa_format: config.admin.sofaregistry_format,
+        trust: config.tls.trust().map(Arc::new),
         tls_expires_ms: None,
     }
 }
