@@ -7,6 +7,7 @@ mod command;
 mod entry;
 mod entry_map;
 mod key;
+mod queue;
 mod refusal;
 mod store;
 
@@ -14,6 +15,7 @@ pub use command::{ConfigBatch, ConfigCommand, ConfigCondition};
 pub use entry::{ConfigAttributes, ConfigEntry};
 pub use entry_map::ConfigChange;
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
+pub use queue::ConfigWriteQueue;
 pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, NodeSupport};
 pub use store::ConfigStore;
 

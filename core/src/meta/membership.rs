@@ -272,7 +272,10 @@ impl Membership {
                         self.lifecycle.on_refused(time, refusal, out);
                     }
                     (Some(Purpose::Leave), Ok(_)) => self.lifecycle.on_departure_committed(),
-                    (Some(Purpose::Import), outcome) => self.import.on_result(outcome.is_ok()),
+                    (Some(Purpose::Import), outcome) => {
+                        self.import
+                            .on_result(outcome.ok(), &mut self.proposals, out);
+                    }
                     _ => {}
                 }
             }

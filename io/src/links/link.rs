@@ -113,6 +113,9 @@ pub(super) enum LinkEnd {
     /// Only another handshake can show the peer's cluster id.
     #[error("closed to check the peer's cluster id")]
     Unverified,
+    /// This node requires a later protocol version than the link has.
+    #[error("the peer runs an older release that cannot read this cluster's state: upgrade it")]
+    Outdated,
 }
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;

@@ -29,8 +29,10 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct DatabaseSpec {
     /// The file name in the data directory.
     pub(crate) file: &'static str,
-    /// The format version that this build writes.
+    /// The format version that this build writes, which earlier releases read too.
     pub(crate) format: u32,
+    /// The version that it writes instead once a cluster has configuration entries.
+    pub(crate) format_with_configs: u32,
     /// The oldest format version that this build reads.
     pub(crate) oldest_format: u32,
     /// The size of the page cache.
@@ -72,7 +74,7 @@ pub(crate) enum OpenError {
         path: PathBuf,
         /// The file's format version.
         found: u32,
-        /// The format version that this build writes.
+        /// The latest format version that this build writes.
         known: u32,
     },
 }
@@ -164,9 +166,7 @@ impl DatabaseSpec {
         prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<(), redb::Error> {
         let write = begin_write(database)?;
-        write
-            .open_table(METADATA)?
-            .insert(FORMAT_KEY, &self.format.to_le_bytes()[..])?;
+        set_format(&write, self.format)?;
         prepare(&write)?;
         Ok(write.commit()?)
     }
@@ -176,11 +176,13 @@ impl DatabaseSpec {
             .map_err(|error| self.classify_error(path, error))?;
         let format = format.and_then(|bytes| bytes.try_into().ok());
         match format.map(u32::from_le_bytes) {
-            Some(format) if (self.oldest_format..=self.format).contains(&format) => Ok(format),
+            Some(format) if (self.oldest_format..=self.format_with_configs).contains(&format) => {
+                Ok(format)
+            }
             Some(found) => Err(OpenError::Format {
                 path: path.to_owned(),
                 found,
-                known: self.format,
+                known: self.format_with_configs,
             }),
             None => Err(self.damaged(path, "the format number is missing")),
         }
@@ -194,6 +196,13 @@ pub(crate) fn begin_write(database: &Database) -> Result<WriteTransaction, redb:
     let mut write = database.begin_write()?;
     write.set_two_phase_commit(true);
     Ok(write)
+}
+
+/// Records the file's format version.
+pub(crate) fn set_format(write: &WriteTransaction, format: u32) -> Result<(), redb::Error> {
+    let mut metadata = write.open_table(METADATA)?;
+    metadata.insert(FORMAT_KEY, &format.to_le_bytes()[..])?;
+    Ok(())
 }
 
 /// Reads a value of the [`METADATA`] table.

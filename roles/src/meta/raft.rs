@@ -6,6 +6,8 @@
 mod acknowledgements;
 mod ballot;
 mod bootstrap;
+mod compaction;
+mod config_writes;
 mod disk;
 mod election;
 mod event_queue;

@@ -2,17 +2,20 @@
 //! stored.
 //!
 //! One file holds a state and a log of the commands after it. When the log outgrows the state, the
-//! resulting state replaces both.
+//! resulting state replaces both. Configuration entries are in neither, but in their own table.
+
+mod configs;
 
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::config::ConfigStore;
 use rollcall_core::meta::{MetaCommand, MetaState};
 
 use crate::meta::database::{
-    DatabaseSpec, FORMAT_KEY, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode,
-    read_metadata,
+    DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
+    set_format,
 };
 
 /// The name and format of the file.
@@ -20,12 +23,14 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     file: "operators.redb",
     // Increase this whenever `MetaCommand` or `MetaState` changes.
     format: 2,
+    // The same layout. An earlier release must not run on the data of a cluster that it cannot join.
+    format_with_configs: 3,
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,
     // The file is read once, and writes are small.
     cache_bytes: 1 << 20,
-    remedy: "the file holds the admin settings (persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
+    remedy: "the file holds the admin settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
              away to start without them",
 };
 const FORMAT_1: u32 = 1;
@@ -50,6 +55,8 @@ pub(crate) struct SettingsStore {
     next: u64,
     log_bytes: usize,
     state_bytes: usize,
+    /// The entries in the file.
+    configs: ConfigStore,
     /// The file was just created.
     is_new: bool,
     /// The cluster that the state belongs to; `None` for a standalone node.
@@ -82,13 +89,14 @@ impl SettingsStore {
             next: 0,
             log_bytes: 0,
             state_bytes: 0,
+            configs: ConfigStore::default(),
             is_new,
             cluster: None,
             had_settings: false,
         };
         let state = store.load(&database, format)?;
         store.had_settings = state != MetaState::default();
-        store.database = if format == SPEC.format {
+        store.database = if format >= SPEC.format {
             Some(database)
         } else {
             // Startup needs no free space: if the upgrade fails, the next command retries it and
@@ -120,7 +128,7 @@ impl SettingsStore {
         self.cluster = cluster;
         let database = match self.database.take() {
             Some(database) => Ok(database),
-            None => SPEC.reopen(&self.path),
+            None => self.reopen(),
         };
         let written = database.and_then(|database| self.write_state(database, state));
         self.finish_write(written)
@@ -181,7 +189,24 @@ impl SettingsStore {
         self.next = stored.commands.last().map_or(0, |(index, _)| index + 1);
         self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
         self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
-        Ok(state)
+        self.configs = stored.configs.clone();
+        Ok(state.with_configs(stored.configs))
+    }
+
+    /// Opens the file after a failed write, which may or may not be in it.
+    fn reopen(&mut self) -> Result<Database, redb::Error> {
+        let database = SPEC.reopen(&self.path)?;
+        self.configs = configs::read(&database)?;
+        Ok(database)
+    }
+
+    /// The format version for a file with this state.
+    fn format_for(&self, state: &MetaState) -> u32 {
+        if self.cluster.is_some() && state.configs().is_used() {
+            SPEC.format_with_configs
+        } else {
+            SPEC.format
+        }
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -201,8 +226,8 @@ impl SettingsStore {
         let written = match self.database.take() {
             Some(database) => self.write(database, commands, after),
             // The failed command may or may not be in the file, so write the whole state.
-            None => SPEC
-                .reopen(&self.path)
+            None => self
+                .reopen()
                 .and_then(|database| self.write_state(database, after)),
         };
         self.finish_write(written)
@@ -230,9 +255,10 @@ impl SettingsStore {
         commands: &[MetaCommand],
         after: &MetaState,
     ) -> Result<Database, redb::Error> {
-        let encoded: Vec<_> = commands.iter().map(encode).collect();
+        let logged = commands.iter().filter(|command| !command.is_config());
+        let encoded: Vec<_> = logged.map(encode).collect();
         let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
-        let next = self.next + commands.len() as u64;
+        let next = self.next + encoded.len() as u64;
         if log_bytes > self.state_bytes.max(LOG_BYTES_MIN) || next > LOG_COMMANDS_MAX {
             return self.write_state(database, after);
         }
@@ -242,7 +268,12 @@ impl SettingsStore {
             log.insert(index, bytes.as_slice())?;
         }
         drop(log);
+        if encoded.len() < commands.len() {
+            set_format(&write, self.format_for(after))?;
+            configs::write(&write, &self.configs, after.configs())?;
+        }
         write.commit()?;
+        self.configs = after.configs().clone();
         (self.next, self.log_bytes) = (next, log_bytes);
         Ok(database)
     }
@@ -254,8 +285,9 @@ impl SettingsStore {
     ) -> Result<Database, redb::Error> {
         let bytes = encode(state);
         let write = begin_write(&database)?;
+        set_format(&write, self.format_for(state))?;
+        configs::write(&write, &self.configs, state.configs())?;
         let mut metadata = write.open_table(METADATA)?;
-        metadata.insert(FORMAT_KEY, &SPEC.format.to_le_bytes()[..])?;
         metadata.insert(STATE_KEY, &*bytes)?;
         match self.cluster {
             Some(ClusterId(id)) => metadata.insert(CLUSTER_KEY, &id.to_le_bytes()[..])?,
@@ -265,16 +297,18 @@ impl SettingsStore {
         write.delete_table(COMMANDS)?;
         write.open_table(COMMANDS)?;
         write.commit()?;
+        self.configs = state.configs().clone();
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
         Ok(database)
     }
 }
 
-/// The undecoded content of the file.
+/// The content of the file. Only the configuration entries are decoded.
 struct StoredSettings {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,
     commands: Vec<(u64, Vec<u8>)>,
+    configs: ConfigStore,
 }
 
 fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
@@ -287,6 +321,7 @@ fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
         state: read_metadata(database, STATE_KEY)?,
         cluster: read_metadata(database, CLUSTER_KEY)?,
         commands,
+        configs: configs::read(database)?,
     })
 }
 

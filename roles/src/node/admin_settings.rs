@@ -1,8 +1,11 @@
-//! The node's admin settings: switches, blacklist, persistent data and disabled clients.
+//! The node's admin settings: switches, blacklist, persistent data, disabled clients and
+//! configuration entries.
 //!
 //! Every data core holds a replica. Commands reach the cores over ordered channels, so all
 //! replicas apply the same commands in the same order. A standalone node validates a command and
 //! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
+
+mod config_writer;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -13,6 +16,7 @@ use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::config::ConfigCommand;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_io::executor::rt;
 use rollcall_io::host;
@@ -21,6 +25,7 @@ use crate::admin::{Pending, ProposalError, ProposalOutcome, QueryError};
 use crate::meta::store::SettingsStore;
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
 use crate::runtime::messages::ToCore;
+use config_writer::ConfigWriter;
 
 /// The authoritative admin settings of this node, and their file.
 pub(crate) struct AdminSettings {
@@ -41,6 +46,7 @@ pub(crate) struct AdminSettings {
     is_saving: Cell<bool>,
     /// The changes since the last write began, or `None` if the whole state must be written.
     unsaved: RefCell<Option<UnsavedCommands>>,
+    config_writer: ConfigWriter,
 }
 
 /// Committed commands that are not in the file yet.
@@ -60,8 +66,13 @@ impl UnsavedCommands {
 }
 
 impl AdminSettings {
-    /// `state` is the content of `store`.
-    pub(crate) fn new(cores: Rc<CoreClient>, store: SettingsStore, state: MetaState) -> Self {
+    /// `state` is the content of `store`. Without `config_api`, this node writes no configuration entry.
+    pub(crate) fn new(
+        cores: Rc<CoreClient>,
+        store: SettingsStore,
+        state: MetaState,
+        config_api: bool,
+    ) -> Self {
         Self {
             cores,
             state: RefCell::new(state),
@@ -72,6 +83,7 @@ impl AdminSettings {
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
             unsaved: RefCell::default(),
+            config_writer: ConfigWriter::new(config_api),
         }
     }
 
@@ -92,6 +104,14 @@ impl AdminSettings {
             self.unsaved.replace(unsaved);
         }
         self.send_to_cores(&command)
+    }
+
+    /// Sends the cores a command without effect. They reply when they have applied all earlier ones.
+    pub(crate) fn sync_cores(&self) -> CoreReplies {
+        self.send_to_cores(&MetaCommand::Config(ConfigCommand::PutAll {
+            entries: Vec::new(),
+            overwrite: false,
+        }))
     }
 
     /// Replaces the whole state, here and on the cores.
@@ -211,11 +231,15 @@ impl AdminSettings {
         let applied = after.apply(command.clone());
         let has_changed = applied.as_ref().is_ok_and(|applied| match command {
             MetaCommand::Put { .. } | MetaCommand::Remove { .. } => applied.provided.is_some(),
+            MetaCommand::Config(_) | MetaCommand::ConfigBatch(_) => applied.changed_configs() > 0,
             _ => after != *self.state(),
         });
         if has_changed {
             after = self.write(command.clone(), after).await?;
-            // The command has succeeded on an equal state.
+        }
+        // A batch is remembered even if it changes no entry.
+        if has_changed || command.is_config() {
+            // The result is that on the equal state `after`.
             let _ = self.state.borrow_mut().apply(command.clone());
         }
         self.written.replace(Some(after));

@@ -3,6 +3,7 @@
 mod actions;
 mod change_signal;
 mod client_balance;
+mod config_support;
 mod exits;
 mod follower;
 mod local_node;

@@ -36,7 +36,7 @@ pub struct NodeIdentity {
 
 impl NodeIdentity {
     /// The node's name and address, for messages.
-    pub(super) fn label(&self) -> Box<str> {
+    pub(crate) fn label(&self) -> Box<str> {
         format!("{} ({})", self.name, self.advertised.links).into()
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::link::NodeIdentity;
 use crate::limits;
 
 /// The first link protocol whose nodes can read configuration entries.
@@ -79,6 +80,16 @@ pub struct NodeSupport {
     pub label: String,
     /// Its highest link protocol, or `None` if it has not been connected.
     pub protocol: Option<u8>,
+}
+
+impl NodeSupport {
+    /// What a node has said about itself in a handshake.
+    pub fn of(identity: &NodeIdentity) -> Self {
+        Self {
+            label: identity.label().into(),
+            protocol: Some(identity.protocols.highest),
+        }
+    }
 }
 
 impl ConfigRefusal {

@@ -122,10 +122,20 @@ impl ConfigStore {
         }
     }
 
-    /// The results of commands that would change nothing, or `None` if one of them would.
-    pub fn results_if_unchanged(&self, commands: &[ConfigCommand]) -> Option<Arc<[ConfigResult]>> {
+    /// The results of a batch that need not be applied, because it changes nothing.
+    ///
+    /// A retry must be applied, so that its earlier proposal has no effect if that arrives later.
+    pub fn results_if_unchanged(&self, batch: &ConfigBatch) -> Option<Arc<[ConfigResult]>> {
+        let is_repeated =
+            |it: &AppliedBatch| it.writer == batch.writer && it.sequence >= batch.sequence;
+        if batch.is_retry || self.batches.iter().any(is_repeated) {
+            return None;
+        }
         let mut entries = self.entries.clone();
-        let results = commands.iter().map(|command| apply(&mut entries, command));
+        let results = batch
+            .commands
+            .iter()
+            .map(|command| apply(&mut entries, command));
         let unchanged = |result: ConfigResult| (!matches!(result, Ok(1..))).then_some(result);
         results.map(unchanged).collect()
     }

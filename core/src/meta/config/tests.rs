@@ -151,12 +151,30 @@ fn only_commands_that_change_nothing_have_results_in_advance() {
     let store: ConfigStore = [entry("a", "one")].into_iter().collect();
     let missing = ConfigCommand::Remove { key: key("b") };
 
-    let results = store.results_if_unchanged(&[put("a", "one"), cas("two", "0"), missing]);
+    let results =
+        store.results_if_unchanged(&batch(1, 1, &[put("a", "one"), cas("two", "0"), missing]));
 
     let expected = [Ok(0), Err(ConfigRefusal::Conflict), Ok(0)];
     assert_eq!(results.as_deref(), Some(&expected[..]));
     let there_and_back = [put("a", "two"), put("a", "one")];
-    assert_eq!(store.results_if_unchanged(&there_and_back), None);
+    assert_eq!(
+        store.results_if_unchanged(&batch(1, 1, &there_and_back)),
+        None
+    );
+}
+
+#[test]
+fn a_retry_has_no_results_in_advance() {
+    let mut store = ConfigStore::default();
+    let winner = batch(1, 1, &[cas("one", "0")]);
+    store.apply_batch(&winner);
+    let retry = ConfigBatch {
+        is_retry: true,
+        ..batch(2, 1, &[put("a", "one")])
+    };
+
+    assert_eq!(store.results_if_unchanged(&winner), None);
+    assert_eq!(store.results_if_unchanged(&retry), None);
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! Imports the admin settings of a node that ran standalone, before it joins.
 //!
 //! They are imported if the cluster has none of its own, or only a part of these, as after an
-//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup.
+//! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup. A node
+//! with configuration entries waits until all nodes of the cluster support them.
 
 use super::Turn;
 use super::event::{Action, Notice};
-use super::proposals::Purpose;
-use crate::meta::cluster::ClusterCommand;
+use super::proposals::{Proposals, Purpose};
+use crate::meta::cluster::{ClusterCommand, ClusterRefusal, CommandResult};
 use crate::meta::cluster_settings::is_record;
-use crate::meta::{MetaCommand, MetaState};
+use crate::meta::config::ConfigRefusal;
+use crate::meta::{MetaCommand, MetaRefusal, MetaState};
 
 #[derive(Debug)]
 pub(super) struct SettingsImport {
@@ -20,6 +22,8 @@ pub(super) struct SettingsImport {
     lacking: Option<usize>,
     /// A command of that batch may not have been committed.
     was_interrupted: bool,
+    /// The last logged reason why the cluster takes no configuration entries yet.
+    obstacle: Option<ClusterRefusal>,
 }
 
 impl SettingsImport {
@@ -30,12 +34,28 @@ impl SettingsImport {
             is_up_to_date: false,
             lacking: None,
             was_interrupted: false,
+            obstacle: None,
         }
     }
 
-    pub(super) fn on_result(&mut self, is_committed: bool) {
-        self.is_up_to_date |= is_committed;
-        self.was_interrupted |= !is_committed;
+    /// `result` is `None` if the command is not known to be committed.
+    pub(super) fn on_result(
+        &mut self,
+        result: Option<CommandResult>,
+        proposals: &mut Proposals,
+        out: &mut Vec<Action>,
+    ) {
+        match result {
+            None => self.was_interrupted = true,
+            Some(Err(refusal)) if is_temporary(&refusal) => {
+                self.was_interrupted = true;
+                proposals.cancel(Purpose::Import);
+                if self.obstacle.replace(refusal.clone()).as_ref() != Some(&refusal) {
+                    out.push(Action::Log(Notice::Refused(refusal)));
+                }
+            }
+            Some(_) => self.is_up_to_date = true,
+        }
     }
 
     /// Returns whether the import is over.
@@ -76,6 +96,14 @@ impl SettingsImport {
         self.standalone = None;
         true
     }
+}
+
+fn is_temporary(refusal: &ClusterRefusal) -> bool {
+    use ConfigRefusal::NotSupportedByAllNodes;
+    matches!(
+        refusal,
+        ClusterRefusal::Admin(MetaRefusal::Config(NotSupportedByAllNodes { .. }))
+    )
 }
 
 /// The commands that add to `into` what it lacks of `from`. Each cluster has its own records.

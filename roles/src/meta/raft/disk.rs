@@ -47,7 +47,7 @@ pub(crate) struct RaftDisk {
 pub(crate) struct SnapshotSize(Arc<AtomicUsize>);
 
 impl SnapshotSize {
-    fn get(&self) -> usize {
+    pub(crate) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 

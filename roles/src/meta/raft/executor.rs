@@ -17,6 +17,7 @@ use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
+use rollcall_core::meta::config::NodeSupport;
 use rollcall_core::meta::consensus::{ConsensusEvent, Leadership, ProposalId};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::{self, Mailbox, RunningCore, WakeHandle, rt};
@@ -373,5 +374,10 @@ impl RaftPeers for LinkPeers {
             .map(|link| link.hello.identity)
             .chain([self.local.identity()]);
         known.find(|it| it.node == node).map(|it| it.name.into())
+    }
+
+    fn support_of(&self, node: NodeId) -> Option<NodeSupport> {
+        let identity = self.local.link_table().last_identity(node)?;
+        Some(NodeSupport::of(&identity))
     }
 }

@@ -10,7 +10,9 @@ use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 
+use openraft::EntryPayload;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rollcall_core::meta::cluster::ClusterState;
 use rollcall_io::file::{read_if_exists, replace};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{RaftRecordError, decode_record, encode_record};
 use super::types::{LogEntry, LogId, RaftSnapshotMeta, Vote};
 use crate::meta::database::{
-    DatabaseSpec, METADATA, OpenError, begin_write, decode, encode, read_metadata,
+    DatabaseSpec, METADATA, OpenError, begin_write, decode, encode, read_metadata, set_format,
 };
 
 /// The name and format of the Raft file.
@@ -26,6 +28,7 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     file: "raft.redb",
     // Increase this whenever the encoding of an entry, a vote or the cluster state changes.
     format: 1,
+    format_with_configs: 2,
     oldest_format: 1,
     cache_bytes: 4 << 20,
     remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
@@ -36,8 +39,10 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
 const OWNER_FILE: &str = "raft-owner";
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot");
-/// The snapshot bytes per record.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The records of a snapshot that is being written in pieces.
+const NEXT_SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot.next");
+/// The snapshot bytes per record. redb rounds a record and its headers up to a power of two.
+const CHUNK_BYTES: usize = (1 << 20) - 256;
 
 /// A single value: its key in the metadata table, and the index in its record header.
 #[derive(Clone, Copy, Debug)]
@@ -241,6 +246,9 @@ impl RaftFile {
                 let index = entry.log_id.index;
                 log.insert(index, &*encode_record(index, &encode(entry)))?;
             }
+            if entries.iter().any(is_config) {
+                set_format(write, SPEC.format_with_configs)?;
+            }
             committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
         })
     }
@@ -257,8 +265,14 @@ impl RaftFile {
 
     /// Whether the stored snapshot includes this entry.
     pub(crate) fn has_snapshot_of(&self, entry: LogId) -> Result<bool, RaftFileError> {
+        let stored = self.snapshot_meta()?;
+        Ok(stored.is_some_and(|meta| meta.last_log_id >= Some(entry)))
+    }
+
+    /// The metadata of the latest snapshot.
+    pub(crate) fn snapshot_meta(&self) -> Result<Option<RaftSnapshotMeta>, RaftFileError> {
         let stored = self.with_path(self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META))?;
-        Ok(stored.is_some_and(|stored| stored.meta.last_log_id >= Some(entry)))
+        Ok(stored.map(|stored| stored.meta))
     }
 
     /// The latest snapshot.
@@ -296,6 +310,29 @@ impl RaftFile {
                 return Ok(());
             }
             put_snapshot(write, meta, data)
+        })
+    }
+
+    /// Writes a piece of a snapshot beside the stored one, from record `first` on. Returns the number of the next record.
+    pub(crate) fn stage_snapshot(&self, first: u64, piece: &[u8]) -> Result<u64, RaftFileError> {
+        self.transact(|write| put_chunks(write, NEXT_SNAPSHOT, first, piece))?;
+        Ok(first + piece.len().div_ceil(CHUNK_BYTES) as u64)
+    }
+
+    /// Like [`Self::save_snapshot`], after all pieces of `data` were staged.
+    pub(crate) fn save_staged_snapshot(
+        &self,
+        meta: &RaftSnapshotMeta,
+        data: &[u8],
+    ) -> Result<(), RaftFileError> {
+        self.transact(|write| {
+            if self.has_newer_snapshot(meta)? {
+                write.delete_table(NEXT_SNAPSHOT)?;
+                return Ok(());
+            }
+            write.delete_table(SNAPSHOT)?;
+            write.rename_table(NEXT_SNAPSHOT, SNAPSHOT)?;
+            put_snapshot_info(write, meta, data)
         })
     }
 
@@ -411,10 +448,34 @@ fn put_snapshot(
     meta: &RaftSnapshotMeta,
     data: &[u8],
 ) -> Result<(), RaftStorageFault> {
-    write.delete_table(SNAPSHOT)?;
-    let mut chunks = write.open_table(SNAPSHOT)?;
-    for (number, chunk) in (0..).zip(data.chunks(CHUNK_BYTES)) {
+    put_chunks(write, SNAPSHOT, 0, data)?;
+    put_snapshot_info(write, meta, data)
+}
+
+/// Writes snapshot records from number `first` on. Record 0 replaces the table.
+fn put_chunks(
+    write: &WriteTransaction,
+    table: TableDefinition<u64, &[u8]>,
+    first: u64,
+    data: &[u8],
+) -> Result<(), RaftStorageFault> {
+    if first == 0 {
+        write.delete_table(table)?;
+    }
+    let mut chunks = write.open_table(table)?;
+    for (number, chunk) in (first..).zip(data.chunks(CHUNK_BYTES)) {
         chunks.insert(number, &*encode_record(number, chunk))?;
+    }
+    Ok(())
+}
+
+fn put_snapshot_info(
+    write: &WriteTransaction,
+    meta: &RaftSnapshotMeta,
+    data: &[u8],
+) -> Result<(), RaftStorageFault> {
+    if ClusterState::has_configs(data) {
+        set_format(write, SPEC.format_with_configs)?;
     }
     let info = StoredSnapshotInfo {
         meta: meta.clone(),
@@ -439,6 +500,10 @@ fn put(
     let mut metadata = write.open_table(METADATA)?;
     metadata.insert(key, &*encode_record(index, &encode(value)))?;
     Ok(())
+}
+
+fn is_config(entry: &LogEntry) -> bool {
+    matches!(&entry.payload, EntryPayload::Normal(command) if command.is_config())
 }
 
 /// Decodes a log record.

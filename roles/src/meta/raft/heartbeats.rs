@@ -5,7 +5,9 @@
 //! without openraft. An acknowledgement promises not to vote for an election timeout; the `election` module keeps that promise.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
@@ -41,7 +43,8 @@ impl<P: RaftPeers> RaftNode<P> {
                 rest(self.timings.heartbeat_overdue(), acknowledged).max(rest(interval, sent));
             if due_in.is_zero() {
                 sent_at.insert(id, Instant::now());
-                Runtime::spawn(Rc::clone(self).send_heartbeat(id, vote));
+                let node = Rc::clone(self);
+                Runtime::spawn(async move { node.send_heartbeat(id, vote).await });
                 due_in = interval;
             }
             next = next.min(due_in);
@@ -49,7 +52,37 @@ impl<P: RaftPeers> RaftNode<P> {
         Some(next)
     }
 
-    async fn send_heartbeat(self: Rc<Self>, to: u64, vote: Vote) {
+    /// Whether a majority still follows this node. Unlike the lease, the result does not depend on any clock.
+    pub(super) async fn confirm_leadership(&self) -> bool {
+        let Some(vote) = self.leading_vote().filter(|_| !self.is_stepping_down.get()) else {
+            return false;
+        };
+        let members = self.raft.metrics().borrow().membership_config.clone();
+        let others = members.voter_ids().filter(|id| *id != self.me);
+        let mut pending: Vec<_> = others
+            .map(|id| (id, Box::pin(self.send_heartbeat(id, vote))))
+            .collect();
+        let mut followers = BTreeSet::from([self.me]);
+        poll_fn(|context| {
+            pending.retain_mut(|(id, heartbeat)| {
+                let response = heartbeat.as_mut().poll(context);
+                followers.extend((response == Poll::Ready(true)).then_some(*id));
+                response.is_pending()
+            });
+            let mut configurations = members.membership().get_joint_config().iter();
+            let has_majority = configurations
+                .all(|voters| 2 * voters.intersection(&followers).count() > voters.len());
+            if has_majority || pending.is_empty() {
+                Poll::Ready(has_majority)
+            } else {
+                Poll::Pending
+            }
+        })
+        .await
+    }
+
+    /// Returns whether the node has acknowledged the heartbeat.
+    async fn send_heartbeat(&self, to: u64, vote: Vote) -> bool {
         let request = RaftRequest::Append(AppendEntriesRequest {
             vote,
             prev_log_id: None,
@@ -58,9 +91,14 @@ impl<P: RaftPeers> RaftNode<P> {
         });
         let sent_at = Instant::now();
         let response = send_request(&*self.peers, to, &request, self.timings.leader_lease()).await;
-        if let Ok(RaftResponse::Append(Ok(AppendEntriesResponse::Success))) = response {
+        let is_acknowledged = matches!(
+            response,
+            Ok(RaftResponse::Append(Ok(AppendEntriesResponse::Success)))
+        );
+        if is_acknowledged {
             self.acknowledgements.record(to, vote, sent_at);
         }
+        is_acknowledged
     }
 
     /// Serves an append. A heartbeat of the current leader bypasses openraft, which may be writing.

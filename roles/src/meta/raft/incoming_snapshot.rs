@@ -63,6 +63,9 @@ impl IncomingSnapshot {
         if chunk.offset == 0 {
             self.from = from;
             self.bytes.clear();
+            // Growing would copy the bytes on the thread that answers heartbeats. If this fails, they grow.
+            let total = usize::try_from(chunk.total).unwrap_or_default();
+            let _ = self.bytes.try_reserve_exact(total);
         } else if self.from != from || chunk.offset != self.bytes.len() as u64 {
             return false;
         }

@@ -182,7 +182,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         // openraft purges for a leader's snapshot before that is saved. If the save then failed, the file would have neither the entries nor
         // the snapshot. So that purge is left to the transaction that saves the snapshot.
         let needs_snapshot = self.purges_need_snapshot;
-        let done = self.disk.run(move |file| {
+        // The purged entries can be as large as the snapshot.
+        let done = self.disk.run_on_snapshot(move |file| {
             if needs_snapshot && !file.has_snapshot_of(to)? {
                 return Ok(());
             }

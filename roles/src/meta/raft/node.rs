@@ -20,6 +20,7 @@ use rollcall_core::model::names::NodeId;
 
 use super::acknowledgements::Acknowledgements;
 use super::ballot::Ballot;
+use super::compaction::{Compaction, SNAPSHOT_EVERY};
 use super::disk::RaftDisk;
 use super::event_queue::ConsensusEventQueue;
 use super::incoming_snapshot::IncomingSnapshot;
@@ -28,7 +29,7 @@ use super::network::{
     ChunkResponse, InvalidRaftMessage, RaftClientFactory, RaftPeers, RaftRequest, RaftResponse,
     send_request,
 };
-use super::state_machine::ClusterStateMachine;
+use super::state_machine::{ClusterStateMachine, Replica};
 use super::succession::MemberNames;
 use super::timings::RaftTimings;
 use super::types::{Instant, LogId, Runtime, TypeConfig, Vote};
@@ -37,8 +38,6 @@ use crate::meta::database::{decode, encode};
 
 /// How long a membership change may take, including a snapshot for the new member.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The commands between two snapshots. As many are kept in the log for lagging nodes.
-const SNAPSHOT_EVERY: u64 = 4_096;
 
 type Raft = openraft::Raft<TypeConfig>;
 type RaftNodeMetrics = RaftMetrics<u64, BasicNode>;
@@ -68,7 +67,10 @@ pub struct RaftNode<P> {
     pub(super) peers: Rc<P>,
     pub(super) events: Rc<RefCell<ConsensusEventQueue>>,
     pub(super) names: Rc<RefCell<MemberNames>>,
+    pub(super) replica: Rc<Replica>,
     incoming_snapshot: RefCell<IncomingSnapshot>,
+    /// A request for a snapshot or a purge is on its way to openraft.
+    is_compacting: Cell<bool>,
     /// The last contact with a leader, or the start of this node.
     pub(super) leader_contact_at: Cell<Instant>,
     /// The vote of the latest leader that contacted this node. It may not be written yet.
@@ -105,8 +107,9 @@ fn config(timings: RaftTimings) -> Config {
         heartbeat_interval: milliseconds(timings.heartbeat()),
         election_timeout_min: milliseconds(timings.election_duration()),
         election_timeout_max: milliseconds(timings.election_timeout),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
-        // Above the snapshot policy, so that the log kept after a snapshot can be sent as entries.
+        // The `compaction` module triggers snapshots.
+        snapshot_policy: SnapshotPolicy::Never,
+        // Above the log that is kept after a snapshot, so that it can be sent as entries.
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
         max_in_snapshot_log_to_keep: SNAPSHOT_EVERY,
         // openraft has no pre-vote, so the `election` module triggers elections.
@@ -133,9 +136,10 @@ impl<P: RaftPeers> RaftNode<P> {
         let (me, timings) = (setup.me, setup.timings);
         let (events, peers) = (Rc::clone(&setup.events), Rc::clone(&setup.peers));
         let (log, names) = (RaftLog::new(disk.clone()), Rc::default());
-        let replica =
+        let machine =
             ClusterStateMachine::load(disk.clone(), Rc::clone(&events), Rc::clone(&names)).await;
-        let replica = replica.map_err(|error| failed(&error))?;
+        let machine = machine.map_err(|error| failed(&error))?;
+        let replica = machine.replica();
         let last_log_at_start = log.last().await.map_err(|error| failed(&error))?;
         let network = RaftClientFactory::new(Rc::clone(&peers), timings);
         let acknowledgements = Rc::clone(&network.acknowledgements);
@@ -144,7 +148,7 @@ impl<P: RaftPeers> RaftNode<P> {
             Arc::new(config(timings)),
             network,
             log.clone(),
-            replica,
+            machine,
         )
         .await;
         let raft = raft.map_err(|error| failed(&error))?;
@@ -159,7 +163,9 @@ impl<P: RaftPeers> RaftNode<P> {
             peers,
             events,
             names,
+            replica,
             incoming_snapshot: RefCell::default(),
+            is_compacting: Cell::new(false),
             leader_contact_at: Cell::new(Instant::now()),
             leader_vote: Cell::default(),
             pre_voted_at: Cell::default(),
@@ -345,6 +351,35 @@ impl<P: RaftPeers> RaftNode<P> {
         }
         self.finish_change(leadership);
         self.propose_cluster_id(leadership);
+        self.compact();
+    }
+
+    /// Requests a snapshot or a purge if one is due, and frees a snapshot that is no longer sent.
+    fn compact(self: &Rc<Self>) {
+        self.replica.expire_served_snapshot();
+        if self.is_compacting.get() {
+            return;
+        }
+        let snapshot_index = self.metrics.borrow().0.snapshot.map(|last| last.index);
+        let snapshot_bytes = self.disk.snapshot_size().get();
+        let step = self
+            .replica
+            .growth
+            .borrow_mut()
+            .next_step(snapshot_index, snapshot_bytes);
+        let Some(step) = step else {
+            return;
+        };
+        self.is_compacting.set(true);
+        let node = Rc::clone(self);
+        Runtime::spawn(async move {
+            // These fail only if Raft has stopped.
+            let _ = match step {
+                Compaction::Snapshot => node.raft.trigger().snapshot().await,
+                Compaction::Purge(index) => node.raft.trigger().purge_log(index).await,
+            };
+            node.is_compacting.set(false);
+        });
     }
 
     fn log_leadership(&self, leadership: Leadership) {

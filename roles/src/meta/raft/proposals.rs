@@ -62,6 +62,9 @@ impl<P: RaftPeers> RaftNode<P> {
         if !matches!(self.leadership(), Leadership::Leader { .. }) {
             return Err(Declined::NotLeader(self.metrics.borrow().0.current_leader));
         }
+        if let Some(decided) = self.decide_without_log(&command).await {
+            return Ok(decided);
+        }
         let written = self.wait_for_commit(self.raft.client_write(command));
         match written.await {
             Some(Ok(written)) => {

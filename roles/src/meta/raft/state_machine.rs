@@ -1,21 +1,23 @@
 //! openraft's state machine. Commands are applied in memory; snapshots are encoded and decoded on
 //! the disk thread.
 
-use std::cell::RefCell;
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
+use rollcall_core::limits;
 use rollcall_core::meta::cluster::{ClusterState, CommandResult};
 
+use super::compaction::LogGrowth;
 use super::disk::RaftDisk;
 use super::event_queue::ConsensusEventQueue;
 use super::file::{RaftFile, RaftFileError};
 use super::log::storage_error;
 use super::succession::MemberNames;
 use super::types::{
-    LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
+    Instant, LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
 };
 use crate::meta::database::{decode, encode};
 
@@ -61,11 +63,38 @@ impl AppliedState {
     }
 }
 
+/// The part of the state machine that its node reads.
+#[derive(Debug, Default)]
+pub(crate) struct Replica {
+    applied: RefCell<AppliedState>,
+    last_command: Cell<Option<u64>>,
+    pub(super) growth: RefCell<LogGrowth>,
+    /// The snapshot that openraft last read, and when. It reads the snapshot again for each attempt to reach a node that is down.
+    served: RefCell<Option<(RaftSnapshotMeta, Bytes, Instant)>>,
+}
+
+impl Replica {
+    /// The applied state. Must not be held across an `await`.
+    pub(super) fn state(&self) -> Ref<'_, ClusterState> {
+        Ref::map(self.applied.borrow(), |applied| &applied.state)
+    }
+
+    /// The index of the last applied command, unless the state comes from a snapshot.
+    pub(super) fn last_command(&self) -> Option<u64> {
+        self.last_command.get()
+    }
+
+    pub(super) fn expire_served_snapshot(&self) {
+        let mut served = self.served.borrow_mut();
+        served.take_if(|(_, _, at)| at.elapsed() >= limits::META_CATCH_UP_IDLE);
+    }
+}
+
 /// The state machine of one node.
 #[derive(Debug)]
 pub(crate) struct ClusterStateMachine {
     disk: RaftDisk,
-    applied: AppliedState,
+    replica: Rc<Replica>,
     events: Rc<RefCell<ConsensusEventQueue>>,
     names: Rc<RefCell<MemberNames>>,
 }
@@ -78,40 +107,55 @@ impl ClusterStateMachine {
         names: Rc<RefCell<MemberNames>>,
     ) -> Result<Self, RaftFileError> {
         let stored = disk.run(AppliedState::load).await?;
-        let mut replica = Self {
+        let machine = Self {
             disk,
-            applied: AppliedState::default(),
+            replica: Rc::default(),
             events,
             names,
         };
         if let Some(applied) = stored {
-            replica.replace(applied);
+            machine.replace(applied);
         }
-        Ok(replica)
+        Ok(machine)
     }
 
-    fn replace(&mut self, applied: AppliedState) {
-        self.applied = applied;
-        self.update_names();
-        let index = self.applied.last.map_or(0, |last| last.index);
+    pub(super) fn replica(&self) -> Rc<Replica> {
+        Rc::clone(&self.replica)
+    }
+
+    fn replace(&self, applied: AppliedState) {
+        self.update_names(&applied);
+        let index = applied.last.map_or(0, |last| last.index);
         self.events
             .borrow_mut()
-            .replace_state(index, &self.applied.state);
+            .replace_state(index, &applied.state);
+        self.replica.applied.replace(applied);
+        self.replica.last_command.set(None);
+        self.replica.growth.borrow_mut().on_snapshot();
     }
 
-    fn apply_entry(&mut self, entry: LogEntry) -> Option<CommandResult> {
-        let outcome = self.applied.apply(&entry);
-        self.update_names();
+    fn apply_entry(&self, entry: LogEntry) -> Option<CommandResult> {
+        let (mut applied, index) = (self.replica.applied.borrow_mut(), entry.log_id.index);
+        let outcome = applied.apply(&entry);
+        self.update_names(&applied);
+        let bytes = bincode::serialized_size(&entry).ok();
+        let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
+        self.replica
+            .growth
+            .borrow_mut()
+            .on_applied(index, bytes.unwrap_or_default());
         if let EntryPayload::Normal(command) = entry.payload {
-            let mut feed = self.events.borrow_mut();
-            feed.commit(entry.log_id.index, command, &self.applied.state);
+            self.replica.last_command.set(Some(index));
+            self.events
+                .borrow_mut()
+                .commit(index, command, &applied.state);
         }
         outcome
     }
 
-    fn update_names(&self) {
+    fn update_names(&self, applied: &AppliedState) {
         let mut names = self.names.borrow_mut();
-        names.update(&self.applied.membership, &self.applied.state);
+        names.update(&applied.membership, &applied.state);
     }
 }
 
@@ -136,7 +180,8 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     type SnapshotBuilder = ClusterSnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
-        Ok((self.applied.last, self.applied.membership.clone()))
+        let applied = self.replica.applied.borrow();
+        Ok((applied.last, applied.membership.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Option<CommandResult>>, StorageError>
@@ -150,10 +195,11 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
+        self.replica.growth.borrow_mut().on_snapshot();
         ClusterSnapshotBuilder {
             disk: self.disk.clone(),
-            // The clone shares the stored values.
-            applied: self.applied.clone(),
+            // The clone shares the stored values and the configuration entries.
+            applied: self.replica.applied.borrow().clone(),
         }
     }
 
@@ -183,12 +229,24 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let stored = self.disk.run_on_snapshot(|file| file.snapshot()).await;
-        let stored =
-            stored.map_err(storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read))?;
-        let bytes = stored.as_ref().map_or(0, |(_, data)| data.len());
-        self.disk.snapshot_size().set(bytes);
-        Ok(stored.map(|(meta, data)| snapshot(meta, data)))
+        let served = self.replica.served.take();
+        let stored = self.disk.run_on_snapshot(move |file| {
+            let current = file.snapshot_meta()?;
+            match served.filter(|(meta, ..)| Some(meta) == current.as_ref()) {
+                Some((meta, data, _)) => Ok(Some((meta, data))),
+                None => Ok(file
+                    .snapshot()?
+                    .map(|(meta, data)| (meta, Bytes::from(data)))),
+            }
+        });
+        let failed = storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read);
+        let Some((meta, data)) = stored.await.map_err(failed)? else {
+            return Ok(None);
+        };
+        self.disk.snapshot_size().set(data.len());
+        let served = (meta.clone(), data.clone(), Instant::now());
+        self.replica.served.replace(Some(served));
+        Ok(Some(snapshot(meta, data)))
     }
 }
 
@@ -199,25 +257,51 @@ pub(crate) struct ClusterSnapshotBuilder {
     applied: AppliedState,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+impl ClusterSnapshotBuilder {
+    /// Encodes and saves the state. Each piece of a large one is a job of its own, so that the log is written in between.
+    async fn save(&self) -> Result<Bytes, RaftFileError> {
         let (applied, size) = (self.applied.clone(), self.disk.snapshot_size().clone());
-        let written = self.disk.run_on_snapshot(move |file| {
-            let (meta, data) = (applied.meta(), encode(&applied.state));
+        let is_small = |data: &Bytes| data.len() <= limits::RAFT_SNAPSHOT_WRITE_BYTES;
+        let encoded = self.disk.run_on_snapshot(move |file| {
+            let data = Bytes::from(encode(&applied.state));
             size.set(data.len());
-            file.save_snapshot(&meta, &data)?;
-            Ok(snapshot(meta, data))
+            if is_small(&data) {
+                file.save_snapshot(&applied.meta(), &data)?;
+            }
+            Ok(data)
         });
-        let subject = ErrorSubject::Snapshot(Some(self.applied.meta().signature()));
-        written
-            .await
-            .map_err(storage_error(subject, ErrorVerb::Write))
+        let data = encoded.await?;
+        if is_small(&data) {
+            return Ok(data);
+        }
+        let mut record = 0;
+        for piece in data.chunks(limits::RAFT_SNAPSHOT_WRITE_BYTES) {
+            let piece = data.slice_ref(piece);
+            record = self
+                .disk
+                .run(move |file| file.stage_snapshot(record, &piece))
+                .await?;
+        }
+        let meta = self.applied.meta();
+        let save = move |file: &RaftFile| file.save_staged_snapshot(&meta, &data).map(|()| data);
+        self.disk.run_on_snapshot(save).await
     }
 }
 
-fn snapshot(meta: RaftSnapshotMeta, data: Vec<u8>) -> Snapshot {
+impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
+    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+        let meta = self.applied.meta();
+        let failed = storage_error(
+            ErrorSubject::Snapshot(Some(meta.signature())),
+            ErrorVerb::Write,
+        );
+        Ok(snapshot(meta, self.save().await.map_err(failed)?))
+    }
+}
+
+fn snapshot(meta: RaftSnapshotMeta, data: Bytes) -> Snapshot {
     Snapshot {
         meta,
-        snapshot: Box::new(data.into()),
+        snapshot: Box::new(data),
     }
 }

@@ -14,6 +14,10 @@ use super::types::Membership;
 pub(crate) struct MemberNames(BTreeMap<u64, Name>);
 
 impl MemberNames {
+    pub(super) fn get(&self, id: u64) -> Option<&Name> {
+        self.0.get(&id)
+    }
+
     /// Records the names in this state, and forgets former members.
     pub(super) fn update(&mut self, members: &Membership, state: &ClusterState) {
         let members = members.membership();
@@ -89,7 +93,7 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     fn identity_of(&self, id: u64, address: String) -> Identity {
-        let last_known = || self.names.borrow().0.get(&id).map(ToString::to_string);
+        let last_known = || self.names.borrow().get(id).map(ToString::to_string);
         let name = self.peers.name_of(NodeId(id)).or_else(last_known);
         Identity { id, name, address }
     }

@@ -6,11 +6,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::Arc;
 
+use rollcall_core::meta::config::{
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
+};
 use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};
 use rollcall_core::model::names::DataInfoId;
 use tempfile::TempDir;
 
 use super::*;
+use crate::meta::database::FORMAT_KEY;
 use crate::meta::database::tests::SmallFileSystem;
 
 fn put(name: &str, version: i64, value: &str) -> MetaCommand {
@@ -331,13 +335,13 @@ fn another_format_is_refused_by_its_number() {
     let directory = directory();
     let (store, _) = SettingsStore::open(directory.path()).expect("the first start");
     let database = store.database.expect("open");
-    overwrite_format(&database, SPEC.format + 1, None);
+    overwrite_format(&database, SPEC.format_with_configs + 1, None);
     drop(database);
 
     let refused = SettingsStore::open(directory.path()).expect_err("a newer format");
 
     assert!(
-        matches!(refused, OpenError::Format { found, .. } if found == SPEC.format + 1),
+        matches!(refused, OpenError::Format { found, .. } if found == SPEC.format_with_configs + 1),
         "{refused}"
     );
     assert!(
@@ -510,4 +514,78 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     }
     let (_, stored) = SettingsStore::open(disk.path()).expect("sound");
     assert_eq!(stored, state, "without the command that was refused");
+}
+
+/// Writes a configuration entry, or removes it.
+fn config(data_id: &str, content: Option<&str>) -> MetaCommand {
+    let key = ConfigKey::new("", "group", data_id).expect("a valid key");
+    let Some(content) = content else {
+        return MetaCommand::Config(ConfigCommand::Remove { key });
+    };
+    let entry = ConfigEntry::new(key, content.into(), ConfigAttributes::default(), 1);
+    MetaCommand::Config(ConfigCommand::Put {
+        entry: Arc::new(entry.expect("a small entry")),
+        expected: ConfigCondition::Any,
+    })
+}
+
+#[test]
+fn config_entries_of_a_single_node_leave_the_rest_of_the_file_as_earlier_releases_read_it() {
+    let directory = directory();
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    let value = put("kept", 1, "value");
+
+    for command in [
+        config("a", Some("old")),
+        config("b", Some("b")),
+        value.clone(),
+        config("a", Some("new")),
+        config("b", None),
+    ] {
+        apply_and_record(&mut store, &mut state, command);
+    }
+
+    let stored = read(store.database.as_ref().expect("open")).expect("sound");
+    assert_eq!(
+        (stored.state, stored.commands),
+        (None, vec![(0, encode(&value))])
+    );
+    drop(store);
+    assert_eq!(
+        (format_of(&directory), reopened(&directory)),
+        (SPEC.format, state)
+    );
+}
+
+#[test]
+fn config_entries_of_a_cluster_raise_the_format_and_replace_those_in_the_file() {
+    let directory = directory();
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    apply_and_record(&mut store, &mut state, config("standalone", Some("x")));
+    let (cluster, mut state) = (ClusterId(7), MetaState::default());
+    store.save(cluster, None, &state).expect("room");
+
+    let commands = [config("a", Some("x"))];
+    state.apply(commands[0].clone()).expect("room");
+    store.save(cluster, Some(&commands), &state).expect("room");
+
+    drop(store);
+    assert_eq!(
+        (format_of(&directory), reopened(&directory)),
+        (SPEC.format_with_configs, state)
+    );
+}
+
+#[test]
+fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
+    let directory = directory();
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("the first start");
+    apply_and_record(&mut store, &mut state.clone(), config("refused", Some("x")));
+    // As after a commit that reached the disk but returned an error.
+    (store.database, store.configs) = (None, ConfigStore::default());
+
+    apply_and_record(&mut store, &mut state, config("a", Some("x")));
+
+    drop(store);
+    assert_eq!(reopened(&directory), state);
 }

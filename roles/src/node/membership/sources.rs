@@ -12,10 +12,10 @@ use futures_channel::oneshot;
 use rollcall_core::cluster::slots::TableChange;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
 use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex, NotCommitted, ProposalId};
 use rollcall_core::meta::membership::{Event, Source};
+use rollcall_core::meta::{MetaCommand, MetaRefusal};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
 
@@ -74,7 +74,19 @@ impl ConsensusSources {
         let Some(pending) = self.pending.borrow_mut().remove(&proposal) else {
             return;
         };
-        if outcome.is_ok() {
+        // A write that changes no configuration entry is answered without a commit.
+        let is_committed = match outcome {
+            Ok(result)
+                if pending
+                    .admin_command
+                    .as_ref()
+                    .is_some_and(MetaCommand::is_config) =>
+            {
+                matches!(result, Ok(ClusterApplied::Admin(it)) if it.changed_configs() > 0)
+            }
+            other => other.is_ok(),
+        };
+        if is_committed {
             let mut commits = self.commit_latency.get();
             commits.add(Clock::monotonic().since(pending.started_at));
             self.commit_latency.set(commits);
@@ -205,10 +217,16 @@ impl ClusterMember {
         };
         // Bounded by the sources' limits of pending proposals.
         self.sources.pending.borrow_mut().insert(proposal, pending);
-        if !self.sources.submit(source, proposal, command) {
-            let busy = ConsensusEvent::ProposalResult(proposal, Err(NotCommitted::Busy));
-            self.on_consensus(source, true, busy);
-        }
+        let outcome = match self.check_config_support(&command) {
+            Ok(()) if self.sources.submit(source, proposal, command) => return,
+            Ok(()) => Err(NotCommitted::Busy),
+            Err(refusal) => Ok(Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))),
+        };
+        self.on_consensus(
+            source,
+            true,
+            ConsensusEvent::ProposalResult(proposal, outcome),
+        );
     }
 
     async fn propose_to(
@@ -241,10 +259,22 @@ impl ClusterMember {
         self: Rc<Self>,
         command: MetaCommand,
     ) -> Result<ProposalOutcome, ProposalError> {
+        let is_config = command.is_config();
         let result = self.propose_with_retry(command).await;
         match result.outcome.map_err(ProposalError::NotCommitted)? {
             Ok(ClusterApplied::Admin(applied)) => {
-                let affected = total_affected(result.core_replies.unwrap_or_default()).await;
+                // Without a command of its own, the result rests on earlier ones.
+                let barrier = || {
+                    Some(
+                        self.node
+                            .settings
+                            .upgrade()
+                            .filter(|_| is_config)?
+                            .sync_cores(),
+                    )
+                };
+                let replies = result.core_replies.or_else(barrier);
+                let affected = total_affected(replies.unwrap_or_default()).await;
                 affected
                     .map(|affected| ProposalOutcome { applied, affected })
                     .map_err(ProposalError::NoResponse)
@@ -256,15 +286,23 @@ impl ClusterMember {
     }
 
     /// Proposes again if the leader was lost before it responded, or if the meta node that took the
-    /// command cannot write its log and another may. Admin commands are idempotent.
-    async fn propose_with_retry(self: &Rc<Self>, command: MetaCommand) -> ProposalResult {
+    /// command cannot write its log and another may. A batch of configuration writes is applied only
+    /// once, and the other admin commands are idempotent.
+    async fn propose_with_retry(self: &Rc<Self>, mut command: MetaCommand) -> ProposalResult {
         let started_at = Clock::monotonic();
         loop {
-            let result = self.propose(ClusterCommand::Admin(command.clone())).await;
+            let mut result = self.propose(ClusterCommand::Admin(command.clone())).await;
             let is_lost = matches!(
                 result.outcome,
                 Err(NotCommitted::Unknown | NotCommitted::LogFailed)
             );
+            if let MetaCommand::ConfigBatch(batch) = &mut command {
+                // The failure of a retry says nothing about the earlier proposal.
+                if batch.is_retry && !matches!(result.outcome, Ok(Ok(_))) {
+                    result.outcome = Err(NotCommitted::Unknown);
+                }
+                batch.is_retry |= result.outcome == Err(NotCommitted::Unknown);
+            }
             if !is_lost || Clock::monotonic().since(started_at) >= ADMIN_COMMAND_TIMEOUT {
                 return result;
             }

@@ -5,10 +5,13 @@ use std::fs;
 use openraft::{CommittedLeaderId, EntryPayload, Membership, StoredMembership};
 use redb::StorageBackend;
 use rollcall_core::cluster::slots::SlotCount;
+use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
+use rollcall_core::meta::config::ConfigBatch;
 use tempfile::TempDir;
 
 use super::*;
+use crate::meta::database::FORMAT_KEY;
 use crate::meta::database::tests::SmallFileSystem;
 
 const NODE: u64 = 0x0123_4567_89ab_cdef;
@@ -341,4 +344,55 @@ fn the_raft_file_format_is_unchanged() {
         (SPEC.format, written.len(), crc32fast::hash(&written)),
         (1, 252, 3_418_849_933)
     );
+}
+
+#[test]
+fn a_staged_snapshot_replaces_the_stored_one_only_when_it_is_complete_and_newer() {
+    let file = filled(&directory());
+    let before = file.snapshot().expect("sound");
+    let data: Vec<u8> = (0..=250).cycle().take(3 * CHUNK_BYTES).collect();
+    let stage = || {
+        let pieces = data.chunks(CHUNK_BYTES + 9);
+        pieces.fold(0, |next, piece| {
+            file.stage_snapshot(next, piece).expect("room")
+        })
+    };
+
+    stage();
+    assert!(file.snapshot().expect("sound") == before);
+    file.save_staged_snapshot(&meta(3), &data).expect("room");
+    assert!(file.snapshot().expect("sound") == before);
+    file.stage_snapshot(20, b"left by an interrupted snapshot")
+        .expect("room");
+    stage();
+    file.save_staged_snapshot(&meta(8), &data).expect("room");
+
+    assert!(file.snapshot().expect("sound") == Some((meta(8), data)));
+}
+
+#[test]
+fn the_format_rises_with_the_first_config_command_in_the_log_or_in_a_snapshot() {
+    let format = |file: &RaftFile| read_metadata(&file.database, FORMAT_KEY).expect("sound");
+    let config = ClusterCommand::Admin(MetaCommand::ConfigBatch(ConfigBatch {
+        writer: 1,
+        sequence: 1,
+        is_retry: false,
+        commands: Vec::new(),
+    }));
+    let mut state = ClusterState::default();
+    state.apply(config.clone()).expect("a batch");
+    let (by_log, by_snapshot) = (filled(&directory()), filled(&directory()));
+    assert_eq!(format(&by_log), Some(vec![1, 0, 0, 0]));
+
+    let (log_id, payload) = (log_id(10), EntryPayload::Normal(config));
+    by_log
+        .append(&[LogEntry { log_id, payload }], None)
+        .expect("room");
+    by_snapshot
+        .install_snapshot(&meta(20), &encode(&state))
+        .expect("room");
+
+    for file in [by_log, by_snapshot] {
+        assert_eq!(format(&file), Some(vec![2, 0, 0, 0]));
+    }
 }

@@ -1,0 +1,34 @@
+//! The metrics of the configuration entries.
+
+use super::Exposition;
+use crate::admin::ConfigFacts;
+
+pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
+    text.family(
+        "config_entries",
+        "Config entries in this node's replica.",
+        "gauge",
+    );
+    text.sample("config_entries", "", facts.entries);
+    text.family(
+        "config_bytes",
+        "Total size of the content of the config entries.",
+        "gauge",
+    );
+    text.sample("config_bytes", "", facts.bytes);
+    let help = "Writes of config entries through this node, by result: changed, unchanged, conflict, refused or failed.";
+    text.family("config_writes_total", help, "counter");
+    for (result, count) in [
+        ("changed", facts.changed),
+        ("unchanged", facts.unchanged),
+        ("conflict", facts.conflicts),
+        ("refused", facts.refused),
+        ("failed", facts.failed),
+    ] {
+        text.sample(
+            "config_writes_total",
+            &format!("result=\"{result}\""),
+            count,
+        );
+    }
+}

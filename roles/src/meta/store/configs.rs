@@ -1,0 +1,48 @@
+//! The configuration entries in the settings file.
+//!
+//! They have their own table with one row each, so a write costs only what it changes, and a
+//! release without them ignores them.
+
+use std::sync::Arc;
+
+use redb::{
+    Database, ReadableDatabase, ReadableTable, TableDefinition, TableError, WriteTransaction,
+};
+use rollcall_core::meta::config::{ConfigChange, ConfigEntry, ConfigStore};
+
+use crate::meta::database::{decode, encode};
+
+/// Created by the first entry.
+const CONFIGS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("configs");
+
+/// Reads all entries.
+pub(super) fn read(database: &Database) -> Result<ConfigStore, redb::Error> {
+    let table = match database.begin_read()?.open_table(CONFIGS) {
+        Err(TableError::TableDoesNotExist(_)) => return Ok(ConfigStore::default()),
+        table => table?,
+    };
+    let undecodable = || redb::Error::Corrupted("a config entry cannot be decoded".to_owned());
+    let rows = table.iter()?;
+    rows.map(|row| decode::<Arc<ConfigEntry>>(row?.1.value()).ok_or_else(undecodable))
+        .collect()
+}
+
+/// Changes the table, which holds `stored`, so that it holds `after`.
+pub(super) fn write(
+    write: &WriteTransaction,
+    stored: &ConfigStore,
+    after: &ConfigStore,
+) -> Result<(), redb::Error> {
+    let mut changes = stored.changes_to(after).peekable();
+    if changes.peek().is_none() {
+        return Ok(());
+    }
+    let mut table = write.open_table(CONFIGS)?;
+    for change in changes {
+        match change {
+            ConfigChange::Stored(entry) => table.insert(&*encode(entry.key()), &*encode(entry))?,
+            ConfigChange::Removed(key) => table.remove(&*encode(key))?,
+        };
+    }
+    Ok(())
+}
