@@ -22,6 +22,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::host;
 
 use crate::admin::{Pending, ProposalError, ProposalOutcome, QueryError};
+use crate::config::Config;
 use crate::meta::store::SettingsStore;
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
 use crate::runtime::messages::ToCore;
@@ -66,12 +67,12 @@ impl UnsavedCommands {
 }
 
 impl AdminSettings {
-    /// `state` is the content of `store`. Without `config_api`, this node writes no configuration entry.
+    /// `state` is the content of `store`.
     pub(crate) fn new(
         cores: Rc<CoreClient>,
         store: SettingsStore,
         state: MetaState,
-        config_api: bool,
+        config: &Config,
     ) -> Self {
         Self {
             cores,
@@ -83,7 +84,7 @@ impl AdminSettings {
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
             unsaved: RefCell::default(),
-            config_writer: ConfigWriter::new(config_api),
+            config_writer: ConfigWriter::new(config.nacos.config_api),
         }
     }
 
