@@ -32,9 +32,9 @@ mod tests;
 
 pub use auth::access::AccessPolicy;
 pub use node::{
-    AdminNode, AdvertisedBolt, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeEntry,
-    NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError, RaftFacts, Roles,
-    SlotFacts,
+    AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
+    NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
+    RaftFacts, Roles, SlotFacts,
 };
 pub use peer_query::AdminPeerQuery;
 pub use server::AdminServer;

@@ -152,6 +152,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         tls: ports.tls,
         access: plan.nacos.access,
     };
+    drop(plan.setup); // It holds the settings of the previous run, which may be large.
     let served = executor::run_control(&control, |wakeup| {
         drop(runtime);
         serve(served, wakeup)
@@ -435,13 +436,13 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     for (protocol, address) in other_listeners {
         tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
     }
-    let admin_state = MetaState::clone(&admin_state);
+    let admin_state = Arc::unwrap_or_clone(admin_state);
     let is_import = cluster.is_some() && store.cluster().is_none();
     let standalone = is_import.then(|| admin_state.clone());
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
-    let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state);
+    let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state, &config);
     let control = Control::new(
         cores,
         settings,

@@ -14,6 +14,7 @@ mod centers;
 mod claims;
 mod closes;
 mod config_admin;
+mod config_store;
 mod dns;
 mod door;
 mod drain;

@@ -141,6 +141,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         refused_settings: 0,
         sofa_format: crate::config::SofaFormat::V5,
         trust: None,
+        configs: Default::default(),
     };
     FakeNode {
         facts: RefCell::new(facts),

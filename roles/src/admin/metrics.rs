@@ -5,6 +5,7 @@
 //! keeps scrapes of many cores small.
 
 mod cluster;
+mod config_store;
 mod links;
 #[cfg(test)]
 mod reference;
@@ -39,6 +40,7 @@ pub(crate) fn exposition(
     node_metrics(&mut text, facts, push_stopped, responses);
     health_metrics(&mut text, facts);
     settings_metrics(&mut text, facts);
+    config_store::write(&mut text, facts.configs);
     refusal_metrics(&mut text, guard);
     if let Some(cluster) = &facts.cluster {
         links::write(&mut text, cluster.link_table());
@@ -289,6 +291,7 @@ mod tests {
             refused_settings: 0,
             sofa_format: crate::config::SofaFormat::V5,
             trust: None,
+            configs: Default::default(),
         }
     }
 

@@ -157,6 +157,27 @@ pub struct NodeFacts {
     pub sofa_format: SofaFormat,
     /// How the node verifies other data centers, if it has a certificate authority.
     pub trust: Option<Arc<TlsClientFiles>>,
+    /// The configuration entries.
+    pub configs: ConfigFacts,
+}
+
+/// The size of the configuration store, and the writes through this node by result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ConfigFacts {
+    /// The number of entries.
+    pub entries: usize,
+    /// The size of their content.
+    pub bytes: usize,
+    /// Writes that changed an entry.
+    pub changed: u64,
+    /// Writes that had nothing to change.
+    pub unchanged: u64,
+    /// Writes whose compare-and-set failed.
+    pub conflicts: u64,
+    /// Writes that were refused for another reason, such as a limit.
+    pub refused: u64,
+    /// Writes that are not known to be committed.
+    pub failed: u64,
 }
 
 /// The configured address for clients.

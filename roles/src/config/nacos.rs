@@ -24,6 +24,8 @@ pub struct NacosConfig {
     pub context_path: ContextPath,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
+    /// Whether configuration entries may be changed through this node.
+    pub config_api: bool,
     /// Whether Nacos cluster names and SOFARegistry zones map to each other.
     pub clusters_are_zones: bool,
     /// The clients whose requests are all logged.
@@ -85,6 +87,7 @@ impl NacosConfig {
                 "must be \"/\", or a path outside /v1 such as \"/nacos\"",
             ),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
+            config_api: settings.parsed("nacos", "config_api", true, YES_OR_NO),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),
             traced: settings.parsed(
                 "nacos",

@@ -59,6 +59,7 @@ impl admin::AdminNode for Control {
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
             refused_settings: self.refused_settings.get(),
+            configs: self.settings.config_facts(),
             tls_expires_ms: self.tls.expires_at_ms(),
             ..self.facts.clone()
         }
@@ -181,10 +182,17 @@ impl admin::AdminNode for Control {
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
         let admitted = self.settings.state().admit(&command);
-        let result: Pending<_> = match (admitted, self.member.get()) {
+        let (member, settings) = (self.member.get().cloned(), Rc::clone(&self.settings));
+        let commit = move |command| -> Pending<_> {
+            match &member {
+                Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
+                None => Rc::clone(&settings).propose_standalone(command),
+            }
+        };
+        let result: Pending<_> = match (admitted, command) {
             (Err(why), _) => Box::pin(ready(Err(ProposalError::Oversized(why)))),
-            (Ok(()), Some(member)) => Box::pin(Rc::clone(member).commit_admin_command(command)),
-            (Ok(()), None) => Rc::clone(&self.settings).propose_standalone(command),
+            (Ok(()), MetaCommand::Config(command)) => self.settings.write_config(command, commit),
+            (Ok(()), command) => commit(command),
         };
         let refused = Rc::clone(&self.refused_settings);
         Box::pin(async move {
@@ -236,6 +244,7 @@ pub(crate) fn initial_facts(
         refused_settings: 0,
         sofa_format: config.admin.sofaregistry_format,
         trust: config.tls.trust().map(Arc::new),
+        configs: admin::ConfigFacts::default(),
         tls_expires_ms: None,
     }
 }
