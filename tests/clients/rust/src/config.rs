@@ -67,12 +67,5 @@ async fn connect(command: &Command) -> Result<ConfigService, Failure> {
         .server_addr(&command.servers)
         .namespace(command.instance.clone().unwrap_or_default())
         .cache_dir(std::env::var("DRIVER_HOME")?);
-    let builder = match command.user.as_ref().zip(command.password.as_ref()) {
-        Some((user, password)) => {
-            let props = props.auth_username(user).auth_password(password);
-            ConfigServiceBuilder::new(props).enable_auth_plugin_http()
-        }
-        None => ConfigServiceBuilder::new(props),
-    };
-    Ok(builder.build().await?)
+    Ok(ConfigServiceBuilder::new(props).build().await?)
 }

@@ -32,8 +32,6 @@ struct Command {
     data_id: String,
     values: Vec<String>,
     servers: String,
-    user: Option<String>,
-    password: Option<String>,
     value: String,
     cas_md5: Option<String>,
 }
