@@ -4,8 +4,11 @@
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Cluster, Random, Registration, Rollcall, WAIT_TIMEOUT, http};
+use rollcall_tests::{Cluster, Random, Registration, Rollcall, WAIT_TIMEOUT, cpu, http};
+use serde_json::json;
 
 use rollcall_tests::cluster_checks::wait_until_settled;
 
@@ -112,4 +115,96 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
     watcher.heartbeat();
     let shown = watcher.take_received_lists();
     assert!(shown.iter().all(|list| list.strings().len() == CLIENTS));
+}
+
+/// Nacos clients that follow redirects.
+struct NacosClients {
+    /// Each client with the gRPC address of its node.
+    clients: Vec<(NacosGrpcClient, SocketAddr)>,
+    moves: usize,
+}
+
+impl NacosClients {
+    fn connect(nodes: &[Rollcall], counts: [usize; 3]) -> Self {
+        let servers = nodes.iter().map(Rollcall::nacos_grpc).zip(counts);
+        let servers = servers.flat_map(|(server, count)| std::iter::repeat_n(server, count));
+        let clients = servers.map(Self::connect_one).collect();
+        Self { clients, moves: 0 }
+    }
+
+    fn connect_one(server: SocketAddr) -> (NacosGrpcClient, SocketAddr) {
+        let mut client = NacosGrpcClient::connect(server);
+        let response = client.call("HealthCheckRequest", &json!({}));
+        assert_eq!(response["success"], true);
+        (client, server)
+    }
+
+    /// Follows redirects until the clients of each node, by its own count too, satisfy `is_done`.
+    fn follow_until(&mut self, nodes: &[Rollcall], is_done: impl Fn(&[usize]) -> bool) {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            for client in &mut self.clients {
+                if let Some(server) = client.0.redirected_to() {
+                    *client = Self::connect_one(server);
+                    self.moves += 1;
+                }
+            }
+            let count = |node: &Rollcall| {
+                let clients = self.clients.iter();
+                clients.filter(|it| it.1 == node.nacos_grpc()).count()
+            };
+            let agrees = |it: &Rollcall| it.metric("rollcall_connections") == count(it) as u64;
+            let counts: Vec<_> = nodes.iter().map(count).collect();
+            if is_done(&counts) && nodes.iter().all(agrees) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "the nodes have {counts:?}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+#[test]
+fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
+    wait_until_healthy(&nodes);
+    let mut clients = NacosClients::connect(&nodes, [0, 10, 20]);
+    let ask = |node: usize, method, path: &str| {
+        http::request(nodes[node].addresses.session, method, path, None).body
+    };
+    let smart_reload = "/nacos/v2/core/loader/smartReloadCluster";
+
+    assert_eq!(
+        ask(1, "GET", &format!("{smart_reload}?loaderFactor=1")),
+        "Ok"
+    );
+    assert_eq!(ask(1, "GET", smart_reload), "Ok");
+    clients.follow_until(&nodes, |counts| counts == [10, 10, 10]);
+    assert_eq!(clients.moves, 10);
+
+    let to = nodes[0].nacos();
+    let gather = format!("/nacos/v2/core/loader/reloadCurrent?count=1&redirectAddress={to}");
+    assert_eq!([1, 2].map(|node| ask(node, "GET", &gather)), ["success"; 2]);
+    clients.follow_until(&nodes, |counts| counts == [28, 1, 1]);
+    let smart_reload = "/nacos/v3/admin/core/loader/smartReloadCluster";
+    assert_eq!(ask(0, "POST", smart_reload), "Ok");
+    clients.follow_until(&nodes, |counts| counts == [10, 10, 10]);
+    assert_eq!(clients.moves, 10 + 18 + 18);
+}
+
+#[test]
+fn a_small_cluster_becomes_even_by_itself() {
+    let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
+    let nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
+
+    let mut clients = NacosClients::connect(&nodes, [0, 10, 20]);
+    cpu::release();
+
+    clients.follow_until(&nodes, |counts| {
+        counts.iter().all(|it| (8..=12).contains(it))
+    });
+    assert!(clients.moves <= 15, "{} moves", clients.moves);
 }

@@ -1,15 +1,20 @@
 //! Load and limits: load never causes a registration to be refused, and a request over a limit gets
 //! an explicit error.
 
+use std::collections::BTreeSet;
 use std::io::{ErrorKind, Write};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::frame::Frame;
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::RegisterResult;
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Options, RawClient, Registration, Rollcall, Text, eventually, timing,
+    CLOSE_TIMEOUT, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
+    timing,
 };
+use serde_json::{Value as Json, json};
 
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
@@ -137,4 +142,98 @@ on_one_and_two_cores! {
             assert!(fair.contains(&share), "core {core} has {share} %");
         }
     }
+}
+
+fn registration(port: u16) -> Json {
+    let instance = json!({"ip": "10.0.0.1", "port": port});
+    json!({"serviceName": "shop", "type": "registerInstance", "instance": instance})
+}
+
+/// Whether the server closes a new gRPC connection without a response to its first call.
+fn resets_grpc_client(server: SocketAddr) -> bool {
+    NacosGrpcClient::try_connect(server).is_none_or(|mut client| {
+        client.open_stream();
+        client.set_up("other");
+        client.call("InstanceRequest", &registration(99)).is_null()
+    })
+}
+
+#[test]
+fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
+    let options = Options::cores(2).with_nacos();
+    let options = options.set("session.connections_per_app_max", 3);
+    let node = Rollcall::with(options.set("session.connections_max", 5));
+    let admitted = |app, port| {
+        let mut client = NacosGrpcClient::connect_as(node.nacos_grpc(), app);
+        let response = client.call("InstanceRequest", &registration(port));
+        (response["success"] == true).then_some(client)
+    };
+    let mut clients = [1, 2, 3].map(|port| admitted("shop", port).expect("there is room"));
+    let wait_for_closes = || eventually("3 are left", || node.metric("rollcall_connections") == 3);
+
+    for is_call_first in [false, true] {
+        let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
+        client.open_stream();
+        if is_call_first {
+            assert_eq!(
+                client.call("InstanceRequest", &registration(4))["errorCode"],
+                301
+            );
+            client.start_call("InstanceRequest", &registration(4));
+        }
+        client.set_up("shop");
+        if !is_call_first {
+            client.start_call("InstanceRequest", &registration(4));
+        }
+        assert_ne!(client.response()["success"], true);
+        // The close can overtake the reset request only if a call is unread.
+        let resets = std::iter::from_fn(|| client.next_reset()).count();
+        assert!(resets == 1 || !is_call_first);
+        wait_for_closes();
+    }
+    // A repeated setup is no further connection.
+    clients[0].set_up("shop");
+    assert_eq!(
+        clients[0].call("HealthCheckRequest", &json!({}))["success"],
+        true
+    );
+
+    let _others = [5, 6].map(|port| admitted("pay", port).expect("there is room"));
+    assert!(
+        [node.nacos_grpc(), node.nacos()]
+            .into_iter()
+            .all(resets_grpc_client)
+    );
+    let mut list = clients[0].subscribe("shop")["serviceInfo"].take();
+    let ports = |list: &Json| -> BTreeSet<_> {
+        let hosts = list["hosts"].as_array().into_iter().flatten();
+        hosts.filter_map(|host| host["port"].as_u64()).collect()
+    };
+    while !ports(&list).contains(&6) {
+        list = clients[0].next_push().expect("a push");
+    }
+    assert_eq!(ports(&list), [1, 2, 3, 5, 6].into());
+}
+
+#[test]
+fn a_starting_node_refuses_nacos_clients_instead_of_making_them_wait() {
+    let cluster = Cluster::new();
+    // It cannot finish starting without the other meta nodes.
+    let node = Rollcall::launch(cluster.options(0).with_nacos());
+    eventually("the ports are bound", || {
+        !node.logged("listening").is_empty()
+    });
+
+    assert!(resets_grpc_client(node.nacos_grpc()));
+    assert!(resets_grpc_client(node.nacos()));
+    let reply = http::get(node.nacos(), "/nacos/v1/ns/instance/list?serviceName=shop");
+    assert!(
+        reply.status == 503 && reply.body.contains("starting"),
+        "{reply:?}"
+    );
+
+    let _others = [1, 2].map(|index| Rollcall::launch(cluster.options(index)));
+    eventually("it is ready", || !node.logged("ready").is_empty());
+    assert!(node.counts().contains("Publisher count: 0"));
+    assert!(!resets_grpc_client(node.nacos_grpc()));
 }

@@ -1,8 +1,12 @@
 //! Third-party Nacos clients, among themselves and together with SOFARegistry clients.
 
+mod applications;
+mod config_clients;
+mod connections;
 mod operators;
 mod updates;
 
+use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
@@ -10,7 +14,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::program::free_port;
 use rollcall_tests::{
     ClientKind, Cluster, EVERY_NACOS_CLIENT, Options, Rollcall, SimClient, Text, cpu, eventually,
-    timing,
+    http, timing,
 };
 
 const NEWEST: ClientKind = ClientKind::Nacos("3.2.1");
@@ -18,6 +22,30 @@ const OTHERS: ClientKind = ClientKind::Java("6.5.6");
 
 fn node(cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).with_nacos())
+}
+
+/// The addresses of all nodes, as clients are configured with them.
+fn server_list(nodes: &[Rollcall]) -> String {
+    let addresses: Vec<_> = nodes.iter().map(|it| it.nacos().to_string()).collect();
+    addresses.join(",")
+}
+
+/// Redirects all Java clients to the first node.
+fn gather_clients(nodes: &[Rollcall]) {
+    let to = nodes[0].nacos();
+    let path = format!("/nacos/v2/core/loader/reloadCurrent?count=0&redirectAddress={to}");
+    let due = Cell::new(Instant::now());
+    eventually("the other nodes have no clients", || {
+        // A client tries the target only once.
+        if due.get() <= Instant::now() {
+            due.set(Instant::now() + Duration::from_secs(10));
+            for node in &nodes[1..] {
+                assert_eq!(http::get(node.addresses.session, &path).body, "success");
+            }
+        }
+        let mut others = nodes[1..].iter();
+        others.all(|node| node.metric("rollcall_connections") == 0)
+    });
 }
 
 fn all_see<T: Clone + Into<Text>>(clients: &mut [SimClient], instances: &[T]) {
@@ -63,6 +91,8 @@ on_one_and_two_cores! {
         all_see(&mut clients, &of(1));
         clients[0].unregister("serves");
         clients[0].lists_until("sees", |seen| seen.strings().is_empty());
+        // The drivers report an error of the library's `unsubscribe`.
+        clients.iter_mut().for_each(|client| client.unregister("sees"));
     }
 
     fn clients_of_both_worlds_find_each_other(cores: usize) {

@@ -95,6 +95,8 @@ impl Cluster {
             Some(host) => Options::cores(1).on_host(host),
             None => Options::cores(1),
         };
+        // Raw clients do not reconnect when a node sheds them.
+        let options = options.set("session.balance_after_ms", 0);
         let settings = self.settings.iter();
         settings
             .fold(options, |options, (key, value)| options.set(key, value))

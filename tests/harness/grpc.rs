@@ -47,23 +47,44 @@ pub struct NacosGrpcClient {
     last_stream: u32,
     responses: Receiver<Json>,
     pushes: Receiver<Json>,
+    resets: Receiver<Json>,
 }
 
 impl NacosGrpcClient {
     /// Connects and opens the client's stream.
     pub fn connect(server: SocketAddr) -> Self {
+        Self::connect_as(server, "raw")
+    }
+
+    /// Connects and opens the stream of a client of this application.
+    pub fn connect_as(server: SocketAddr, app: &str) -> Self {
         let client = Self::connect_without_stream(server);
-        let setup = json!({"clientVersion": "raw", "labels": {"AppName": "raw"}});
-        let setup = encode("ConnectionSetupRequest", &setup, None);
-        let head = head(PUSH_STREAM, "/BiRequestStream/requestBiStream");
-        let frames = [head, frame(DATA, 0, PUSH_STREAM, &setup)];
-        client.writer.send(&frames.concat());
+        client.open_stream();
+        client.set_up(app);
         client
+    }
+
+    /// Opens the stream on which the server sends requests.
+    pub fn open_stream(&self) {
+        let head = head(PUSH_STREAM, "/BiRequestStream/requestBiStream");
+        self.writer.send(&head);
+    }
+
+    /// Introduces the client on its stream.
+    pub fn set_up(&self, app: &str) {
+        let setup = json!({"clientVersion": "raw", "labels": {"AppName": app}});
+        let setup = encode("ConnectionSetupRequest", &setup, None);
+        self.writer.send(&frame(DATA, 0, PUSH_STREAM, &setup));
     }
 
     /// Connects like a proxy that uses a connection for each call.
     pub fn connect_without_stream(server: SocketAddr) -> Self {
-        let socket = TcpStream::connect(server).expect("the gRPC port accepts connections");
+        Self::try_connect(server).expect("the gRPC port accepts connections")
+    }
+
+    /// Connects without a stream. Returns `None` if a reset arrives first.
+    pub fn try_connect(server: SocketAddr) -> Option<Self> {
+        let socket = TcpStream::connect(server).ok()?;
         socket.set_nodelay(true).expect("a socket");
         let writer = Writer(Arc::new(Mutex::new(socket.try_clone().expect("a socket"))));
         let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
@@ -73,24 +94,33 @@ impl NacosGrpcClient {
         writer.send(&frame(WINDOW_UPDATE, 0, 0, &increment));
         let (response_sender, responses) = mpsc::channel();
         let (push_sender, pushes) = mpsc::channel();
+        let (reset_sender, resets) = mpsc::channel();
         let reader = Reader {
             socket,
             writer: writer.clone(),
             responses: response_sender,
             pushes: push_sender,
+            resets: reset_sender,
         };
         thread::spawn(move || reader.run());
-        Self {
+        Some(Self {
             token: None,
             writer,
             last_stream: PUSH_STREAM,
             responses,
             pushes,
-        }
+            resets,
+        })
     }
 
     /// Makes a call and returns the response. That is null if the call or the connection ends without one.
     pub fn call(&mut self, kind: &str, body: &Json) -> Json {
+        self.start_call(kind, body);
+        self.response()
+    }
+
+    /// Sends a call without waiting for its response.
+    pub fn start_call(&mut self, kind: &str, body: &Json) {
         self.last_stream += 2;
         let message = encode(kind, body, self.token.as_deref());
         let mut bytes = head(self.last_stream, "/Request/request");
@@ -100,7 +130,24 @@ impl NacosGrpcClient {
             bytes.extend(frame(DATA, flags, self.last_stream, chunk));
         }
         self.writer.send(&bytes);
+    }
+
+    /// Waits for the response to the call that was started.
+    pub fn response(&self) -> Json {
         receive(&self.responses).unwrap_or_default()
+    }
+
+    /// Waits for a `ConnectResetRequest`. Returns `None` once the connection has ended.
+    pub fn next_reset(&self) -> Option<Json> {
+        receive(&self.resets)
+    }
+
+    /// The gRPC address to which the server has redirected this client, if it has.
+    pub fn redirected_to(&self) -> Option<SocketAddr> {
+        let reset = self.resets.try_recv().ok()?;
+        let port: u16 = reset["serverPort"].as_str()?.parse().ok()?;
+        let ip = reset["serverIp"].as_str()?.parse().ok()?;
+        Some(SocketAddr::new(ip, port + 1_000))
     }
 
     /// Registers an ephemeral instance, such as `{"ip": "10.0.0.1", "port": 80}`.
@@ -158,6 +205,7 @@ struct Reader {
     writer: Writer,
     responses: Sender<Json>,
     pushes: Sender<Json>,
+    resets: Sender<Json>,
 }
 
 impl Reader {
@@ -191,6 +239,9 @@ impl Reader {
     }
 
     fn on_request(&self, mut request: Json) {
+        if request.get("serverIp").is_some() {
+            return drop(self.resets.send(request));
+        }
         let list = request.get_mut("serviceInfo").map(Json::take);
         let kind = match list {
             Some(_) => "NotifySubscriberResponse",
