@@ -5,6 +5,8 @@
 //! port silently. So each port is first probed without it, under a lock that excludes a process
 //! starting at the same time.
 
+mod refuser;
+
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::AsFd;
@@ -15,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+
+pub use refuser::{RefusedPort, Refuser};
 
 /// How long to wait for another process that is binding the same port.
 const PORT_LOCK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,6 +1,8 @@
 //! The Nacos admin endpoints that list clients and move them to other nodes. Requests for these
 //! paths on the Nacos port are handed over to this server.
 
+pub(in crate::admin) mod moves;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -16,15 +18,15 @@ use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, discovery};
-use crate::admin::endpoint::{NacosMove, NacosView};
+use crate::admin::endpoint::NacosView;
 use crate::admin::gather::{self, JsonStream};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params;
-use crate::admin::params::{Params, canonical};
-use crate::admin::reply::{ApiError, text};
-use crate::runtime::messages::{ClientMove, ClientsToMove};
+use crate::admin::params::canonical;
+use crate::admin::reply::ApiError;
 
-/// The default fraction by which a node may exceed its share of clients.
+pub(in crate::admin) use moves::move_clients;
+
+/// The default fraction by which a node may deviate from its share of clients.
 const LOADER_FACTOR: f64 = 0.1;
 /// The JSON before and after the result, in all but the oldest of these APIs.
 const ENVELOPE: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
@@ -296,62 +298,4 @@ async fn client_counts(
     Ok(std::iter::once((own, Some(local_count)))
         .chain(others)
         .collect())
-}
-
-/// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
-pub(in crate::admin) async fn move_clients(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-    which: NacosMove,
-) -> Result<HttpResponse, ApiError> {
-    // Parameters are in the query string or, in version 3, in a form.
-    let form = Params::from_optional_form(call.headers(), &call.request.body)?;
-    let param = |name| call.params.value(name).or_else(|| form.value(name));
-    let required = |name| param(name).ok_or_else(|| ApiError::missing(name));
-    let to = param("redirectAddress");
-    let to = to.map(|to| params::connection("redirectAddress", to));
-    let to = to.transpose()?.map(|to| to.to_string().into());
-    let who = match which {
-        NacosMove::One => ClientsToMove::One(client(required("connectionId")?)?),
-        NacosMove::DownTo => {
-            let max = required("count")?.parse::<u64>();
-            let max = max.map_err(|_| ApiError::Parameter {
-                name: "count",
-                why: "must be the number of clients to keep on this node".into(),
-            })?;
-            surplus(gather::counts(node).await?.connections, max as f64)
-        }
-        NacosMove::ToShare => {
-            let factor = param("loaderFactor");
-            let factor = factor.map(|text| {
-                let factor = text.trim_end_matches('f').parse::<f64>().ok();
-                factor
-                    .filter(|it| it.is_finite())
-                    .ok_or_else(|| ApiError::Parameter {
-                        name: "loaderFactor",
-                        why: format!("must be a number, not {text:?}"),
-                    })
-            });
-            let factor = factor.transpose()?;
-            let clients = client_counts(node, call).await?;
-            let counts: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
-            let total = counts.iter().copied().fold(0, u64::saturating_add);
-            let share = total as f64 / counts.len().max(1) as f64;
-            let max = share * (1.0 + factor.unwrap_or(LOADER_FACTOR));
-            surplus(gather::counts(node).await?.connections, max)
-        }
-    };
-    node.move_clients(ClientMove { clients: who, to });
-    Ok(match which {
-        NacosMove::ToShare => text("Ok"),
-        NacosMove::One | NacosMove::DownTo => text("success"),
-    })
-}
-
-fn surplus(clients: u64, max: f64) -> ClientsToMove {
-    let above = (clients as f64 - max).max(0.0);
-    ClientsToMove::Part {
-        part: above / clients.max(1) as f64,
-        before: u64::MAX,
-    }
 }

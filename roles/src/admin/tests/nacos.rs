@@ -3,7 +3,7 @@
 use rollcall_core::query::ClientInfo;
 
 use super::*;
-use crate::runtime::messages::ClientsToMove;
+use crate::runtime::client_move::{ClientMove, Redirect};
 
 const NAME: &str = "1700000000000_10.0.0.7_51234";
 
@@ -71,16 +71,44 @@ fn moving_clients_needs_permission() {
     assert_eq!(remote.get(&one).status, StatusCode::FORBIDDEN);
 
     let departures = node.departures.borrow();
-    let [first, second] = &departures[..] else {
+    let [ClientMove::One(client, None), ClientMove::Part(part)] = &departures[..] else {
         panic!("{departures:?}")
     };
-    assert_eq!(first.clients, ClientsToMove::One(at("10.0.0.7:51234")));
-    assert_eq!(second.to.as_deref(), Some("10.0.0.2:8848"));
-    let all = ClientsToMove::Part {
-        part: 1.0,
-        before: u64::MAX,
+    assert_eq!(*client, at("10.0.0.7:51234"));
+    let all = Redirect {
+        to: Some("10.0.0.2:8848".into()),
+        fraction: 1.0,
     };
-    assert_eq!(second.clients, all);
+    assert_eq!(part.redirects, [all]);
+}
+
+#[test]
+fn a_redirect_names_the_nacos_listener_of_the_other_node() {
+    for (host, answer, expected) in [
+        ("n2", Some(r#""0.0.0.0:7000""#), Some("n2:7000")),
+        ("n2", Some(r#""10.1.0.2:7000""#), Some("10.1.0.2:7000")),
+        ("n2", Some("null"), None),
+        ("n2", Some("nonsense"), None),
+        // An older node does not answer.
+        ("n2", None, Some("n2:8848")),
+        ("n1", None, None),
+    ] {
+        let (node, mut cluster) = (node(), fake::two_nodes());
+        cluster.nodes[0].advertised.clients = Some("n1:9600".into());
+        cluster.nodes[1].advertised.clients = Some(format!("{host}:9601").into());
+        let transfers = [(cluster.nodes[1].id, 1)].into();
+        node.cluster.replace(Some(cluster));
+        node.facts.borrow_mut().nacos = Some(at("0.0.0.0:8848"));
+        node.peer_answers
+            .borrow_mut()
+            .extend(answer.map(str::to_owned));
+
+        let redirects = pin!(crate::admin::redirects(&node, &transfers, 4));
+        let redirects = redirects.poll(&mut Context::from_waker(Waker::noop()));
+
+        let (to, fraction) = (expected.map(Into::into), 0.25);
+        assert_eq!(redirects, Poll::Ready(vec![Redirect { to, fraction }]));
+    }
 }
 
 #[test]

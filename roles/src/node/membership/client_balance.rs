@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_core::meta::balance::{ClientBalancer, SessionLoads};
+use rollcall_core::meta::balance::{ClientBalancer, SessionLoads, ShedRound};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::membership::Phase;
 use rollcall_core::model::names::{Incarnation, NodeId};
@@ -15,6 +15,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use super::member::ClusterMember;
+use crate::runtime::client_move::ClientMove;
 
 /// Upper bound for the client count that a peer reports, so that sums over all nodes cannot overflow.
 const REPORTED_CLIENTS_MAX: u64 = u32::MAX as u64;
@@ -95,10 +96,20 @@ impl ClusterMember {
                     part = round.fraction,
                     "rebalancing clients: moving some connections to nodes with fewer clients"
                 );
-                self.node.shed_clients(round);
+                self.shed_clients(&round).await;
             }
             rt::sleep_aligned(limits::CLIENT_COUNT_INTERVAL).await;
         }
+    }
+
+    /// Asks some clients to reconnect to other nodes, spread over time.
+    async fn shed_clients(&self, round: &ShedRound) {
+        let Some(node) = self.node.admin.upgrade() else {
+            return;
+        };
+        let redirects = crate::admin::redirects(&*node, &round.transfers, round.clients).await;
+        let before = Clock::stamp_of(round.spares_newer_than);
+        node.move_clients(ClientMove::part(redirects, round.fraction, before));
     }
 
     /// Counts this node's clients and fetches the other counts from the leader.

@@ -3,14 +3,12 @@
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
-use rollcall_core::meta::balance::ShedRound;
 use rollcall_core::model::names::CoreId;
-use rollcall_io::clock::Clock;
 
 use crate::admin;
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;
-use crate::runtime::messages::{ClientMove, ClientsToMove, ForwardedRequest, ToControl, ToCore};
+use crate::runtime::messages::{ForwardedRequest, ToControl, ToCore};
 
 /// Handles to the control executor's state. They are weak because that state owns the membership.
 pub(crate) struct LocalNode {
@@ -23,15 +21,6 @@ pub(crate) struct LocalNode {
 }
 
 impl LocalNode {
-    /// Asks some clients to reconnect to other nodes, spread over time.
-    pub(super) fn shed_clients(&self, round: ShedRound) {
-        let clients = ClientsToMove::Part {
-            part: round.fraction,
-            before: Clock::stamp_of(round.uneven_for),
-        };
-        self.broadcast(|| ToCore::MoveClients(ClientMove { clients, to: None }));
-    }
-
     /// Sends a message to one core, unless the node has stopped.
     pub(super) fn send(&self, core: CoreId, message: ToCore) {
         if let Some(cores) = self.cores.upgrade() {

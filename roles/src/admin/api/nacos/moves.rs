@@ -1,0 +1,167 @@
+//! Moves clients to other nodes: the Nacos `reload` endpoints, and this node's part when any node
+//! balances the cluster.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use rollcall_core::meta::balance::{Transfers, plan_transfers};
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::model::names::NodeId;
+use rollcall_io::http::HttpResponse;
+
+use super::{LOADER_FACTOR, client};
+use crate::admin::api::ApiCall;
+use crate::admin::endpoint::NacosMove;
+use crate::admin::gather;
+use crate::admin::node::{AdminNode, ClusterFacts, label};
+use crate::admin::params::{self, Params};
+use crate::admin::peer_query::{AdminPeerQuery, BalanceQuery};
+use crate::admin::reply::{ApiError, text};
+use crate::runtime::client_move::{ClientMove, MoveTarget, Redirect};
+
+/// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
+pub(in crate::admin) async fn move_clients(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    which: NacosMove,
+) -> Result<HttpResponse, ApiError> {
+    // Parameters are in the query string or, in version 3, in a form.
+    let form = Params::from_optional_form(call.headers(), &call.request.body)?;
+    let param = |name| call.params.value(name).or_else(|| form.value(name));
+    let required = |name| param(name).ok_or_else(|| ApiError::missing(name));
+    let to = param("redirectAddress");
+    let to = to.map(|to| params::connection("redirectAddress", to));
+    let to = to.transpose()?.map(|to| to.to_string().into());
+    let request = match which {
+        NacosMove::One => ClientMove::One(client(required("connectionId")?)?, to),
+        NacosMove::DownTo => {
+            let kept = required("count")?.parse::<u64>();
+            let kept = kept.map_err(|_| ApiError::Parameter {
+                name: "count",
+                why: "must be the number of clients to keep on this node".into(),
+            })?;
+            let clients = gather::counts(node).await?.connections;
+            let fraction = fraction(clients.saturating_sub(kept), clients);
+            ClientMove::exactly(vec![Redirect { to, fraction }])
+        }
+        NacosMove::ToShare => {
+            let factor = param("loaderFactor").map_or(Ok(LOADER_FACTOR), loader_factor)?;
+            let is_done = match node.cluster() {
+                Some(cluster) => balance_cluster(node, &cluster, factor).await,
+                None => true,
+            };
+            return Ok(text(if is_done { "Ok" } else { "Fail" }));
+        }
+    };
+    node.move_clients(request);
+    Ok(text("success"))
+}
+
+/// Parses a number, also in Java's form `0.1f`.
+fn loader_factor(text: &str) -> Result<f64, ApiError> {
+    let factor = text.trim_end_matches('f').parse::<f64>().ok();
+    let factor = factor.filter(|it| it.is_finite());
+    factor.ok_or_else(|| ApiError::Parameter {
+        name: "loaderFactor",
+        why: format!("must be a number, not {text:?}"),
+    })
+}
+
+fn fraction(part: u64, clients: u64) -> f64 {
+    part.min(clients) as f64 / clients.max(1) as f64
+}
+
+/// Balances the session nodes that accept clients and report their count. Returns false if a node
+/// did not accept its transfers.
+async fn balance_cluster(node: &dyn AdminNode, cluster: &ClusterFacts, tolerance: f64) -> bool {
+    let leaving = cluster.slots.as_ref().map_or(&[][..], |it| &it.leaving);
+    let takes_clients = |it: &&NodeRecord| {
+        it.roles.session && !cluster.unready.contains(&it.id) && !leaving.contains(&it.id)
+    };
+    let members = cluster.nodes.iter().filter(takes_clients);
+    let asked = members.clone().map(|it| (it.id, node.counts_of(it.id)));
+    let mut counts = BTreeMap::new();
+    for (id, answer) in asked.collect::<Vec<_>>() {
+        counts.extend(answer.await.map(|counts| (id, counts.connections)));
+    }
+    let mut plan = plan_transfers(&counts, tolerance);
+    let ordered = members.filter_map(|heavy| {
+        let query = AdminPeerQuery::Balance(BalanceQuery::Transfer(plan.remove(&heavy.id)?));
+        Some((heavy, node.query_peer(heavy.id, query)))
+    });
+    let mut is_done = true;
+    for (heavy, answer) in ordered.collect::<Vec<_>>() {
+        if answer.await.is_none() {
+            tracing::warn!(
+                target: "rollcall::cluster::clients",
+                node = label(heavy),
+                "cannot move the clients of a node that runs an older version or does not respond; call reloadCurrent on that node"
+            );
+            is_done = false;
+        }
+    }
+    is_done
+}
+
+/// Answers the query of a node that balances clients, as JSON.
+pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<Vec<u8>> {
+    match query {
+        BalanceQuery::Transfer(transfers) => {
+            let clients = gather::counts(node).await.ok()?.connections;
+            let redirects = redirects(node, &transfers, clients).await;
+            node.move_clients(ClientMove::exactly(redirects));
+            serde_json::to_vec(&true).ok()
+        }
+        BalanceQuery::NacosListener => {
+            let facts = node.facts();
+            let listener = facts.nacos.map(|it| match it.ip() == facts.bolt.ip() {
+                true => SocketAddr::from((Ipv4Addr::UNSPECIFIED, it.port())),
+                false => it,
+            });
+            serde_json::to_vec(&listener).ok()
+        }
+    }
+}
+
+/// Turns the transfers of this node, which has this many clients, into redirects.
+pub(crate) async fn redirects(
+    node: &dyn AdminNode,
+    transfers: &Transfers,
+    clients: u64,
+) -> Vec<Redirect> {
+    let Some(cluster) = node.cluster() else {
+        return Vec::new();
+    };
+    let asked = cluster.nodes.iter().filter_map(|light| {
+        let fraction = fraction(*transfers.get(&light.id)?, clients);
+        let query = AdminPeerQuery::Balance(BalanceQuery::NacosListener);
+        Some((light.id, fraction, node.query_peer(light.id, query)))
+    });
+    let mut redirects = Vec::new();
+    for (id, fraction, answer) in asked.collect::<Vec<_>>() {
+        let listener = match answer.await {
+            Some(json) => serde_json::from_slice(&json).unwrap_or_default(),
+            // An older node does not report its listener. Like the server list, assume the port
+            // of this node, unless both are on one host.
+            None if host(&cluster, id) == host(&cluster, cluster.node) => None,
+            None => (node.facts().nacos).map(|it| (Ipv4Addr::UNSPECIFIED, it.port()).into()),
+        };
+        let to = target(host(&cluster, id), listener);
+        redirects.push(Redirect { to, fraction });
+    }
+    redirects
+}
+
+/// The host that a node advertises to clients.
+fn host(cluster: &ClusterFacts, id: NodeId) -> Option<&str> {
+    let node = cluster.nodes.iter().find(|it| it.id == id)?;
+    Some(node.advertised.clients.as_deref()?.rsplit_once(':')?.0)
+}
+
+fn target(host: Option<&str>, listener: Option<SocketAddr>) -> MoveTarget {
+    let listener = listener?;
+    Some(match listener.ip().is_unspecified() {
+        true => format!("{}:{}", host?, listener.port()).into(),
+        false => listener.to_string().into(),
+    })
+}

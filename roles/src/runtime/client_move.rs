@@ -1,0 +1,209 @@
+//! Selects the clients that move to another node, and the node for each.
+//!
+//! All cores get the same request, and each selects among its own clients. They share a tally,
+//! because rounding on each core would move nobody from a node with many cores and few clients.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rollcall_core::model::names::ConnectId;
+
+/// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
+pub(crate) type MoveTarget = Option<Arc<str>>;
+
+/// A request to move clients to other nodes.
+#[derive(Clone, Debug)]
+pub enum ClientMove {
+    /// The client with this remote address.
+    One(SocketAddr, MoveTarget),
+    /// A part of all clients, oldest connection first.
+    Part(Arc<PartialMove>),
+}
+
+/// The fraction of a node's clients that goes to one other node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Redirect {
+    /// The node.
+    pub to: MoveTarget,
+    /// The fraction, from 0 to 1.
+    pub fraction: f64,
+}
+
+/// The move of a part of a node's clients.
+#[derive(Debug)]
+pub struct PartialMove {
+    /// Applies to the clients that can be redirected.
+    pub redirects: Vec<Redirect>,
+    /// The fraction of the other clients to disconnect.
+    closed: f64,
+    /// Clients that connected after this stamp have moved already, and stay.
+    before: u64,
+    tally: Mutex<Tally>,
+}
+
+/// What the cores have selected so far.
+#[derive(Debug)]
+struct Tally {
+    /// The clients that are due but not selected, which the next core makes up for.
+    owed: f64,
+    /// The number of clients for each redirect.
+    redirected: Vec<u32>,
+}
+
+/// A client that reconnects when its connection closes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MovableClient {
+    pub(crate) id: ConnectId,
+    /// When it connected.
+    pub(crate) stamp: u64,
+    pub(crate) peer: Option<SocketAddr>,
+}
+
+impl ClientMove {
+    /// Moves the sum of these fractions, whatever the clients' protocol and age.
+    pub(crate) fn exactly(redirects: Vec<Redirect>) -> Self {
+        let closed = redirects.iter().map(|it| it.fraction).sum();
+        Self::part(redirects, closed, u64::MAX)
+    }
+
+    /// Redirects the clients that support it, and disconnects the fraction `closed` of the others.
+    pub(crate) fn part(redirects: Vec<Redirect>, closed: f64, before: u64) -> Self {
+        let tally = Mutex::new(Tally {
+            owed: 0.0,
+            redirected: vec![0; redirects.len()],
+        });
+        Self::Part(Arc::new(PartialMove {
+            redirects,
+            closed,
+            before,
+            tally,
+        }))
+    }
+
+    /// Selects among the movable clients of one core, which are given oldest first. `connections`
+    /// also counts those that cannot move.
+    pub(crate) fn select(
+        &self,
+        movable: &[MovableClient],
+        connections: usize,
+    ) -> Vec<(ConnectId, MoveTarget)> {
+        match self {
+            Self::One(peer, to) => {
+                let client = movable.iter().filter(|it| it.peer == Some(*peer));
+                client.map(|it| (it.id, to.clone())).take(1).collect()
+            }
+            Self::Part(part) => part.select(movable, connections),
+        }
+    }
+}
+
+impl PartialMove {
+    fn select(
+        &self,
+        movable: &[MovableClient],
+        connections: usize,
+    ) -> Vec<(ConnectId, MoveTarget)> {
+        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let redirected: f64 = self.redirects.iter().map(|it| it.fraction).sum();
+        if movable.is_empty() {
+            tally.owed += redirected * connections as f64;
+        }
+        // Each movable client also stands for its share of those that cannot move.
+        let weight = connections as f64 / movable.len().max(1) as f64;
+        let mut selected = Vec::new();
+        for (can_redirect, fraction) in [(false, self.closed), (true, redirected)] {
+            let clients = movable.iter();
+            let clients = clients.filter(|it| it.id.is_gateway() == can_redirect);
+            tally.owed += fraction * weight * clients.clone().count() as f64;
+            let older = clients.take_while(|it| it.stamp < self.before);
+            for client in older.take(tally.owed.round() as usize) {
+                tally.owed -= 1.0;
+                let to = can_redirect.then(|| self.next_target(&mut tally));
+                selected.push((client.stamp, client.id, to.flatten()));
+            }
+        }
+        selected.sort_unstable();
+        selected.into_iter().map(|(_, id, to)| (id, to)).collect()
+    }
+
+    /// The target that is furthest behind its fraction.
+    fn next_target(&self, tally: &mut Tally) -> MoveTarget {
+        let progress =
+            |redirect: &Redirect, count: u32| (f64::from(count) + 0.5) / redirect.fraction;
+        let targets = self.redirects.iter().zip(&mut tally.redirected);
+        let (redirect, count) =
+            targets.min_by(|a, b| progress(a.0, *a.1).total_cmp(&progress(b.0, *b.1)))?;
+        *count += 1;
+        redirect.to.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::model::names::CoreId;
+
+    use super::*;
+
+    const BOLT: u32 = 0;
+    const NACOS: u32 = ConnectId::FIRST_GATEWAY_SLOT;
+
+    /// Clients whose stamps count from 0.
+    fn clients(first_slot: u32, count: u32) -> Vec<MovableClient> {
+        let client = |number: u32| MovableClient {
+            id: ConnectId {
+                core: CoreId(0),
+                slot: first_slot + number,
+                generation: 1,
+            },
+            stamp: number.into(),
+            peer: None,
+        };
+        (0..count).map(client).collect()
+    }
+
+    fn to(address: &str, fraction: f64) -> Redirect {
+        let to = Some(address.into());
+        Redirect { to, fraction }
+    }
+
+    fn count(selected: &[(ConnectId, MoveTarget)], target: Option<&str>) -> usize {
+        let targets = selected.iter().map(|(_, to)| to.as_deref());
+        targets.filter(|to| *to == target).count()
+    }
+
+    #[test]
+    fn cores_with_one_client_each_select_the_exact_numbers() {
+        let request = ClientMove::exactly(vec![to("a:1", 0.3), to("b:1", 0.1)]);
+
+        let cores = (0..20).flat_map(|_| request.select(&clients(NACOS, 1), 1));
+
+        let selected: Vec<_> = cores.collect();
+        let counts = [Some("a:1"), Some("b:1"), None].map(|to| count(&selected, to));
+        assert_eq!(counts, [6, 2, 0]);
+    }
+
+    #[test]
+    fn movable_clients_make_up_for_the_others() {
+        let request = ClientMove::exactly(vec![to("a:1", 0.25)]);
+
+        assert!(request.select(&[], 8).is_empty());
+        assert_eq!(request.select(&clients(BOLT, 10), 20).len(), 7);
+    }
+
+    #[test]
+    fn clients_that_cannot_be_redirected_have_their_own_fraction() {
+        let request = ClientMove::part(vec![to("a:1", 0.5)], 0.75, u64::MAX);
+
+        let selected = request.select(&[clients(BOLT, 8), clients(NACOS, 8)].concat(), 16);
+
+        assert_eq!([None, Some("a:1")].map(|to| count(&selected, to)), [6, 4]);
+    }
+
+    #[test]
+    fn clients_that_connected_lately_stay() {
+        let selected = ClientMove::part(Vec::new(), 1.0, 2).select(&clients(BOLT, 5), 5);
+
+        let slots: Vec<_> = selected.iter().map(|(id, _)| id.slot).collect();
+        assert_eq!(slots, [0, 1]);
+    }
+}

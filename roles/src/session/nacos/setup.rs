@@ -1,0 +1,58 @@
+//! Admits gRPC connections. A client names its application in a setup request on its stream, and
+//! no call is served before that request has passed the application's limit.
+
+use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::protocol::nacos::response;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::net::{CloseReason, SocketEndedBy};
+
+use crate::session::gateway::GatewayConnection;
+
+use super::Nacos;
+
+impl Nacos {
+    /// Counts a connection toward the limit of its application, or resets it. A connection counts
+    /// once, however often it is set up.
+    pub(super) fn admit(&self, connection: &GatewayConnection, app: &str) -> bool {
+        if connection.app_permit.borrow().is_some() {
+            return true;
+        }
+        match self.gateway.admission.acquire_for_app(app) {
+            Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
+            Err(reason) => {
+                let refusal = Refusal::new(RefusalKind::Busy, reason.to_string());
+                self.reset(connection, &refusal);
+            }
+        }
+        is_admitted(connection)
+    }
+
+    /// Asks a client to connect to another node, and closes the connection, because some clients
+    /// ignore that request.
+    pub(super) fn reset(&self, connection: &GatewayConnection, refusal: &Refusal) {
+        self.gateway
+            .refuse(Protocol::NacosGrpc, connection.peer, refusal);
+        let outbox = &connection.outbox;
+        outbox.send(response::reset("", ""), None);
+        outbox.close(SocketEndedBy::Us(CloseReason::Limit));
+    }
+}
+
+fn is_admitted(connection: &GatewayConnection) -> bool {
+    connection.app_permit.borrow().is_some() && !connection.outbox.is_closed()
+}
+
+/// Whether the connection is admitted. A client library may send its setup concurrently with its
+/// first call, so a small call waits for that briefly.
+pub(super) async fn await_admission(connection: &GatewayConnection, call_bytes: usize) -> bool {
+    if is_admitted(connection) || call_bytes > limits::NACOS_EARLY_CALL_BYTES_MAX {
+        return is_admitted(connection);
+    }
+    let until = Clock::monotonic() + limits::NACOS_STREAM_WAIT;
+    while !is_admitted(connection) && !connection.outbox.is_closed() && Clock::monotonic() < until {
+        rt::sleep(limits::NACOS_STREAM_WAIT / 10).await;
+    }
+    is_admitted(connection)
+}
