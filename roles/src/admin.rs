@@ -43,6 +43,7 @@ pub(crate) use api::busiest::{BusiestServices, BusyService};
 pub(crate) use api::centers::configure as configure_center;
 pub(crate) use api::health::readiness;
 pub(crate) use api::instances::{instances_response, parse_override_change};
+pub(crate) use api::nacos::moves::redirects;
 pub(crate) use api::services::{names as service_names, resolve as services_named};
 pub(crate) use auth::audit::audit_change;
 pub(crate) use gather::counts;

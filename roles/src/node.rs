@@ -122,6 +122,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
     let (data, bolt, addresses) = (directory.path(), ports.bolt[0], listening_addresses(&ports));
+    let nacos = ports.nacos();
     let join = |listeners| prepare_cluster(&config, data, &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(ClusterSetup::start_raft);
@@ -137,7 +138,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     cores.extend(raft);
     let served = ControlInputs {
         gates,
-        facts: control::initial_facts(&config, plan.cores, bolt, plan.local),
+        facts: control::initial_facts(&config, plan.cores, bolt, nacos, plan.local),
         config,
         bolt: ports.bolt,
         other_listeners: ports.other_listeners,

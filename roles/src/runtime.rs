@@ -2,6 +2,7 @@
 
 pub mod admin_client;
 pub(crate) mod change_trace;
+pub(crate) mod client_move;
 pub mod exit;
 pub mod host;
 pub(crate) mod keys;

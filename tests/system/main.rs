@@ -4,6 +4,7 @@
 #[macro_use]
 extern crate rollcall_tests;
 
+mod connection_limits;
 mod container;
 mod crashes;
 mod disk;

@@ -38,9 +38,9 @@ pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub const NACOS_SERVICE_SCANS_MAX: usize = 16;
 /// Maximum number of one core's requests other than queries and writes that are in progress there.
 pub const NACOS_CONTROL_REQUESTS_MAX: usize = 1_024;
-/// How long a gRPC call waits for its connection's stream, which some clients open concurrently.
+/// How long a gRPC call waits for its connection's setup, which some clients send concurrently.
 pub const NACOS_STREAM_WAIT: Duration = Duration::from_millis(200);
-/// Maximum size of a gRPC call that waits for that stream.
+/// Maximum size of a gRPC call that waits for that setup.
 pub const NACOS_EARLY_CALL_BYTES_MAX: usize = 4 << 10;
 /// Maximum number of instances per core in batch registrations that await the session's response: the
 /// largest batch.

@@ -13,6 +13,8 @@ pub const LEASE_RENEW_INTERVAL: Duration = Duration::from_millis(500);
 pub const CLIENT_COUNT_INTERVAL: Duration = Duration::from_secs(2);
 /// Clients that must move to another node are disconnected gradually over this period.
 pub const CLIENT_REBALANCE_WINDOW: Duration = Duration::from_secs(10);
+/// The longest pause between two such disconnects on one core.
+pub const CLIENT_MOVE_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// A node that has not renewed its lease for this long is considered down.
 pub const LEASE_TTL: Duration = Duration::from_millis(1_500);
 /// If the leader's lease check runs more than this late, all leases are extended by the delay.

@@ -13,7 +13,7 @@ use super::permits::{HttpPermit, HttpPermits};
 use super::transport::ConnectionOrigin;
 use super::{HandoffChannel, HttpRefusal, HttpService, connection};
 use crate::executor::rt::{sleep, spawn};
-use crate::listener::{ListenError, bind_all, bind_exclusive};
+use crate::listener::{ListenError, RefusedPort, bind_all, bind_exclusive};
 use crate::net::{Admission, ConnectionPermit};
 use crate::runtime::{self, TcpStream};
 use crate::stream::{canonical, shut_down};
@@ -72,6 +72,11 @@ impl HttpListener {
     /// The bound address, with the actual port if the system chose it.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// This port, for refusing its clients with status 503. `message` must need no escaping in JSON.
+    pub fn refused_with(&self, message: &str) -> io::Result<RefusedPort> {
+        RefusedPort::new(&self.socket, Some(HttpRefusal::busy(message).serialize()))
     }
 
     /// Registers a second handle of the socket with this executor.

@@ -22,7 +22,7 @@ use rollcall_core::query::{
 use rollcall_core::stats::Stats;
 
 use crate::meta::raft::{LatencyTotals, RecoveryPoint};
-use crate::runtime::messages::ClientMove;
+use crate::runtime::client_move::ClientMove;
 
 use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
@@ -126,6 +126,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         data_center: "DefaultDataCenter".into(),
         zone: "DEFAULT_ZONE".into(),
         bolt: "0.0.0.0:9600".parse().expect("a valid address"),
+        nacos: None,
         advertise: None,
         started_ms: 1_795_364_900_000,
         degraded_reasons: Vec::new(),

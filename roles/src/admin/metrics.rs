@@ -276,6 +276,7 @@ mod tests {
             data_center: "DefaultDataCenter".into(),
             zone: "DEFAULT_ZONE".into(),
             bolt: "127.0.0.1:9600".parse().expect("an address"),
+            nacos: None,
             advertise: None,
             started_ms: 1_500,
             degraded_reasons: Vec::new(),

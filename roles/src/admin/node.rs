@@ -24,7 +24,7 @@ use rollcall_io::tls::TlsClientFiles;
 use super::peer_query::AdminPeerQuery;
 use crate::config::SofaFormat;
 use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
-use crate::runtime::messages::ClientMove;
+use crate::runtime::client_move::ClientMove;
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -127,6 +127,8 @@ pub struct NodeFacts {
     pub zone: String,
     /// The bound address of the Bolt listeners, with the actual port.
     pub bolt: SocketAddr,
+    /// The bound address for Nacos clients, if the node serves them.
+    pub nacos: Option<SocketAddr>,
     /// The address to give to clients instead, if one is configured.
     pub advertise: Option<AdvertisedBolt>,
     /// The process start time, in Unix milliseconds.

@@ -6,6 +6,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::meta::balance::Transfers;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -29,6 +30,8 @@ pub enum AdminPeerQuery {
     Overrides(OverrideQuery),
     /// A part of a request to SOFARegistry's operator API.
     Operator(OperatorQuery),
+    /// A step in balancing clients.
+    Balance(BalanceQuery),
 }
 
 impl AdminPeerQuery {
@@ -36,10 +39,19 @@ impl AdminPeerQuery {
     pub(crate) fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(_) => 3,
-            Self::Operator(_) => 4,
+            Self::Operator(_) | Self::Balance(_) => 4,
             _ => 1,
         }
     }
+}
+
+/// What a node asks to move clients between nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum BalanceQuery {
+    /// To a heavy node: move this many clients to each of these nodes.
+    Transfer(Transfers),
+    /// To a light node: its Nacos address. An unspecified IP address stands for its advertised host.
+    NacosListener,
 }
 
 /// What a node asks before it changes an override, or to show instances.

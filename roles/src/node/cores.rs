@@ -9,6 +9,7 @@ use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, Wakeup};
 use rollcall_io::file::AsyncDirectory;
+use rollcall_io::listener::{RefusedPort, Refuser};
 use rollcall_io::mesh::Mesh;
 use rollcall_io::net::{Net, NetOptions};
 use rollcall_io::signal;
@@ -47,12 +48,17 @@ struct StartupChannels {
 /// Holds back the ready cores until the whole node is ready.
 pub(super) struct StartGate {
     cores: Vec<mpsc::SyncSender<()>>,
+    refuser: Refuser,
     pub(super) recovered: Recovered,
 }
 
 impl StartGate {
-    /// Lets all cores serve.
+    /// Stops refusing clients, and lets all cores serve.
     pub(super) fn open(self) {
+        let connections = self.refuser.stop();
+        if connections > 0 {
+            tracing::info!(target: "rollcall::node", connections, "refused Nacos connections during startup");
+        }
         for gate in self.cores {
             // A core that has failed since then ends the process.
             let _ = gate.send(());
@@ -69,6 +75,7 @@ pub(super) fn start_cores(
     meshes: Vec<Mesh<MeshMessage>>,
     signals: &mut signal::Signals,
 ) -> Result<Option<(Vec<RunningCore>, StartGate)>, StartError> {
+    let refuser = refuse_nacos_clients(&listeners).map_err(StartError::unavailable)?;
     let (ready, readiness) = mpsc::sync_channel(assignments.len());
     let mut cores = Vec::with_capacity(assignments.len());
     let mut gates = Vec::with_capacity(assignments.len());
@@ -105,9 +112,24 @@ pub(super) fn start_cores(
         .map_err(StartError::unavailable)?;
     let cores_wait = StartGate {
         cores: gates,
+        refuser,
         recovered,
     };
     Ok(Some((cores, cores_wait)))
+}
+
+/// Refuses the clients of the Nacos ports, so that they try another node while this one starts.
+fn refuse_nacos_clients(listeners: &[ClientListeners]) -> std::io::Result<Refuser> {
+    let mut ports = Vec::new();
+    for ClientListeners { nacos, .. } in listeners {
+        for grpc in &nacos.grpc {
+            ports.push(RefusedPort::resetting(grpc)?);
+        }
+        for http in nacos.http.iter().flat_map(|it| &it.listeners) {
+            ports.push(http.refused_with("the node is starting; use another node")?);
+        }
+    }
+    Refuser::start(ports)
 }
 
 /// Waits for the result of one more core, and keeps extending systemd's startup timeout, last

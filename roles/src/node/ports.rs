@@ -132,6 +132,12 @@ impl BoundPorts {
         self.client_handoff = None;
     }
 
+    /// The first address for Nacos clients.
+    pub(crate) fn nacos(&self) -> Option<SocketAddr> {
+        let mut listeners = self.other_listeners.iter();
+        listeners.find_map(|&(protocol, address)| (protocol == "nacos").then_some(address))
+    }
+
     /// The admin HTTP port of the session role.
     pub(crate) fn admin_port(&self) -> u16 {
         let session_role = self.http.iter().find(|(role, _)| *role == Role::Session);

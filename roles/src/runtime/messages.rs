@@ -25,6 +25,8 @@ use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
 use serde::{Deserialize, Serialize};
 
+use super::client_move::ClientMove;
+
 /// A message between two executors.
 #[derive(Debug)]
 pub(crate) enum MeshMessage {
@@ -123,29 +125,6 @@ pub(crate) enum ToCore {
     Forwarded(Ticket, ForwardedRequest),
     /// Seal the journal and exit.
     Stop,
-}
-
-/// A request to move clients to another node.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ClientMove {
-    /// The clients to move.
-    pub clients: ClientsToMove,
-    /// The target node as `host:port`. Clients that cannot be redirected pick a node themselves.
-    pub to: Option<Arc<str>>,
-}
-
-/// Selects the clients to move.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum ClientsToMove {
-    /// A fraction of all clients, oldest connection first.
-    Part {
-        /// The fraction, from 0 to 1.
-        part: f64,
-        /// Clients that connected after this stamp have moved already, and stay.
-        before: u64,
-    },
-    /// The client with this remote address.
-    One(SocketAddr),
 }
 
 /// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the

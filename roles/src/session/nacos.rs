@@ -21,6 +21,7 @@ mod polls;
 mod readiness;
 mod route_table;
 mod services;
+mod setup;
 mod subscriptions;
 mod tools;
 mod versions;
@@ -32,7 +33,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
@@ -258,6 +259,9 @@ impl grpc::GrpcService for Nacos {
                 labels,
                 wants_abilities,
             }) => {
+                if !self.admit(connection, &app) {
+                    return;
+                }
                 let mut names = self.gateway.names.borrow_mut();
                 let labels = labels.iter();
                 let labels = labels.map(|(name, value)| (names.intern(name), names.intern(value)));
@@ -270,17 +274,6 @@ impl grpc::GrpcService for Nacos {
                 connection.app.replace(names.intern(&app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);
-                }
-                match self.gateway.admission.acquire_for_app(&app) {
-                    Ok(permit) => drop(connection.app_permit.replace(Some(permit))),
-                    Err(reason) => {
-                        let refusal = Refusal::new(RefusalKind::Busy, reason.to_string());
-                        self.gateway
-                            .refuse(Protocol::NacosGrpc, connection.peer, &refusal);
-                        connection
-                            .outbox
-                            .close(SocketEndedBy::Us(CloseReason::Limit));
-                    }
                 }
             }
             Ok(NacosStreamMessage::Response {
@@ -302,11 +295,7 @@ impl grpc::GrpcService for Nacos {
             Err(error) => {
                 // A client whose setup is invalid must not escape the limit of its application.
                 if matches!(error, NacosRequestError::InvalidField(_)) {
-                    self.gateway
-                        .refuse(Protocol::NacosGrpc, connection.peer, &error.into());
-                    return connection
-                        .outbox
-                        .close(SocketEndedBy::Us(CloseReason::Limit));
+                    return self.reset(connection, &error.into());
                 }
                 let connection = connection.id;
                 tracing::debug!(target: "rollcall::nacos", %connection, %error, "ignoring an unrecognized message on a Nacos client stream");

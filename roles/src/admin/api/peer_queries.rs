@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use serde_json::to_vec;
 
 use super::session_nodes::{self, ClientServices};
-use super::{data, nodes, services, session, voter_list};
+use super::{data, nacos, nodes, services, session, voter_list};
 use crate::admin::node::AdminNode;
 use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
 use crate::admin::{overrides, survey};
@@ -29,6 +29,7 @@ pub(crate) async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Op
             let json = answer_operator(&*node, query).await?;
             return (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json);
         }
+        AdminPeerQuery::Balance(query) => return nacos::moves::answer(&*node, query).await,
         AdminPeerQuery::Services(of) => {
             let names = services::local_names(&*node, &of).await.ok()?;
             let json = to_vec(&names).ok()?;

@@ -26,7 +26,8 @@ use crate::admin::{
 };
 use crate::meta::raft::RecoveryPoint;
 use crate::node::core_client::{timed_out, total_affected};
-use crate::runtime::messages::{ClientMove, ToControl, ToCore};
+use crate::runtime::client_move::ClientMove;
+use crate::runtime::messages::{ToControl, ToCore};
 
 /// The error for a cluster operation on a standalone node.
 const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
@@ -210,6 +211,7 @@ pub(crate) fn initial_facts(
     config: &crate::config::Config,
     cores: u16,
     bolt: SocketAddr,
+    nacos: Option<SocketAddr>,
     cluster: Option<Arc<LinkEndpoint>>,
 ) -> NodeFacts {
     NodeFacts {
@@ -224,6 +226,7 @@ pub(crate) fn initial_facts(
         data_center: config.node.data_center.clone(),
         zone: config.node.zone.clone(),
         bolt,
+        nacos,
         advertise: config
             .node
             .advertise

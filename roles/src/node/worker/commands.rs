@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::{data, limits, session};
+use rollcall_core::{data, session};
 use rollcall_io::net::{CloseReason, SocketEndedBy};
 
-use crate::runtime::messages::{ClientMove, ClientsToMove, Ticket, ToControl, ToCore};
+use crate::runtime::client_move::{ClientMove, MovableClient};
+use crate::runtime::messages::{Ticket, ToControl, ToCore};
 
 use super::Worker;
 use super::drain::ClientHandover;
@@ -49,7 +50,7 @@ impl Worker {
                 self.reply_done(ticket, affected);
             }
             ToCore::Drain(duration) => self.begin_drain(duration),
-            ToCore::MoveClients(departure) => self.move_clients(departure),
+            ToCore::MoveClients(departure) => self.move_clients(&departure),
             ToCore::Evacuate(duration) => self.evacuate(duration),
             ToCore::Unreachable(nodes) => {
                 self.handler.engine.set_unreachable(&nodes);
@@ -132,27 +133,18 @@ impl Worker {
     }
 
     /// Moves some clients to other nodes while this node keeps running.
-    fn move_clients(&mut self, ClientMove { clients: who, to }: ClientMove) {
+    fn move_clients(&mut self, request: &ClientMove) {
         if self.shutdown.is_draining {
             return;
         }
-        let clients = self.movable_clients();
-        let (chosen, duration): (Vec<_>, _) = match who {
-            ClientsToMove::Part { part, before } => {
-                let count = (clients.len() as f64 * part).round() as usize;
-                let older = clients.into_iter().take_while(|&(stamp, _)| stamp < before);
-                let chosen = older.take(count).map(|(_, id)| id).collect();
-                (chosen, limits::CLIENT_REBALANCE_WINDOW)
-            }
-            ClientsToMove::One(peer) => {
-                let session = self.handler.engine.session();
-                let mut clients = clients.into_iter().map(|(_, id)| id);
-                let chosen = clients.find(|&id| session.peer(id) == Some(peer));
-                (chosen.into_iter().collect(), Duration::ZERO)
-            }
-        };
-        let now = self.now().monotonic;
-        self.handover = Some(ClientHandover::new(now, duration, chosen).with_target(to));
+        let (movable, connections) = (self.movable_clients(), self.open_connections().len());
+        let session = self.handler.engine.session();
+        let movable = movable.into_iter().map(|(stamp, id)| {
+            let peer = session.peer(id);
+            MovableClient { id, stamp, peer }
+        });
+        let selected = request.select(&movable.collect::<Vec<_>>(), connections);
+        self.handover = Some(ClientHandover::to_targets(self.now().monotonic, selected));
     }
 
     /// The connections with their stamps, oldest first, which is the order in which clients are
@@ -176,8 +168,8 @@ impl Worker {
         };
         let due = handover.take_due(self.handler.engine.now().monotonic);
         let worked = !due.is_empty();
-        let to = handover.target();
-        for connect_id in due {
+        let targets: Vec<_> = due.iter().map(|&id| handover.take_target(id)).collect();
+        for (connect_id, to) in due.into_iter().zip(targets) {
             match &to {
                 Some(to) if connect_id.is_gateway() => {
                     self.frontends.apis.nacos.redirect(connect_id, to)

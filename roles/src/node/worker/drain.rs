@@ -1,10 +1,13 @@
 //! Paces the move of clients to other nodes, so that those are not overloaded by reconnects.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
+
+use crate::runtime::client_move::MoveTarget;
 
 /// The progress of moving a set of clients.
 pub(super) struct ClientHandover {
@@ -13,8 +16,7 @@ pub(super) struct ClientHandover {
     /// The remaining clients, in reverse order.
     clients: Vec<ConnectId>,
     total: usize,
-    /// The target for clients that can be redirected.
-    target: Option<Arc<str>>,
+    targets: BTreeMap<ConnectId, MoveTarget>,
     is_reported: bool,
 }
 
@@ -27,18 +29,25 @@ impl ClientHandover {
             duration,
             total: clients.len(),
             clients,
-            target: None,
+            targets: BTreeMap::new(),
             is_reported: false,
         }
     }
 
-    /// Sets the redirect target.
-    pub(super) fn with_target(self, target: Option<Arc<str>>) -> Self {
-        Self { target, ..self }
+    /// Moves each client to its target. A few clients take less than the whole window.
+    pub(super) fn to_targets(now: Instant, clients: Vec<(ConnectId, MoveTarget)>) -> Self {
+        let gaps = u32::try_from(clients.len().saturating_sub(1)).unwrap_or(u32::MAX);
+        let duration = limits::CLIENT_MOVE_INTERVAL_MAX.saturating_mul(gaps);
+        let duration = duration.min(limits::CLIENT_REBALANCE_WINDOW);
+        let order = clients.iter().map(|&(id, _)| id).collect();
+        Self {
+            targets: clients.into_iter().collect(),
+            ..Self::new(now, duration, order)
+        }
     }
 
-    pub(super) fn target(&self) -> Option<Arc<str>> {
-        self.target.clone()
+    pub(super) fn take_target(&mut self, client: ConnectId) -> MoveTarget {
+        self.targets.remove(&client).flatten()
     }
 
     /// Removes and returns the clients that are due, in no particular order.

@@ -6,22 +6,20 @@ use hyper::HeaderMap;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
-use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService, PersistentInstance};
-use rollcall_io::clock::Clock;
-use rollcall_io::executor::rt;
 
 use crate::session::gateway::GatewayConnection;
 use crate::session::gateway::requests::accepted;
 
 use super::Nacos;
+use super::setup::await_admission;
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
-/// The Nacos error code for a call on a connection without its stream. The client then reconnects.
+/// The Nacos error code for a call on a connection that is not set up. The client then reconnects.
 const UNREGISTERED: u16 = 301;
 
 impl Nacos {
@@ -46,8 +44,8 @@ impl Nacos {
             Err(error) => return refuse(error.code(), error.into()).encode(""),
         };
         self.trace(connection, &request);
-        if request != Call::ServerCheck && !has_stream(connection, message.len()).await {
-            let reason = "connection is unregistered: it has no stream; a proxy must keep the calls of a client on one connection";
+        if request != Call::ServerCheck && !await_admission(connection, message.len()).await {
+            let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
             let refusal = Refusal::new(RefusalKind::Malformed, reason);
             return refuse(UNREGISTERED, refusal).encode(&request_id);
         }
@@ -173,19 +171,6 @@ impl Nacos {
         let list = self.subscribe_and_wait(connection, &grant, &id, filter, false);
         list.await.map(NacosResponse::Subscribed)
     }
-}
-
-/// Whether the connection has its stream. A client library may open that concurrently with its first
-/// call, so a small call waits for it briefly.
-async fn has_stream(connection: &GatewayConnection, call_bytes: usize) -> bool {
-    if connection.outbox.has_stream() || call_bytes > limits::NACOS_EARLY_CALL_BYTES_MAX {
-        return connection.outbox.has_stream();
-    }
-    let until = Clock::monotonic() + limits::NACOS_STREAM_WAIT;
-    while !connection.outbox.has_stream() && Clock::monotonic() < until {
-        rt::sleep(limits::NACOS_STREAM_WAIT / 10).await;
-    }
-    connection.outbox.has_stream()
 }
 
 /// The Nacos error code of a refusal.
