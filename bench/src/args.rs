@@ -64,6 +64,9 @@ pub(crate) enum Scenario {
     /// Nacos clients: pushes, registrations, heartbeats and memory, optionally compared with
     /// r-nacos.
     Nacos(Nacos),
+    /// Latency from a change of a configuration entry to its listeners, compared with a naming push
+    /// and a commit, on one node and on three.
+    Config(Config),
     /// Run a baseline server; started by the scenarios.
     #[command(hide = true)]
     Yardstick {
@@ -161,6 +164,20 @@ pub(crate) struct Nacos {
     /// Also measure how soon an unresponsive client is removed (takes about 30 seconds).
     #[arg(long)]
     pub(crate) frozen: bool,
+}
+
+/// Options of `config`.
+#[derive(Debug, Group)]
+pub(crate) struct Config {
+    /// Number of listeners; each has its own gRPC connection.
+    #[arg(long, default_value_t = 1_000)]
+    pub(crate) listeners: usize,
+    /// Size of the content, and of the instance's metadata, in bytes.
+    #[arg(long, default_value_t = 1 << 10)]
+    pub(crate) payload: usize,
+    /// Number of measured changes of each kind.
+    #[arg(long, default_value_t = 45)]
+    pub(crate) changes: usize,
 }
 
 /// Options of `followers`.

@@ -368,6 +368,16 @@ fn every_goal_is_measured_or_reported_as_missing() {
 }
 
 #[test]
+fn a_config_change_reaches_every_listener_on_one_node_and_on_three() {
+    let rows = run(&["config", "--listeners", "30", "--changes", "3"]);
+
+    let nodes: Vec<_> = rows.iter().map(|row| &row["nodes"]).collect();
+    assert_eq!(nodes, [1, 3]);
+    let is_measured = |row: &Json| row["fetched_ratio"].as_f64() > Some(0.0);
+    assert!(rows.iter().all(is_measured), "{rows:?}");
+}
+
+#[test]
 fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
     let result = result(&["cluster", "--short", "--rounds", "1"]);
 

@@ -37,6 +37,7 @@ pub use accepting::HttpListener;
 pub use body::{HttpBody, Interrupted, Sink};
 pub use capacity::{HttpCapacity, HttpLimits};
 pub use handoff::HandoffChannel;
+pub use head::http_date;
 pub use hyper::http::request::Parts as RequestHead;
 pub use refusal::HttpRefusal;
 

@@ -48,6 +48,7 @@ pub struct NacosGrpcClient {
     responses: Receiver<Json>,
     pushes: Receiver<Json>,
     resets: Receiver<Json>,
+    notifications: Receiver<Json>,
 }
 
 impl NacosGrpcClient {
@@ -95,12 +96,14 @@ impl NacosGrpcClient {
         let (response_sender, responses) = mpsc::channel();
         let (push_sender, pushes) = mpsc::channel();
         let (reset_sender, resets) = mpsc::channel();
+        let (notification_sender, notifications) = mpsc::channel();
         let reader = Reader {
             socket,
             writer: writer.clone(),
             responses: response_sender,
             pushes: push_sender,
             resets: reset_sender,
+            notifications: notification_sender,
         };
         thread::spawn(move || reader.run());
         Some(Self {
@@ -110,6 +113,7 @@ impl NacosGrpcClient {
             responses,
             pushes,
             resets,
+            notifications,
         })
     }
 
@@ -174,6 +178,19 @@ impl NacosGrpcClient {
     pub fn next_push(&self) -> Option<Json> {
         receive(&self.pushes)
     }
+
+    /// Waits for the next `ConfigChangeNotifyRequest`, which is not acknowledged in the background.
+    /// Returns `None` once the connection has ended.
+    pub fn next_notification(&self) -> Option<Json> {
+        receive(&self.notifications)
+    }
+
+    /// Acknowledges such a notification.
+    pub fn acknowledge(&self, notification: &Json) {
+        let response = json!({"requestId": notification["requestId"], "resultCode": 200});
+        let response = encode("ConfigChangeNotifyResponse", &response, None);
+        self.writer.send(&frame(DATA, 0, PUSH_STREAM, &response));
+    }
 }
 
 impl Drop for NacosGrpcClient {
@@ -206,6 +223,7 @@ struct Reader {
     responses: Sender<Json>,
     pushes: Sender<Json>,
     resets: Sender<Json>,
+    notifications: Sender<Json>,
 }
 
 impl Reader {
@@ -241,6 +259,9 @@ impl Reader {
     fn on_request(&self, mut request: Json) {
         if request.get("serverIp").is_some() {
             return drop(self.resets.send(request));
+        }
+        if request["module"] == "config" {
+            return drop(self.notifications.send(request));
         }
         let list = request.get_mut("serviceInfo").map(Json::take);
         let kind = match list {

@@ -136,6 +136,9 @@ impl Target {
             _ => binary()?,
         };
         let mut command = without_nacos(Command::new(binary));
+        if kind == Kind::ForNacos {
+            command.env_remove("ROLLCALL__NACOS__GRPC");
+        }
         command.args(settings).args(["--log-format", "json"]);
         let (process, log) = execute(command, layout)?;
         Ok(Starting {

@@ -3,6 +3,8 @@
 //! The published value is split across the metadata of a service's instances. The server pushes the
 //! whole service on a stream, and clients acknowledge each push.
 
+pub(crate) mod config;
+
 use std::collections::BTreeMap;
 use std::io;
 

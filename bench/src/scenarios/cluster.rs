@@ -14,7 +14,7 @@ mod leaderless;
 mod list_length;
 mod load;
 mod node_kills;
-mod nodes;
+pub(super) mod nodes;
 mod rolling;
 mod takeover;
 

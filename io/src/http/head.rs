@@ -1,7 +1,7 @@
 //! The rules of RFC 9110 and RFC 9112 for the heads of requests and responses, on every port.
 
 use std::fmt::Write as _;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use hyper::header::{
     CONNECTION, EXPECT, HOST, HeaderValue, RETRY_AFTER, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS,
@@ -94,6 +94,14 @@ pub(super) fn complete_response(response: &mut HttpResponse) {
 pub(super) fn close_after(response: &mut HttpResponse) {
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
+}
+
+/// Formats a time in Unix milliseconds as the value of a header such as `Last-Modified`.
+pub fn http_date(unix_ms: u64) -> String {
+    /// The end of the year 9999, the last time that the format can express.
+    const LATEST_S: u64 = 253_402_300_799;
+    let since_epoch = Duration::from_secs((unix_ms / 1_000).min(LATEST_S));
+    httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + since_epoch)
 }
 
 /// Serializes the head of a response that is sent without hyper.

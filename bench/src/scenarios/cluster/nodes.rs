@@ -18,9 +18,11 @@ use crate::harness::target::{self, Starting, Target};
 use crate::harness::wire::GROUP;
 
 /// The `--roles` value for a node with all roles.
-pub(super) const ALL_ROLES: &str = "session,data,meta";
+pub(in crate::scenarios) const ALL_ROLES: &str = "session,data,meta";
 /// The default Bolt port.
 const BOLT_PORT: u16 = 9600;
+/// The default Nacos gRPC port.
+const GRPC_PORT: u16 = 9848;
 /// The default port for session server discovery.
 const DISCOVERY_PORT: u16 = 9603;
 /// The last octet of the first node's address. Clients use the low ones.
@@ -30,7 +32,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The nodes of a cluster. They are killed on drop.
-pub(super) struct Nodes {
+pub(in crate::scenarios) struct Nodes {
     /// The build used for nodes that start from here on.
     pub(super) kind: Kind,
     layout: CpuLayout,
@@ -61,7 +63,11 @@ impl Nodes {
     }
 
     /// Like [`Self::start`], with the given build.
-    pub(super) fn start_as(kind: Kind, roles: &[&str], layout: CpuLayout) -> io::Result<Self> {
+    pub(in crate::scenarios) fn start_as(
+        kind: Kind,
+        roles: &[&str],
+        layout: CpuLayout,
+    ) -> io::Result<Self> {
         let folder = target::data_directory()?;
         let addresses: Vec<_> = (FIRST_OCTET..).take(roles.len()).map(loopback).collect();
         let all = || addresses.iter().zip(roles);
@@ -261,6 +267,12 @@ impl Nodes {
         (0..self.count())
             .map(|number| self.address(number))
             .collect()
+    }
+
+    /// Returns the Nacos gRPC addresses of all nodes, which must be of the kind `ForNacos`.
+    pub(in crate::scenarios) fn grpc_addresses(&self) -> Vec<Address> {
+        let address = |node: &Node| SocketAddr::from((node.address, GRPC_PORT)).into();
+        self.nodes.iter().map(address).collect()
     }
 
     /// Returns the index of the Raft leader.

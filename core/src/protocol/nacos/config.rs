@@ -1,36 +1,316 @@
-//! The gRPC requests of the Nacos configuration service.
+//! The requests of the Nacos configuration service, as clients send them. Every field may be missing
+//! or null.
+//!
+//! Content often holds passwords, so it appears in no error and in no `Debug` output.
 
-use std::collections::BTreeMap;
+pub mod long_poll;
+pub mod response;
 
-use super::request::NacosRequestError;
+use std::fmt;
 
-/// A request to the configuration service. Each gets its own response type, because clients retry
-/// a generic error forever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConfigRequest {
-    /// Reads a configuration.
-    Query,
-    /// Listens for changes.
-    Listen,
-    /// Writes a configuration.
-    Publish,
-    /// Removes a configuration.
-    Remove,
+use serde::de::{IgnoredAny, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::limits;
+
+/// The parameters that ask for a feature that Rollcall lacks, with the name of that feature.
+const UNSUPPORTED_PARAMETERS: [(&str, &str); 6] = [
+    ("tag", "tags"),
+    ("config_tags", "tags"),
+    ("configTags", "tags"),
+    ("betaIps", "beta releases"),
+    ("grayName", "beta releases"),
+    ("encryptedDataKey", "encryption"),
+];
+
+/// The name of an entry as a client sent it. Omitted parts are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ConfigName {
+    /// The name within the group.
+    pub data_id: String,
+    /// The group.
+    pub group: String,
+    /// The namespace.
+    pub tenant: String,
+}
+
+/// An entry that a client listens to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenedConfig {
+    /// The entry.
+    pub name: ConfigName,
+    /// The MD5 of the content that the client has; empty if it has none.
+    pub md5: String,
+}
+
+/// A request to create or replace an entry. Omitted fields are empty.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ConfigPublish {
+    /// The entry.
+    pub name: ConfigName,
+    /// Its content.
+    pub content: String,
+    /// The MD5 that an existing entry must have.
+    pub cas_md5: String,
+    /// The format of the content, such as `yaml`.
+    pub kind: String,
+    /// The application that the entry belongs to.
+    pub app: String,
+    /// A description for people.
+    pub description: String,
+}
+
+impl fmt::Debug for ConfigPublish {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigPublish")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What a gRPC request asks for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ConfigAction {
+    /// Reads an entry.
+    Query(ConfigName),
+    /// Creates or replaces an entry.
+    Publish(Box<ConfigPublish>),
+    /// Removes an entry.
+    Remove(ConfigName),
+    /// Listens to entries, and asks which of them have changed.
+    Listen(Vec<ListenedConfig>),
+    /// Stops listening to entries.
+    Unlisten(Vec<ListenedConfig>),
+}
+
+/// A gRPC request to the configuration service.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ConfigRequest {
+    /// The operation.
+    pub action: ConfigAction,
+    /// A feature that the request uses and Rollcall lacks.
+    pub unsupported: Option<&'static str>,
+}
+
+/// The position of an error in a request's JSON. The parser's own message can quote a value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid JSON or a field of the wrong type at line {line}, column {column}")]
+pub struct InvalidConfigRequest {
+    line: usize,
+    column: usize,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ConfigFields {
+    data_id: Option<String>,
+    group: Option<String>,
+    tenant: Option<String>,
+    tag: Option<String>,
+    content: Option<String>,
+    cas_md5: Option<String>,
+    addition_map: Option<AdditionalFields>,
+    listen: Option<bool>,
+    config_listen_contexts: Option<ListenContexts>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct AdditionalFields {
+    r#type: Option<String>,
+    app_name: Option<String>,
+    desc: Option<String>,
+    tag: Option<String>,
+    #[serde(rename = "config_tags")]
+    config_tags: Option<String>,
+    beta_ips: Option<String>,
+    encrypted_data_key: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ListenContext {
+    data_id: Option<String>,
+    group: Option<String>,
+    tenant: Option<String>,
+    md5: Option<String>,
+}
+
+/// Keeps one context more than the limit, which is enough to refuse the request.
+#[derive(Default)]
+struct ListenContexts(Vec<ListenedConfig>);
+
+impl<'de> Deserialize<'de> for ListenContexts {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for ListenContexts {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of listen contexts")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut contexts: A) -> Result<Self, A::Error> {
+        while self.0.len() <= limits::CONFIG_LISTENS_PER_CLIENT_MAX {
+            let Some(context) = contexts.next_element::<ListenContext>()? else {
+                return Ok(self);
+            };
+            self.0.push(ListenedConfig {
+                name: ConfigName::of(context.data_id, context.group, context.tenant),
+                md5: context.md5.unwrap_or_default(),
+            });
+        }
+        while contexts.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(self)
+    }
+}
+
+impl ConfigName {
+    fn of(data_id: Option<String>, group: Option<String>, tenant: Option<String>) -> Self {
+        Self {
+            data_id: data_id.unwrap_or_default(),
+            group: group.unwrap_or_default(),
+            tenant: tenant.unwrap_or_default(),
+        }
+    }
 }
 
 impl ConfigRequest {
-    /// Decodes a request whose type starts with `Config`.
-    pub fn decode(
-        kind: &str,
-        _body: &[u8],
-        _headers: &BTreeMap<String, String>,
-    ) -> Result<Self, NacosRequestError> {
-        match kind {
-            "ConfigQueryRequest" => Ok(Self::Query),
-            "ConfigBatchListenRequest" => Ok(Self::Listen),
-            "ConfigPublishRequest" => Ok(Self::Publish),
-            "ConfigRemoveRequest" => Ok(Self::Remove),
-            other => Err(NacosRequestError::UnknownType(other.to_owned())),
+    /// Decodes a request whose type starts with `Config`. Returns `None` if the type is unknown.
+    pub fn decode(kind: &str, body: &[u8]) -> Result<Option<Self>, InvalidConfigRequest> {
+        let fields = ConfigFields::parse(body)?;
+        let more = fields.addition_map.unwrap_or_default();
+        let tags = [fields.tag.as_deref(), more.tag.as_deref()];
+        let unsupported = unsupported_feature(|parameter| match parameter {
+            "tag" => tags.into_iter().flatten().max_by_key(|it| it.trim().len()),
+            "config_tags" => more.config_tags.as_deref(),
+            "betaIps" => more.beta_ips.as_deref(),
+            "encryptedDataKey" => more.encrypted_data_key.as_deref(),
+            _ => None,
+        });
+        let name = ConfigName::of(fields.data_id, fields.group, fields.tenant);
+        let listened = fields.config_listen_contexts.unwrap_or_default().0;
+        let action = match kind {
+            "ConfigQueryRequest" => ConfigAction::Query(name),
+            "ConfigRemoveRequest" => ConfigAction::Remove(name),
+            "ConfigPublishRequest" => ConfigAction::Publish(Box::new(ConfigPublish {
+                name,
+                content: fields.content.unwrap_or_default(),
+                cas_md5: fields.cas_md5.unwrap_or_default(),
+                kind: more.r#type.unwrap_or_default(),
+                app: more.app_name.unwrap_or_default(),
+                description: more.desc.unwrap_or_default(),
+            })),
+            "ConfigBatchListenRequest" if fields.listen == Some(false) => {
+                ConfigAction::Unlisten(listened)
+            }
+            "ConfigBatchListenRequest" => ConfigAction::Listen(listened),
+            _ => return Ok(None),
+        };
+        Ok(Some(Self {
+            action,
+            unsupported,
+        }))
+    }
+}
+
+impl ConfigFields {
+    fn parse(body: &[u8]) -> Result<Self, InvalidConfigRequest> {
+        if body.is_empty() {
+            return Ok(Self::default());
         }
+        serde_json::from_slice(body).map_err(|error| InvalidConfigRequest {
+            line: error.line(),
+            column: error.column(),
+        })
+    }
+}
+
+/// Describes the request for the log.
+impl fmt::Display for ConfigRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (verb, name) = match &self.action {
+            ConfigAction::Query(name) => ("query", name),
+            ConfigAction::Publish(publish) => ("publish", &publish.name),
+            ConfigAction::Remove(name) => ("remove", name),
+            ConfigAction::Listen(all) => return write!(f, "listen to configs count={}", all.len()),
+            ConfigAction::Unlisten(all) => {
+                return write!(f, "stop listening to configs count={}", all.len());
+            }
+        };
+        write!(
+            f,
+            "{verb} config dataId={:?} group={:?} namespace={:?}",
+            name.data_id, name.group, name.tenant
+        )
+    }
+}
+
+/// The first feature that a request's parameters ask for and Rollcall lacks. Several SDKs always send
+/// these parameters, with empty values.
+pub fn unsupported_feature<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<&'static str> {
+    let is_given = |parameter| value_of(parameter).is_some_and(|it| !it.trim().is_empty());
+    let mut parameters = UNSUPPORTED_PARAMETERS.into_iter();
+    parameters.find_map(|(parameter, feature)| is_given(parameter).then_some(feature))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decode(kind: &str, json: &str) -> Result<ConfigRequest, InvalidConfigRequest> {
+        ConfigRequest::decode(kind, json.as_bytes()).map(|it| it.expect("a known type"))
+    }
+
+    #[test]
+    fn only_a_parameter_with_a_value_asks_for_an_unsupported_feature() {
+        for (json, feature) in [
+            (r#"{"tag":null,"additionMap":null}"#, None),
+            (
+                r#"{"tag":"","additionMap":{"tag":" ","betaIps":null,"config_tags":"","encryptedDataKey":""}}"#,
+                None,
+            ),
+            (r#"{"tag":"a","additionMap":{"tag":""}}"#, Some("tags")),
+            (r#"{"tag":"","additionMap":{"tag":"a"}}"#, Some("tags")),
+            (r#"{"additionMap":{"config_tags":"a"}}"#, Some("tags")),
+            (r#"{"additionMap":{"betaIps":"a"}}"#, Some("beta releases")),
+            (
+                r#"{"additionMap":{"encryptedDataKey":"a"}}"#,
+                Some("encryption"),
+            ),
+        ] {
+            let request = decode("ConfigPublishRequest", json).expect("a request");
+            assert_eq!(request.unsupported, feature, "{json}");
+        }
+    }
+
+    #[test]
+    fn content_appears_in_no_description_and_no_error() {
+        let json = r#"{"dataId":"a","content":"hunter2","additionMap":{"type":"yaml"}}"#;
+        let request = decode("ConfigPublishRequest", json).expect("a request");
+        assert!(!format!("{request} {request:?}").contains("hunter2"));
+
+        let truncated = (1..json.len()).map(|end| &json[..end]);
+        for json in truncated.chain([r#"{"additionMap":"hunter2"}"#, r#""hunter2""#]) {
+            let error = decode("ConfigPublishRequest", json).expect_err(json);
+            assert!(!error.to_string().contains("hunter"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_listen_request_keeps_a_bounded_number_of_contexts() {
+        let contexts = vec!["{}"; 2 * limits::CONFIG_LISTENS_PER_CLIENT_MAX].join(",");
+        let json = format!(r#"{{"configListenContexts":[{contexts}]}}"#);
+
+        let request = decode("ConfigBatchListenRequest", &json).expect("a request");
+
+        let ConfigAction::Listen(listened) = request.action else {
+            panic!("{request}")
+        };
+        assert_eq!(listened.len(), limits::CONFIG_LISTENS_PER_CLIENT_MAX + 1);
     }
 }

@@ -190,7 +190,8 @@ impl NacosCall {
         let kind = metadata.r#type.as_str();
         let (request_id, request) = if kind.starts_with("Config") {
             let RequestId { request_id } = parse(&body)?;
-            let request = ConfigRequest::decode(kind, &body, &metadata.headers)?;
+            let request = ConfigRequest::decode(kind, &body).map_err(malformed)?;
+            let request = request.ok_or_else(|| NacosRequestError::UnknownType(kind.to_owned()))?;
             (request_id, NacosRequest::Configuration(request))
         } else {
             let mut fields: RequestFields = parse(&body)?;

@@ -30,6 +30,7 @@ pub(crate) struct ControlClient {
     writes: Rc<RequestQueue>,
     reads: Rc<RequestQueue>,
     others: Rc<RequestQueue>,
+    config_writes: Rc<RequestQueue>,
 }
 
 struct PendingRequest {
@@ -48,6 +49,7 @@ impl ControlClient {
             writes: RequestQueue::new("writes", limits::NACOS_PERSISTENT_WRITES_MAX),
             reads: RequestQueue::new("queries", limits::NACOS_SERVICE_SCANS_MAX),
             others: RequestQueue::new("requests", limits::NACOS_CONTROL_REQUESTS_MAX),
+            config_writes: RequestQueue::new("writes", limits::CONFIG_WRITES_PER_CORE_MAX),
         }
     }
 
@@ -99,6 +101,11 @@ impl ControlClient {
     /// Waits for a client's turn among the queries.
     pub(super) async fn read_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
         self.reads.acquire(client).await
+    }
+
+    /// Waits for a client's turn among the writes of configuration entries.
+    pub(super) async fn config_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
+        self.config_writes.acquire(client).await
     }
 
     /// Sends a request and awaits the response.

@@ -23,6 +23,7 @@ impl Gateway {
         for connection in connections {
             self.revoke(&connection, &after);
         }
+        self.revoke_config_listeners();
         Some(KeyChange { before, after })
     }
 

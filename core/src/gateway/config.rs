@@ -1,0 +1,107 @@
+//! The decisions about clients of configuration entries: which requests are valid, what a search
+//! finds, and who is notified of a change.
+
+mod listen;
+mod listeners;
+mod search;
+
+use std::sync::Arc;
+
+use crate::meta::config::{
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
+};
+use crate::protocol::nacos::config::{ConfigName, ConfigPublish};
+
+use super::refusal::{Refusal, RefusalKind};
+
+pub use listen::{ListenKey, ListenRequest};
+pub use listeners::{ConfigListeners, ListenerId, Notification};
+pub use search::{ConfigFilter, ConfigSearch};
+
+/// The formats that Nacos knows. It stores any other as the first.
+const KINDS: [&str; 8] = [
+    "text",
+    "properties",
+    "xml",
+    "json",
+    "html",
+    "yaml",
+    "toml",
+    "unset",
+];
+/// Nacos encrypts the entries whose dataId starts with this.
+const ENCRYPTED_PREFIX: &str = "cipher-";
+
+/// The result of a write that was not refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigOutcome {
+    /// The entry is as requested.
+    Written,
+    /// The entry has another MD5 than the request expects, and stays as it is.
+    Conflict,
+}
+
+/// The refusal of a feature of Nacos, such as "beta releases".
+pub fn unsupported(feature: &str) -> Refusal {
+    let message = format!("Rollcall does not support {feature} for configuration entries");
+    Refusal::new(RefusalKind::Malformed, message)
+}
+
+/// Checks the name that a client gives an entry.
+pub fn key_of(name: &ConfigName) -> Result<ConfigKey, Refusal> {
+    if name.data_id.trim().starts_with(ENCRYPTED_PREFIX) {
+        return Err(unsupported(
+            "encryption (a dataId that starts with cipher-)",
+        ));
+    }
+    ConfigKey::new(&name.tenant, &name.group, &name.data_id)
+        .map_err(|error| Refusal::new(RefusalKind::Malformed, error.to_string()))
+}
+
+/// The format that clients see for an entry.
+pub fn kind_of(entry: &ConfigEntry) -> &str {
+    match entry.kind() {
+        "" => KINDS[0],
+        kind => kind,
+    }
+}
+
+/// Checks a client's request to publish the entry `key`, and returns its command.
+pub fn put_command(
+    key: ConfigKey,
+    publish: ConfigPublish,
+    now_ms: u64,
+) -> Result<ConfigCommand, Refusal> {
+    // Java's definition of a blank string excludes the no-break spaces.
+    let is_blank = |it: char| it.is_whitespace() && !"\u{85}\u{a0}\u{2007}\u{202f}".contains(it);
+    if publish.content.chars().all(is_blank) {
+        return Err(Refusal::new(RefusalKind::Malformed, "content is blank"));
+    }
+    let kind = KINDS.into_iter().find(|it| *it == publish.kind);
+    let attributes = ConfigAttributes {
+        kind: kind.unwrap_or(KINDS[0]).into(),
+        app: publish.app.into(),
+        description: publish.description.into(),
+    };
+    let entry = ConfigEntry::new(key, publish.content.into(), attributes, now_ms)?;
+    Ok(ConfigCommand::Put {
+        entry: Arc::new(entry),
+        expected: ConfigCondition::from_cas_md5(&publish.cas_md5),
+    })
+}
+
+impl From<ConfigRefusal> for Refusal {
+    fn from(refusal: ConfigRefusal) -> Self {
+        let kind = match refusal {
+            ConfigRefusal::TooLarge { .. } => RefusalKind::TooLarge,
+            ConfigRefusal::TooManyEntries { .. } | ConfigRefusal::TooManyBytes { .. } => {
+                RefusalKind::Busy
+            }
+            _ => RefusalKind::Unavailable,
+        };
+        Self::new(kind, refusal.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests;

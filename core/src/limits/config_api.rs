@@ -1,0 +1,49 @@
+//! Limits for the clients of configuration entries: requests, listeners and notifications.
+
+use std::time::Duration;
+
+use super::config_store::{CONFIG_CONTENT_BYTES_MAX, CONFIG_ENTRIES_MAX};
+use super::frontends::{GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN};
+
+/// Maximum size of an HTTP request body that publishes or listens to configuration entries. A form
+/// takes up to three bytes for each byte of content.
+pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_CONTENT_BYTES_MAX + (64 << 10);
+/// Maximum number of entries that one gRPC connection or long poll listens to. Nacos's SDKs open
+/// another connection for every 3,000.
+pub const CONFIG_LISTENS_PER_CLIENT_MAX: usize = 10_000;
+/// Maximum number of pairs of client and listened entry on one core. Each takes about 200 bytes.
+pub const CONFIG_LISTENS_PER_CORE_MAX: usize = 500_000;
+/// Maximum number of different entries that the clients of one core listen to, including entries
+/// that do not exist.
+pub const CONFIG_LISTENED_KEYS_PER_CORE_MAX: usize = CONFIG_ENTRIES_MAX;
+/// An unacknowledged notification is sent again after this time, which doubles with each attempt.
+pub const CONFIG_NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest time between such attempts. The Go SDK never acknowledges a notification for a
+/// listener that it has canceled.
+pub const CONFIG_NOTIFY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// A long poll ends this long before the timeout that its client states, as in Nacos.
+pub const CONFIG_POLL_MARGIN: Duration = Duration::from_millis(500);
+/// The shortest wait of a long poll, as in Nacos.
+pub const CONFIG_POLL_WAIT_MIN: Duration = Duration::from_secs(10);
+/// The longest wait of a long poll.
+pub const CONFIG_POLL_WAIT_MAX: Duration = Duration::from_secs(300);
+/// How long the refusal of a long poll is held back. The Java 1.x and Node SDKs poll again at once.
+pub const CONFIG_POLL_REFUSAL_DELAY: Duration = Duration::from_secs(2);
+/// Maximum number of one core's writes that are in progress. They share Raft commits.
+pub const CONFIG_WRITES_PER_CORE_MAX: usize = 1_024;
+/// Maximum size of the content in one core's waiting and running writes.
+pub const CONFIG_WRITE_BYTES_PER_CORE_MAX: usize = 32 << 20;
+/// Maximum size of the encoded entries that a core keeps, for up to a second, so that all clients
+/// that fetch a changed entry share one copy.
+pub const CONFIG_RESPONSE_CACHE_BYTES_MAX: usize = 16 << 20;
+/// How long a gRPC query waits until its client has read earlier responses. The client itself gives
+/// up after 3 s.
+pub const CONFIG_QUERY_WAIT: Duration = Duration::from_millis(2_500);
+/// A search yields to other work after it has examined about this many bytes.
+pub const CONFIG_SEARCH_SLICE_BYTES: usize = 256 << 10;
+
+const _: () = {
+    assert!(CONFIG_FORM_BYTES_MAX < HTTP_PARTIAL_BYTES_PER_CORE_MIN);
+    // JSON takes up to six bytes for each byte of content.
+    assert!(7 * CONFIG_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
+};

@@ -1,0 +1,155 @@
+//! Encodes the gRPC messages of the Nacos configuration service.
+//!
+//! A failure has the response type of its request. After an `ErrorResponse`, the Java and Go SDKs
+//! retry at once and then reconnect.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::protocol::nacos::GrpcMessage;
+use crate::protocol::nacos::response::{failure, server_request, success};
+
+use super::{ConfigAction, ConfigName};
+
+/// Precedes the number of a notification in its request id. Plain numbers belong to naming pushes.
+const NOTIFICATION_PREFIX: &str = "config-";
+
+/// The type of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigResponseKind {
+    /// The response to [`ConfigAction::Query`].
+    Query,
+    /// The response to [`ConfigAction::Publish`].
+    Publish,
+    /// The response to [`ConfigAction::Remove`].
+    Remove,
+    /// The response to [`ConfigAction::Listen`] and [`ConfigAction::Unlisten`].
+    Listen,
+}
+
+impl ConfigResponseKind {
+    /// The type of the response to an action.
+    pub fn of(action: &ConfigAction) -> Self {
+        match action {
+            ConfigAction::Query(_) => Self::Query,
+            ConfigAction::Publish(_) => Self::Publish,
+            ConfigAction::Remove(_) => Self::Remove,
+            ConfigAction::Listen(_) | ConfigAction::Unlisten(_) => Self::Listen,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Query => "ConfigQueryResponse",
+            Self::Publish => "ConfigPublishResponse",
+            Self::Remove => "ConfigRemoveResponse",
+            Self::Listen => "ConfigChangeBatchListenResponse",
+        }
+    }
+
+    /// Encodes the success of a write.
+    pub fn written(self, request_id: &str) -> GrpcMessage {
+        success(self.name(), request_id, &())
+    }
+
+    /// Encodes a failure, with the fields that the Rust SDK requires of every response.
+    pub fn failed(self, request_id: &str, code: u16, message: &str) -> GrpcMessage {
+        let required = match self {
+            Self::Query => json!({"lastModified": 0, "beta": false}),
+            Self::Listen => json!({"changedConfigs": []}),
+            Self::Publish | Self::Remove => json!({}),
+        };
+        failure(self.name(), request_id, code, message, &required)
+    }
+}
+
+/// The part of a query's response that is the same for all clients. It has no `tag`, which is a
+/// boolean in some SDKs and a string in others.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QueriedConfig<'a> {
+    /// The content.
+    pub content: &'a str,
+    /// Its MD5.
+    pub md5: &'a str,
+    /// Its format, such as `yaml`.
+    pub content_type: &'a str,
+    /// The time of the last change, in Unix milliseconds.
+    pub last_modified: u64,
+}
+
+impl QueriedConfig<'_> {
+    /// Encodes the fields and the closing brace of the response.
+    pub fn encode(&self) -> Bytes {
+        let json = serde_json::to_vec(self).expect("strings and numbers always serialize to JSON");
+        Bytes::from(json).slice(1..)
+    }
+}
+
+/// Encodes the response to a query, from the result of [`QueriedConfig::encode`].
+pub fn queried(request_id: &str, entry: Bytes) -> GrpcMessage {
+    let mut text = br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":false,"encryptedDataKey":"","requestId":"#.to_vec();
+    serde_json::to_writer(&mut text, request_id).expect("a string always serializes to JSON");
+    text.push(b',');
+    GrpcMessage::new(ConfigResponseKind::Query.name(), &text, entry)
+}
+
+/// Encodes the response to a listen request.
+pub fn listened(request_id: &str, changed: &[ConfigName]) -> GrpcMessage {
+    let more = json!({"changedConfigs": changed});
+    success(ConfigResponseKind::Listen.name(), request_id, &more)
+}
+
+/// Encodes the notification that an entry has changed.
+pub fn notification(number: u64, name: &ConfigName) -> GrpcMessage {
+    let request_id = format!("{NOTIFICATION_PREFIX}{number}");
+    server_request("ConfigChangeNotifyRequest", &request_id, "config", name)
+}
+
+/// The number of the notification that a client's response acknowledges, if it is for one.
+pub fn notification_number(request_id: &str) -> Option<u64> {
+    request_id.strip_prefix(NOTIFICATION_PREFIX)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::protocol::nacos::payload::Payload;
+
+    fn body(message: &GrpcMessage) -> Value {
+        let whole = [&message.own[..], &message.shared[..]].concat();
+        let payload = Payload::decode(&whole[..]).expect("a payload");
+        serde_json::from_slice(&payload.body.expect("a body").value).expect("JSON")
+    }
+
+    #[test]
+    fn the_response_to_a_query_joins_its_own_and_its_shared_part() {
+        let entry = QueriedConfig {
+            content: " a\"\r\n\0é ",
+            md5: "m",
+            content_type: "yaml",
+            last_modified: 7,
+        };
+
+        let response = body(&queried("\"1", entry.encode()));
+
+        assert_eq!(response["content"], entry.content);
+        assert_eq!(response["requestId"], "\"1");
+        assert_eq!(response["lastModified"], 7);
+        assert_eq!(response.get("tag"), None);
+    }
+
+    #[test]
+    fn an_acknowledgement_identifies_its_notification() {
+        let request = body(&notification(42, &ConfigName::default()));
+
+        let request_id = request["requestId"].as_str().expect("an id");
+        assert_eq!(notification_number(request_id), Some(42));
+        assert_eq!(notification_number("42"), None);
+        assert_eq!(request["tenant"], "");
+    }
+}

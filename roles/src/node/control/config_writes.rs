@@ -1,0 +1,60 @@
+//! Commits clients' changes of configuration entries.
+
+use rollcall_core::auth::AccessKey;
+use rollcall_core::gateway::config::ConfigOutcome;
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
+use rollcall_core::meta::config::{ConfigCommand, ConfigRefusal};
+use rollcall_core::meta::{MetaCommand, MetaRefusal};
+
+use super::Control;
+use crate::admin::{AdminNode, ProposalError, audit_change};
+
+impl Control {
+    /// Commits a write that the guard has allowed. An operator's change is audited.
+    pub(super) async fn write_config(
+        &self,
+        caller: Caller,
+        command: ConfigCommand,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let is_audited = caller.is_operator && AccessKey::any_exists(&self.settings.state());
+        let audited = is_audited.then(|| describe(&command));
+        match self.propose(MetaCommand::Config(command)).await {
+            Ok(outcome) => {
+                if let Some((action, params)) = audited
+                    && outcome.applied.changed_configs() > 0
+                {
+                    let who = audited_name(&caller);
+                    audit_change(action, &params, &who, Some(caller.peer), None);
+                }
+                Ok(ConfigOutcome::Written)
+            }
+            Err(ProposalError::Refused(MetaRefusal::Config(refusal))) => match refusal {
+                ConfigRefusal::Conflict => Ok(ConfigOutcome::Conflict),
+                refusal => Err(refusal.into()),
+            },
+            Err(error) => Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
+        }
+    }
+}
+
+/// How the audit log names an operator on a client port.
+pub(super) fn audited_name(caller: &Caller) -> String {
+    let protocol = caller.protocol.as_str();
+    match &caller.principal {
+        Some(principal) => format!("key {} over {protocol}", principal.name),
+        None => format!("operator over {protocol}"),
+    }
+}
+
+/// The action and the parameters for the audit log, which never gets content.
+fn describe(command: &ConfigCommand) -> (&'static str, String) {
+    let action = match command {
+        ConfigCommand::Remove { .. } => "remove config entry",
+        _ => "publish config entry",
+    };
+    let params = command.keys().map(|key| {
+        let (namespace, group, data_id) = (key.namespace(), key.group(), key.data_id());
+        format!("namespace={namespace}&group={group}&dataId={data_id}")
+    });
+    (action, params.collect())
+}

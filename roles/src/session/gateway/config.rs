@@ -1,0 +1,177 @@
+//! Reads, searches and writes of configuration entries, from any core. Each checks the guard.
+//!
+//! Reads use this core's replica, so they need no leader. The control executor carries out writes.
+
+mod listeners;
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::config::{self, ConfigOutcome, ConfigSearch};
+use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::config::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
+use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
+use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+
+use crate::runtime::messages::{ControlRequest, ControlResponse};
+
+use super::Gateway;
+use super::control::no_response;
+use listeners::ListenerDriver;
+
+/// The configuration entries as one core serves them.
+#[derive(Default)]
+pub(super) struct ServedConfigs {
+    /// Shares its memory with the session's settings, which tasks cannot reach.
+    store: RefCell<ConfigStore>,
+    listeners: ListenerDriver,
+    /// The content of the writes that wait or run.
+    write_bytes: Cell<usize>,
+}
+
+/// One page of the entries that a search found.
+pub(crate) struct FoundConfigs {
+    /// The number of entries on all pages.
+    pub(crate) count: usize,
+    pub(crate) entries: Vec<Arc<ConfigEntry>>,
+}
+
+/// Counts the content of a write until it is dropped.
+struct ReservedBytes<'a> {
+    total: &'a Cell<usize>,
+    bytes: usize,
+}
+
+impl<'a> ReservedBytes<'a> {
+    fn new(total: &'a Cell<usize>, bytes: usize) -> Result<Self, Refusal> {
+        if total.get() + bytes > limits::CONFIG_WRITE_BYTES_PER_CORE_MAX {
+            let message = "too many large configuration writes are waiting; retry";
+            return Err(Refusal::new(RefusalKind::Busy, message));
+        }
+        total.update(|total| total + bytes);
+        Ok(Self { total, bytes })
+    }
+}
+
+impl Drop for ReservedBytes<'_> {
+    fn drop(&mut self) {
+        self.total.update(|total| total - self.bytes);
+    }
+}
+
+impl Gateway {
+    /// A stable view of all entries. The caller must check the guard before it reveals one.
+    pub(crate) fn configs(&self) -> ConfigStore {
+        self.configs.store.borrow().clone()
+    }
+
+    /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
+    /// `None`, and notifies their listeners.
+    pub(crate) fn set_configs(&self, store: &ConfigStore, written: Option<&[ConfigKey]>) {
+        self.configs.store.replace(store.clone());
+        self.update_listeners(|table| match written {
+            Some(keys) => keys.iter().for_each(|key| table.on_change(key, store)),
+            None => table.on_replaced(store),
+        });
+    }
+
+    /// The grant of a caller. Call it before any wait, while the keys are those that authenticated
+    /// the caller.
+    pub(crate) fn config_grant(&self, caller: &Caller) -> ConfigGrant {
+        self.guard.borrow().config_grant(caller)
+    }
+
+    fn authorize_config(
+        &self,
+        grant: &ConfigGrant,
+        permission: Permission,
+        name: &ConfigName,
+    ) -> Result<ConfigKey, Refusal> {
+        let key = config::key_of(name)?;
+        self.guard.borrow().check_config(grant, permission, &key)?;
+        Ok(key)
+    }
+
+    /// Returns an entry, if it exists.
+    pub(crate) fn read_config(
+        &self,
+        grant: &ConfigGrant,
+        name: &ConfigName,
+    ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
+        let key = self.authorize_config(grant, Permission::ReadConfig, name)?;
+        Ok(self.configs.store.borrow().get(&key).cloned())
+    }
+
+    /// Finds the entries that the caller may read. Other work runs between its slices.
+    pub(crate) async fn search_configs(
+        &self,
+        caller: &Caller,
+        search: &ConfigSearch<'_>,
+        page: ServicePage,
+    ) -> Result<FoundConfigs, Refusal> {
+        let grant = self.config_grant(caller);
+        self.guard.borrow().check_config_listing(&grant)?;
+        let _permit = self.control.read_permit(caller.peer.ip()).await?;
+        let (guard, store) = (self.guard.borrow().clone(), self.configs());
+        let skipped = page.number.saturating_sub(1).saturating_mul(page.size);
+        let (mut count, mut entries, mut slice_bytes) = (0, Vec::new(), 0);
+        for entry in search.candidates(&store) {
+            let is_visible = guard.covers_config(&grant, Permission::ReadConfig, entry.key());
+            if is_visible && search.matches(entry) {
+                count += 1;
+                if count > skipped && entries.len() < page.size {
+                    entries.push(Arc::clone(entry));
+                }
+            }
+            slice_bytes += search.cost_bytes(entry);
+            if slice_bytes >= limits::CONFIG_SEARCH_SLICE_BYTES {
+                slice_bytes = 0;
+                rt::yield_now().await;
+            }
+        }
+        Ok(FoundConfigs { count, entries })
+    }
+
+    /// Creates or replaces an entry. Returns when that is durable, and visible on this node.
+    pub(crate) async fn publish_config(
+        &self,
+        caller: &Caller,
+        publish: ConfigPublish,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let grant = self.config_grant(caller);
+        let key = self.authorize_config(&grant, Permission::WriteConfig, &publish.name)?;
+        let bytes = publish.content.len();
+        let command = config::put_command(key, publish, Clock::now().wall_ms)?;
+        let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
+        self.write_config(caller, command).await
+    }
+
+    /// Removes an entry, if it exists.
+    pub(crate) async fn remove_config(
+        &self,
+        caller: &Caller,
+        name: &ConfigName,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let grant = self.config_grant(caller);
+        let key = self.authorize_config(&grant, Permission::WriteConfig, name)?;
+        self.write_config(caller, ConfigCommand::Remove { key })
+            .await
+    }
+
+    async fn write_config(
+        &self,
+        caller: &Caller,
+        command: ConfigCommand,
+    ) -> Result<ConfigOutcome, Refusal> {
+        let permit = self.control.config_permit(caller.peer.ip()).await?;
+        let request = ControlRequest::Config(Box::new((caller.clone(), command)));
+        match self.control.exchange(permit, request).await? {
+            ControlResponse::Config(outcome) => outcome,
+            _ => Err(no_response()),
+        }
+    }
+}

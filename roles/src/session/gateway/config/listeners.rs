@@ -1,0 +1,217 @@
+//! Drives a core's table of configuration listeners: sends its notifications to gRPC connections,
+//! and wakes its long polls.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::iter;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use rollcall_core::gateway::config::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
+use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::protocol::nacos::config::{ConfigName, ListenedConfig, response};
+use rollcall_core::stats::Stats;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+
+use crate::session::gateway::{Gateway, GatewayConnection};
+
+#[derive(Default)]
+pub(super) struct ListenerDriver {
+    table: RefCell<ConfigListeners>,
+    /// The waiting long polls. Dropping a sender wakes its poll.
+    polls: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
+    last_poll: Cell<u64>,
+    /// The last notification by its number. The listeners of a change share it.
+    encoded: RefCell<Option<(u64, GrpcMessage)>>,
+    pushed_count: Cell<u64>,
+    retried_count: Cell<u64>,
+    polled_count: Cell<u64>,
+}
+
+impl ListenerDriver {
+    /// Sends the connection's notifications that are due, as far as it has room.
+    fn send_due(&self, connection: &GatewayConnection, now: Instant) {
+        let id = ListenerId::Stream(connection.id);
+        let (mut table, mut encoded) = (self.table.borrow_mut(), self.encoded.borrow_mut());
+        while connection.outbox.has_room()
+            && let Some(notification) = table.next_notification(id, now)
+        {
+            let number = notification.number;
+            encoded.take_if(|(known, _)| *known != number);
+            let encode = || {
+                (
+                    number,
+                    response::notification(number, &notification.key.name()),
+                )
+            };
+            let (_, message) = encoded.get_or_insert_with(encode);
+            connection.outbox.send(message.clone(), None);
+            let counter = match notification.is_retry {
+                true => &self.retried_count,
+                false => &self.pushed_count,
+            };
+            counter.update(|count| count + 1);
+        }
+    }
+}
+
+/// A long poll that waits for a change. It stops listening when it is dropped.
+pub(crate) struct ConfigPoll {
+    gateway: Rc<Gateway>,
+    number: u64,
+    woken: oneshot::Receiver<()>,
+}
+
+impl ConfigPoll {
+    /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
+    /// Fails if the node asks its clients to move.
+    pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
+        rt::timeout(timeout, &mut self.woken).await;
+        let driver = &self.gateway.configs.listeners;
+        let (id, now) = (ListenerId::Poll(self.number), Clock::monotonic());
+        let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
+        let changed: Vec<_> = due.map(|it| it.key.name()).collect();
+        if changed.is_empty() {
+            self.gateway.refuse_if_moving()?;
+        }
+        driver
+            .polled_count
+            .update(|count| count + changed.len() as u64);
+        Ok(changed)
+    }
+}
+
+impl Drop for ConfigPoll {
+    fn drop(&mut self) {
+        let driver = &self.gateway.configs.listeners;
+        driver.polls.borrow_mut().remove(&self.number);
+        driver
+            .table
+            .borrow_mut()
+            .close(ListenerId::Poll(self.number));
+    }
+}
+
+impl Gateway {
+    /// Changes the table, and delivers what becomes due.
+    pub(super) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
+        let driver = &self.configs.listeners;
+        update(&mut driver.table.borrow_mut());
+        let (ready, now) = (driver.table.borrow_mut().take_ready(), Clock::monotonic());
+        for id in ready {
+            match id {
+                ListenerId::Stream(id) => {
+                    if let Some(connection) = self.find(id) {
+                        driver.send_due(&connection, now);
+                    }
+                }
+                ListenerId::Poll(number) => drop(driver.polls.borrow_mut().remove(&number)),
+            }
+        }
+    }
+
+    /// Checks a request to listen, and compares it with the entries. To miss no change, pass it on
+    /// without a wait.
+    pub(crate) fn compare_configs(
+        &self,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let (guard, store) = (self.guard.borrow(), self.configs.store.borrow());
+        let request = ListenRequest::new(caller, listened, &guard, &store)?;
+        if let Some(refusal) = &request.partial_refusal {
+            self.refuse(caller.protocol, caller.peer, refusal);
+        }
+        Ok(request)
+    }
+
+    fn listen(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
+        let mut table = self.configs.listeners.table.borrow_mut();
+        table.listen(id, request, &self.configs.store.borrow())
+    }
+
+    /// Notifies a gRPC connection of changes until it closes.
+    pub(crate) fn listen_to_configs(
+        &self,
+        connection: &GatewayConnection,
+        request: &ListenRequest,
+    ) -> Result<(), Refusal> {
+        // A call can outlast its connection.
+        if connection.outbox.is_closed() {
+            return Ok(());
+        }
+        self.listen(ListenerId::Stream(connection.id), request)
+    }
+
+    pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {
+        let keys = listened
+            .iter()
+            .filter_map(|it| ListenKey::of(&it.name).ok());
+        self.update_listeners(|table| {
+            keys.for_each(|key| table.unlisten(ListenerId::Stream(id), &key));
+        });
+    }
+
+    /// Starts a long poll.
+    pub(crate) fn poll_configs(
+        self: &Rc<Self>,
+        request: &ListenRequest,
+    ) -> Result<ConfigPoll, Refusal> {
+        self.refuse_if_moving()?;
+        let driver = &self.configs.listeners;
+        driver.last_poll.update(|last| last + 1);
+        let (number, (sender, woken)) = (driver.last_poll.get(), oneshot::channel());
+        self.listen(ListenerId::Poll(number), request)?;
+        driver.polls.borrow_mut().insert(number, sender);
+        Ok(ConfigPoll {
+            gateway: Rc::clone(self),
+            number,
+            woken,
+        })
+    }
+
+    /// Ends all long polls, after the node has begun to ask its clients to move.
+    pub(crate) fn end_config_polls(&self) {
+        self.configs.listeners.polls.take();
+    }
+
+    pub(crate) fn on_config_acknowledged(&self, id: ConnectId, number: u64) {
+        self.update_listeners(|table| table.on_acknowledged(ListenerId::Stream(id), number));
+    }
+
+    /// Continues the notifications of a connection that has room again.
+    pub(crate) fn resume_config_notifications(&self, connection: &GatewayConnection) {
+        self.configs
+            .listeners
+            .send_due(connection, Clock::monotonic());
+    }
+
+    pub(crate) fn close_config_listener(&self, id: ConnectId) {
+        let mut table = self.configs.listeners.table.borrow_mut();
+        table.close(ListenerId::Stream(id));
+    }
+
+    /// Sends the notifications again that were not acknowledged in time.
+    pub(crate) fn retry_config_notifications(&self, now: Instant) {
+        self.update_listeners(|table| table.handle_timeout(now));
+    }
+
+    /// Applies a change of the access keys to the listeners.
+    pub(in crate::session::gateway) fn revoke_config_listeners(&self) {
+        self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
+    }
+
+    pub(crate) fn add_config_stats(&self, stats: &mut Stats) {
+        let driver = &self.configs.listeners;
+        stats.config_listeners = driver.table.borrow().listen_count() as u64;
+        stats.config_long_polls = driver.polls.borrow().len() as u64;
+        stats.config_notifications_push = driver.pushed_count.get();
+        stats.config_notifications_retry = driver.retried_count.get();
+        stats.config_notifications_long_poll = driver.polled_count.get();
+    }
+}

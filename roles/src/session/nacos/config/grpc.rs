@@ -1,0 +1,153 @@
+//! Maps the gRPC calls of the configuration service onto the gateway.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rollcall_core::gateway::config::{ConfigOutcome, kind_of, unsupported};
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::protocol::nacos::config::response::{self, ConfigResponseKind, QueriedConfig};
+use rollcall_core::protocol::nacos::config::{ConfigAction, ConfigName, ConfigRequest};
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+
+use crate::session::gateway::GatewayConnection;
+use crate::session::nacos::Nacos;
+
+use super::{CONFLICT, NOT_FOUND};
+
+/// The Nacos error codes of a missing entry, and of any failure without its own code.
+const NOT_FOUND_CODE: u16 = 300;
+const FAILURE_CODE: u16 = 500;
+/// How often a query checks whether its client has read the earlier responses.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The encoded entries that were queried lately. All listeners fetch an entry right after its change.
+#[derive(Default)]
+pub(in crate::session::nacos) struct QueryCache {
+    encoded: RefCell<BTreeMap<ConfigKey, (Arc<ConfigEntry>, Bytes)>>,
+    bytes: Cell<usize>,
+}
+
+impl QueryCache {
+    fn encode(&self, entry: Arc<ConfigEntry>) -> Bytes {
+        if let Some((known, encoded)) = self.encoded.borrow().get(entry.key())
+            && Arc::ptr_eq(known, &entry)
+        {
+            return encoded.clone();
+        }
+        let queried = QueriedConfig {
+            content: entry.content(),
+            md5: entry.md5(),
+            content_type: kind_of(&entry),
+            last_modified: entry.modified_ms(),
+        };
+        let encoded = queried.encode();
+        if self.bytes.get() + encoded.len() > limits::CONFIG_RESPONSE_CACHE_BYTES_MAX {
+            self.clear();
+        }
+        self.bytes.update(|bytes| bytes + encoded.len());
+        let mut cached = self.encoded.borrow_mut();
+        cached.insert(entry.key().clone(), (entry, encoded.clone()));
+        encoded
+    }
+
+    pub(in crate::session::nacos) fn clear(&self) {
+        self.encoded.take();
+        self.bytes.set(0);
+    }
+}
+
+impl Nacos {
+    /// Handles a call. A refusal gets the response type of its request.
+    pub(in crate::session::nacos) async fn on_config_call(
+        &self,
+        connection: &GatewayConnection,
+        caller: &Caller,
+        request: ConfigRequest,
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        let kind = ConfigResponseKind::of(&request.action);
+        let performed = match request.unsupported {
+            Some(feature) => Err(unsupported(feature)),
+            None => {
+                self.perform_config_call(connection, caller, request.action, request_id)
+                    .await
+            }
+        };
+        Ok(performed.unwrap_or_else(|refusal| {
+            self.gateway.refuse(caller.protocol, caller.peer, &refusal);
+            kind.failed(request_id, error_code(kind, refusal.kind), &refusal.message)
+        }))
+    }
+
+    async fn perform_config_call(
+        &self,
+        connection: &GatewayConnection,
+        caller: &Caller,
+        action: ConfigAction,
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&action));
+        let outcome = match action {
+            ConfigAction::Query(name) => {
+                return self
+                    .query_config(connection, caller, &name, request_id)
+                    .await;
+            }
+            ConfigAction::Listen(listened) => {
+                let compared = gateway.compare_configs(caller, &listened)?;
+                gateway.listen_to_configs(connection, &compared)?;
+                return Ok(response::listened(request_id, &compared.changed()));
+            }
+            ConfigAction::Unlisten(listened) => {
+                gateway.unlisten_configs(connection.id, &listened);
+                return Ok(response::listened(request_id, &[]));
+            }
+            ConfigAction::Publish(publish) => gateway.publish_config(caller, *publish).await?,
+            ConfigAction::Remove(name) => gateway.remove_config(caller, &name).await?,
+        };
+        Ok(match outcome {
+            ConfigOutcome::Written => kind.written(request_id),
+            ConfigOutcome::Conflict => kind.failed(request_id, FAILURE_CODE, CONFLICT),
+        })
+    }
+
+    async fn query_config(
+        &self,
+        connection: &GatewayConnection,
+        caller: &Caller,
+        name: &ConfigName,
+        request_id: &str,
+    ) -> Result<GrpcMessage, Refusal> {
+        let grant = self.gateway.config_grant(caller);
+        let until = Clock::monotonic() + limits::CONFIG_QUERY_WAIT;
+        while !connection.outbox.has_room() {
+            if Clock::monotonic() >= until || connection.outbox.is_closed() {
+                let message = "the client has not read its earlier responses; retry";
+                return Err(Refusal::new(RefusalKind::Busy, message));
+            }
+            rt::sleep(ROOM_CHECK_INTERVAL).await;
+        }
+        Ok(match self.gateway.read_config(&grant, name)? {
+            Some(entry) => response::queried(request_id, self.config_queries.encode(entry)),
+            None => ConfigResponseKind::Query.failed(request_id, NOT_FOUND_CODE, NOT_FOUND),
+        })
+    }
+}
+
+/// The Nacos error code of a refusal. To a query, SDKs take 400 as "the entry is being modified".
+fn error_code(response: ConfigResponseKind, refusal: RefusalKind) -> u16 {
+    match refusal {
+        RefusalKind::Denied | RefusalKind::Throttled => 403,
+        RefusalKind::Malformed | RefusalKind::TooLarge if response != ConfigResponseKind::Query => {
+            400
+        }
+        _ => FAILURE_CODE,
+    }
+}

@@ -1,0 +1,93 @@
+//! Configuration entries through the Nacos APIs. Unless a function says otherwise, they are in the
+//! default namespace and in [`GROUP`].
+
+use std::fmt::Write as _;
+use std::io::Read;
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::{Value as Json, json};
+
+use crate::grpc::NacosGrpcClient;
+use crate::http::{self, Reply};
+use crate::program::Rollcall;
+
+/// The group of the entries.
+pub const GROUP: &str = "DEFAULT_GROUP";
+/// The path of the v1 API.
+pub const V1: &str = "/nacos/v1/cs/configs";
+/// The path of the long poll.
+pub const LISTENER: &str = "/nacos/v1/cs/configs/listener";
+
+/// Percent-encodes every byte that is not a letter or a digit.
+pub fn encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        match byte {
+            b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => encoded.push(byte.into()),
+            _ => write!(encoded, "%{byte:02X}").expect("writing to memory cannot fail"),
+        }
+    }
+    encoded
+}
+
+/// Publishes an entry over HTTP, which must succeed.
+pub fn publish(node: &Rollcall, data_id: &str, content: &str) {
+    let form = format!("dataId={data_id}&group={GROUP}&content={}", encode(content));
+    let reply = http::post_form(node.nacos(), V1, &form);
+    assert_eq!((reply.status, reply.body.as_str()), (200, "true"));
+}
+
+/// Reads an entry over HTTP.
+pub fn get(node: &Rollcall, data_id: &str) -> Reply {
+    http::get(
+        node.nacos(),
+        &format!("{V1}?dataId={data_id}&group={GROUP}"),
+    )
+}
+
+/// The fields that name an entry in a gRPC request.
+pub fn name(data_id: &str) -> Json {
+    json!({"dataId": data_id, "group": GROUP, "tenant": ""})
+}
+
+/// Listens to entries over gRPC, as a client that has none of them. Returns the response.
+pub fn listen(client: &mut NacosGrpcClient, data_ids: &[&str]) -> Json {
+    let contexts: Vec<_> = data_ids.iter().map(|it| name(it)).collect();
+    let request = json!({"listen": true, "configListenContexts": contexts});
+    client.call("ConfigBatchListenRequest", &request)
+}
+
+/// The form of a long poll for entries, from a client that has none of them.
+pub fn poll_form(data_ids: &[&str]) -> String {
+    let lines = data_ids.iter().map(|it| format!("{it}%02{GROUP}%02%01"));
+    format!("Listening-Configs={}", lines.collect::<String>())
+}
+
+/// A long poll whose response has not been read.
+#[derive(Debug)]
+pub struct LongPoll(TcpStream);
+
+impl LongPoll {
+    /// Sends a poll that the server holds for two minutes.
+    pub fn begin(server: SocketAddr, form: &str) -> Self {
+        Self::with_timeout(server, form, 120_000)
+    }
+
+    /// Sends a poll with this timeout.
+    pub fn with_timeout(server: SocketAddr, form: &str, timeout_ms: u64) -> Self {
+        let request = format!(
+            "POST {LISTENER} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\
+             Long-Pulling-Timeout: {timeout_ms}\r\nContent-Length: {}\r\n\r\n{form}",
+            form.len()
+        );
+        Self(http::begin(server, request.as_bytes()))
+    }
+
+    /// Waits for the response, and returns its status and body.
+    pub fn finish(mut self) -> (u16, String) {
+        let mut text = String::new();
+        self.0.read_to_string(&mut text).expect("a response");
+        let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+        (head[9..12].parse().expect("a status"), body.to_owned())
+    }
+}
