@@ -8,6 +8,7 @@
 //! A [`Grant`] is needed to register or subscribe. A [`KeyChange`] ends the grants that it no longer
 //! allows.
 
+pub mod config;
 pub mod dns;
 mod fair_queue;
 mod grants;
@@ -26,7 +27,7 @@ pub use fair_queue::FairQueue;
 pub use grants::{GrantTable, HeldRegistration, ListFormat};
 #[cfg(test)]
 pub(crate) use guard::tests;
-pub use guard::{Credential, Grant, Guard, Verification, check_name, check_service};
+pub use guard::{ConfigGrant, Credential, Grant, Guard, Verification, check_name, check_service};
 pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
 pub use refusal::{Refusal, RefusalKind};
 pub use refusal_limiter::RefusalLimiter;

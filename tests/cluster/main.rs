@@ -15,6 +15,7 @@ mod claims;
 mod closes;
 mod config_admin;
 mod config_store;
+mod config_api;
 mod dns;
 mod door;
 mod drain;

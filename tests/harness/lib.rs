@@ -11,6 +11,7 @@ pub mod bystander;
 pub mod client;
 pub mod cluster;
 pub mod cluster_checks;
+pub mod config;
 pub mod container;
 pub mod cpu;
 pub mod dns;

@@ -6,6 +6,7 @@
 
 mod admin_node;
 mod cluster_ports;
+mod config_writes;
 mod core_health;
 mod core_requests;
 mod stored_writes;

@@ -11,10 +11,12 @@ use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data::OwnerReport;
+use rollcall_core::gateway::config::ConfigOutcome;
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
+use rollcall_core::meta::config::ConfigCommand;
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
@@ -153,6 +155,8 @@ pub(crate) enum ControlRequest {
     Forward(NodeId, ForwardedRequest),
     /// Change a persistent instance or the settings of a service.
     Store(Box<StoreRequest>),
+    /// Change a configuration entry for a caller that may write it.
+    Config(Box<(Caller, ConfigCommand)>),
     /// Read the settings of a service.
     Settings(DataInfoId),
     /// Find the ports of all nodes.
@@ -176,6 +180,8 @@ pub(crate) enum ControlResponse {
     Forward(Vec<u8>),
     /// Whether the change was committed, or why not.
     Store(Result<(), Refusal>),
+    /// Whether the entry was written, or why not.
+    Config(Result<ConfigOutcome, Refusal>),
     /// The settings, if any are stored.
     Settings(Option<ServiceSettings>),
     /// The ports, as far as they are known.

@@ -143,6 +143,7 @@ impl ClientApis {
     /// Asks the clients that hold no connection to move to another node.
     pub(crate) fn ask_to_move(&self, now: Instant) {
         self.gateway.ask_to_move(now);
+        self.gateway.end_config_polls();
     }
 
     /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a

@@ -7,6 +7,7 @@
 //! also holds the channel to the control executor.
 
 pub(crate) mod access;
+mod config;
 mod connection;
 mod connectionless;
 mod control;
@@ -49,6 +50,7 @@ use slab::Slab;
 
 use crate::admin::AccessPolicy;
 use crate::session::permissions::SharedGuard;
+use config::ServedConfigs;
 use control::ControlClient;
 use leases::LeaseDriver;
 use service_lists::ServiceScans;
@@ -90,6 +92,7 @@ pub(crate) struct Gateway {
     /// Counts the changes of the access keys.
     keys_version: Cell<u64>,
     leases: LeaseDriver,
+    configs: ServedConfigs,
     connections: RefCell<Slab<Rc<GatewayConnection>>>,
     /// The generation of the next connection id.
     next_generation: Cell<u32>,
@@ -124,6 +127,7 @@ impl Gateway {
             access: options.access,
             keys_version: Cell::default(),
             leases: LeaseDriver::new(),
+            configs: ServedConfigs::default(),
             connections: RefCell::default(),
             next_generation: Cell::default(),
             ready: RefCell::default(),

@@ -231,6 +231,17 @@ impl HttpService for HttpPort {
         Err(Box::new(response))
     }
 
+    fn body_bytes_max(&self, head: &RequestHead) -> Option<usize> {
+        // Most requests have no body, and need no second lookup of their route.
+        if head.method != Method::POST {
+            return None;
+        }
+        match self.target(head) {
+            Target::Nacos(path) => nacos::body_bytes_max(head.method.as_str(), &path),
+            Target::V1 | Target::Console => None,
+        }
+    }
+
     async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {
         if request.head.method == Method::HEAD {
             // The server leaves the body out.

@@ -20,6 +20,7 @@ mod naming;
 mod polls;
 mod readiness;
 mod route_table;
+mod router;
 mod services;
 mod setup;
 mod subscriptions;
@@ -37,6 +38,7 @@ use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::nacos::config::response::notification_number;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
 use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
 use rollcall_core::query::ClientInfo;
@@ -53,7 +55,9 @@ use crate::runtime::messages::ClusterTopology;
 use crate::session::gateway::{Gateway, GatewayConnection, GatewayEvent};
 use polls::Pollers;
 
-pub(crate) use http::{allowed_methods, error_response};
+pub(crate) use config::body_bytes_max;
+pub(crate) use http::error_response;
+pub(crate) use router::allowed_methods;
 
 /// The Nacos clients of one core.
 pub(crate) struct Nacos {
@@ -64,6 +68,7 @@ pub(crate) struct Nacos {
     peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
     pollers: Pollers,
+    config_queries: config::QueryCache,
     /// The instances of batch registrations that the session has yet to answer.
     batched_instances: Cell<usize>,
 }
@@ -76,6 +81,7 @@ impl Nacos {
             peers: RefCell::default(),
             server: RefCell::default(),
             pollers: Pollers::default(),
+            config_queries: config::QueryCache::default(),
             batched_instances: Cell::default(),
         }
     }
@@ -194,12 +200,14 @@ impl Nacos {
         }
     }
 
-    /// Checks gRPC timeouts and expires polls.
+    /// Checks gRPC timeouts, expires polls and retries notifications.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
         self.expire_pollers(now);
+        self.gateway.retry_config_notifications(now);
+        self.config_queries.clear();
     }
 
     /// Restarts the gRPC server's timers after a stall of this core.
@@ -280,7 +288,9 @@ impl grpc::GrpcService for Nacos {
                 request_id,
                 is_accepted,
             }) => {
-                if let (Ok(number), Some(connection)) =
+                if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
+                    self.gateway.on_config_acknowledged(connection.id, number);
+                } else if let (Ok(number), Some(connection)) =
                     (request_id.parse(), self.gateway.find(connection.id))
                 {
                     self.gateway.queue_event(
@@ -316,6 +326,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_writable(&self, connection: &GatewayConnection) {
+        self.gateway.resume_config_notifications(connection);
         if let Some(connection) = self.gateway.find(connection.id) {
             self.gateway
                 .queue_event(&connection, GatewayEvent::Writable);
@@ -323,6 +334,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
+        self.gateway.close_config_listener(connection.id);
         self.gateway.on_closed(connection, ended_by);
     }
 }

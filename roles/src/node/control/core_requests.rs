@@ -26,6 +26,10 @@ impl Control {
                 ControlResponse::Forward(self.member.get()?.forward_request(home, forwarded).await?)
             }
             ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
+            ControlRequest::Config(request) => {
+                let (caller, command) = *request;
+                ControlResponse::Config(self.write_config(caller, command).await)
+            }
             ControlRequest::Settings(service) => {
                 let meta = self.settings.state();
                 let stored = meta.value(&ServiceSettings::id(&service));

@@ -9,6 +9,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 
 use super::Control;
+use super::config_writes::audited_name;
 use crate::admin::{AdminNode, ProposalError, audit_change, overrides};
 use crate::runtime::messages::StoreRequest;
 
@@ -24,7 +25,7 @@ impl Control {
     pub(super) async fn store(&self, request: StoreRequest) -> Result<(), Refusal> {
         let write = StoredWrite {
             author: Author {
-                principal: request.caller.principal,
+                principal: request.caller.principal.clone(),
                 is_operator: request.caller.is_operator,
                 local_to: request.is_local.then(|| self.node_id()),
             },
@@ -37,11 +38,7 @@ impl Control {
             && AccessKey::any_exists(&self.settings.state())
             && let Some((action, params)) = describe(&write.change)
         {
-            let who = match &write.author.principal {
-                Some(principal) => format!("key {}", principal.name),
-                None => "operator".to_owned(),
-            };
-            let who = format!("{who} over {}", request.caller.protocol.as_str());
+            let who = audited_name(&request.caller);
             audit_change(action, &params, &who, Some(request.caller.peer), None);
         }
         Ok(())

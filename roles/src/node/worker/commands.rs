@@ -27,6 +27,7 @@ impl Worker {
                     .engine
                     .enqueue(session::Event::MetaState(state));
                 self.on_stored_change(None);
+                self.on_config_change(None);
             }
             ToCore::Topology(topology) => {
                 self.on_topology(&topology);
@@ -82,10 +83,13 @@ impl Worker {
             _ => 0,
         };
         let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
-        let stored = command.value_id().cloned();
+        let (stored, configs) = (command.value_id().cloned(), command.config_keys());
         self.handler.engine.enqueue(session::Event::Meta(command));
         if stored.is_some() {
             self.on_stored_change(stored.as_ref());
+        }
+        if !configs.is_empty() {
+            self.on_config_change(Some(&configs));
         }
         self.reply_done(ticket, affected);
     }

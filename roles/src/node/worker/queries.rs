@@ -62,6 +62,7 @@ impl Worker {
         stats.add(self.handler.engine.data_mut().refresh_stats());
         self.frontends.bolt.report_traffic(&mut stats);
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
+        self.frontends.apis.gateway.add_config_stats(&mut stats);
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);

@@ -239,7 +239,7 @@ fn describe(request: &Call) -> String {
                 name(service)
             )
         }
-        Call::Configuration(_) => "configuration request".to_owned(),
+        Call::Configuration(request) => request.to_string(),
         Call::List { group, page } => format!(
             "list services group={:?} namespace={:?} pageNo={} pageSize={}",
             group.group, group.namespace, page.number, page.size
