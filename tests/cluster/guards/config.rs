@@ -101,6 +101,12 @@ fn perform_all(
 #[test]
 fn every_config_action_needs_its_permission() {
     let registry = Registry::start(Options::cores(2));
+    // Until the first entry exists, applications whose keys lack the permission keep working.
+    for (action, row, outcome) in perform_all(&registry, Some(&registry.observer)) {
+        let is_denied = outcome.is_err_and(|it| it.starts_with("403"));
+        let is_free = matches!(action, ConfigAction::Read | ConfigAction::Listen);
+        assert_eq!(is_denied, !is_free, "{row}");
+    }
     registry.publish_config("shop.yml", "hunter2");
     let key = |name, permissions| Some(registry.add_key(name, permissions));
     let cases = [

@@ -60,7 +60,8 @@ pub struct ListenRequest {
 
 impl ListenRequest {
     /// Checks a request. It is refused only if none of its entries can be served, because an SDK
-    /// sends all of an application's listeners in one request.
+    /// sends all of an application's listeners in one request. Until the first entry is stored, a
+    /// missing permission is not reported.
     pub fn new(
         caller: &Caller,
         listened: &[ListenedConfig],
@@ -86,7 +87,7 @@ impl ListenRequest {
                 is_current: normalized(md5) == md5_of(store, &key.key),
                 key,
             });
-            partial_refusal = partial_refusal.or(checked.err());
+            partial_refusal = partial_refusal.or(checked.err().filter(|_| store.is_used()));
         }
         match partial_refusal {
             Some(refusal) if !listens.iter().any(|it| it.is_allowed) => Err(refusal),

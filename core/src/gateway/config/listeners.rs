@@ -129,6 +129,11 @@ impl ConfigListeners {
         request: &ListenRequest,
         store: &ConfigStore,
     ) -> Result<(), Refusal> {
+        // Clients without any permission must not take the room of the others.
+        let is_half_full = 2 * self.listen_count > limits::CONFIG_LISTENED_KEYS_PER_CORE_MAX;
+        if is_half_full && !request.listens.iter().any(|it| it.is_allowed) {
+            return Ok(());
+        }
         self.check_room(id, request)?;
         let listener = self.listeners.entry(id).or_default();
         for requested in &request.listens {

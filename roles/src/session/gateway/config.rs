@@ -96,14 +96,19 @@ impl Gateway {
         Ok(key)
     }
 
-    /// Returns an entry, if it exists.
+    /// Returns an entry, if it exists. Until the first entry is stored, this needs no permission:
+    /// Dubbo and Spring ask for entries even where nobody uses them, and fail if they are denied.
     pub(crate) fn read_config(
         &self,
         grant: &ConfigGrant,
         name: &ConfigName,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
+        let store = self.configs.store.borrow();
+        if !store.is_used() {
+            return config::key_of(name).map(|_| None);
+        }
         let key = self.authorize_config(grant, Permission::ReadConfig, name)?;
-        Ok(self.configs.store.borrow().get(&key).cloned())
+        Ok(store.get(&key).cloned())
     }
 
     /// Finds the entries that the caller may read. Other work runs between its slices.

@@ -146,6 +146,20 @@ fn a_listen_without_permission_is_silent_until_the_permission_returns() {
 }
 
 #[test]
+fn before_the_first_entry_a_listen_without_permission_is_accepted_and_stays_silent() {
+    let mut world = World::default();
+    world.allow("other");
+    assert_eq!(world.listen(CLIENT, &[absent("a", "")]), Ok(Vec::new()));
+
+    world.change("a", "1");
+    assert_eq!(world.deliver(), []);
+    assert!(world.listen(CLIENT, &[absent("a", "")]).is_err());
+
+    world.allow("a");
+    assert_eq!(world.deliver_names(), [name("a", "")]);
+}
+
+#[test]
 fn listens_are_limited_per_client_and_per_core() {
     let mut world = World::default();
     let batch = |first: usize| {
