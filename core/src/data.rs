@@ -121,6 +121,14 @@ impl Data {
         self
     }
 
+    /// Keeps the time in versions close to the real time, at the cost of a small write every few
+    /// seconds. Nacos clients receive that time.
+    pub fn keep_versions_punctual(&mut self) {
+        if let Some(sync_interval) = self.state.journal.sync_interval() {
+            self.state.versions.make_punctual(sync_interval);
+        }
+    }
+
     /// Sets how long the publishers of a session node stay listed after it is gone.
     #[must_use]
     pub fn with_session_grace(mut self, grace: Duration) -> Self {
@@ -253,12 +261,16 @@ impl Machine for Data {
             state.protection.next_timeout(),
             state.journal.next_timeout(),
             state.tombstones.next_timeout(),
+            state.versions.next_renewal(),
         ];
         timeouts.into_iter().flatten().min()
     }
 
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
         let state = &mut self.state;
+        if let Some(reservation) = state.versions.take_renewal(now) {
+            state.journal.renew_reservation(reservation);
+        }
         match &mut self.cluster {
             Some(cluster) => Replicator::new(state, cluster).on_timeout(now, out),
             None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),

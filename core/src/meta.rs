@@ -22,6 +22,7 @@ pub mod reports;
 mod service_settings;
 pub mod state;
 pub mod stop;
+pub mod time_scale;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use rollcall_core::gateway::probes::ProbeResult;
 use rollcall_core::protocol::http::{STATUS_PREFIX_BYTES, parse_status};
 
 use crate::executor::rt;
@@ -11,16 +12,17 @@ use crate::peer_socket::PeerSocket;
 use crate::runtime::TcpStream;
 use crate::tls::TlsClientFiles;
 
-/// Whether `address` accepts a connection before the timeout. The connection is closed at once.
-pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> bool {
-    TcpStream::connect_timeout(address, timeout).await.is_ok()
+/// Connects to `address`, and closes the connection at once.
+pub async fn probe_tcp(address: SocketAddr, timeout: Duration) -> ProbeResult {
+    let connected = TcpStream::connect_timeout(address, timeout).await;
+    connected.map_or_else(|error| probe_failure(&error), |_| ProbeResult::Passed)
 }
 
-/// Whether a GET of `path` returns status 200 before the timeout. Redirects are not followed.
+/// Sends a GET of `path`, and judges its status. Redirects are not followed.
 ///
 /// The request is made for a client, so it is marked as forwarded: a server that trusts its own
 /// host, as the admin ports do, must not trust it.
-pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> bool {
+pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> ProbeResult {
     let request =
         format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nForwarded: for=unknown\r\n\r\n");
     let exchange = async {
@@ -30,8 +32,18 @@ pub async fn probe_http(address: SocketAddr, path: &str, timeout: Duration) -> b
         while response.len() < STATUS_PREFIX_BYTES && connection.read(&mut response).await? > 0 {}
         io::Result::Ok(response)
     };
-    let response = rt::timeout(timeout, exchange).await;
-    response.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
+    match rt::timeout(timeout, exchange).await {
+        Some(Ok(response)) => ProbeResult::of_status(parse_status(&response)),
+        Some(Err(error)) => probe_failure(&error),
+        None => ProbeResult::Failed,
+    }
+}
+
+fn probe_failure(error: &io::Error) -> ProbeResult {
+    match error.kind() {
+        ErrorKind::ConnectionRefused => ProbeResult::Refused,
+        _ => ProbeResult::Failed,
+    }
 }
 
 /// Resolves `host:port`, without caching. A lookup can be slow, so it runs on its own thread.

@@ -265,23 +265,20 @@ fn extreme_numbers_are_clamped_or_refused() {
     let (at, path) = (node.nacos(), "/nacos/v1/ns/instance");
     let max = u64::MAX.to_string();
     let timeouts = format!("preserved.ip.delete.timeout={max},preserved.heart.beat.timeout={max}");
-    for (weight, clamped) in [("inf", 10_000.0), ("1e999", 10_000.0), ("-inf", 0.0)] {
-        succeeds(&call(
-            at,
-            "POST",
-            path,
-            weight,
-            &[("weight", weight), ("metadata", &timeouts)],
-        ));
+    let more = [("weight", "10000"), ("metadata", &timeouts)];
+    succeeds(&call(at, "POST", path, "inf", &more));
+    for weight in ["inf", "1e999", "-inf", "NaN"] {
+        let reply = call(at, "POST", path, "shop", &[("weight", weight)]);
+        assert_eq!(reply.status, 400, "{weight}");
+    }
+    let mut grpc = NacosGrpcClient::connect(at);
+    for (weight, clamped) in [("1e999", 10_000.0), ("-inf", 0.0)] {
+        grpc.register(weight, &json!({"ip": HOST, "port": 80, "weight": weight}));
         eventually("the weight is clamped", || {
             let reply = call(at, "GET", path, weight, &[]);
             reply.status == 200 && reply.json()["weight"] == clamped
         });
     }
-    assert_eq!(
-        call(at, "POST", path, "shop", &[("weight", "NaN")]).status,
-        400
-    );
 
     let page = format!(
         "/nacos/v1/ns/service/list?pageNo={0}&pageSize={0}",

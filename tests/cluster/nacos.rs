@@ -1,10 +1,15 @@
 //! The Nacos HTTP APIs and the gRPC port, with raw clients.
 
 mod client;
+mod forms;
+mod heartbeats;
 mod operators;
 mod persistent;
 mod probes;
+mod raw_grpc;
+mod ref_time;
 mod requests;
+mod round_trips;
 mod updates;
 
 use std::cell::Cell;

@@ -54,6 +54,7 @@ fn assert_operators_are_obeyed(node: &Rollcall) {
     let value =
         "/persistentData/query?dataInfoId=kept%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP";
     assert!(told(value).contains("value"), "{}", told(value));
+    assert!(told("/api/nacos/last-ref-time").contains("legacy"));
     let off = told("/api/clientManager/query");
     assert!(off.contains("10.0.0.7"), "{off}");
     assert_eq!(node.metric("rollcall_operators_lost"), 0);

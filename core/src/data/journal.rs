@@ -30,6 +30,8 @@ mod snapshot;
 mod usage;
 mod version_limit;
 
+use std::time::Duration;
+
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, RegisterId};
@@ -300,6 +302,22 @@ impl Journal {
     pub(super) fn reserve(&mut self, reservation: Reservation) {
         if let (Some(active), false) = (&mut self.active, self.version_limit.is_pending()) {
             self.version_limit.raise(reservation, active);
+        }
+    }
+
+    /// Like [`Self::reserve`], when no change asks for it. Nothing may follow the seal.
+    pub(super) fn renew_reservation(&mut self, reservation: Reservation) {
+        if self.seal == Seal::Open && !self.gate.health.is_failed() {
+            self.reserve(reservation);
+        }
+    }
+
+    /// How long a record may wait for its fsync, or `None` if nothing is written.
+    pub(super) fn sync_interval(&self) -> Option<Duration> {
+        match self.options.durability {
+            Durability::Off => None,
+            Durability::Interval(interval) => Some(interval),
+            Durability::Always => Some(Duration::ZERO),
         }
     }
 

@@ -43,7 +43,7 @@ use table::LeaseTable;
 pub use event::{LeaseEffect, LeaseEvent, PublishError};
 pub use key::{LeaseClient, LeaseKey};
 pub use message::{LeaseContent, LeaseMessage, OfferOutcome};
-pub use request::{HeartbeatDetail, LeaseAction, LeaseReply, LeaseRequest};
+pub use request::{LeaseAction, LeaseReply, LeaseRequest};
 
 /// How far this machine's clock is ahead of the monotonic one. That one starts with the process,
 /// and a lease that another node offers may have been renewed before then.

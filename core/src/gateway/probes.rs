@@ -10,6 +10,7 @@ mod policy;
 mod schedule;
 
 pub(super) use health::ProbeHealth;
+pub use health::ProbeResult;
 pub use node_ports::NodePorts;
 pub use policy::{ClusterPorts, ProbeNetworks, ProbePolicy, SkipReason};
 pub(super) use schedule::ProbeSchedule;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MetaCommand, MetaState};
+use super::{MetaCommand, MetaState, time_scale};
 use crate::cluster::link::Roles;
 use crate::limits;
 use crate::model::names::DataInfoId;
@@ -45,7 +45,7 @@ impl Default for ConfiguredSettings {
 
 /// Returns whether an id belongs to a recorded setting, and so not to an operator or a client.
 pub fn is_record(id: &DataInfoId) -> bool {
-    ClusterSetting::ALL.iter().any(|it| it.id() == *id)
+    ClusterSetting::ALL.iter().any(|it| it.id() == *id) || *id == time_scale::id()
 }
 
 impl ClusterSetting {

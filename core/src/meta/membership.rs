@@ -19,6 +19,7 @@ mod proposals;
 mod report;
 mod slots;
 mod steady_clock;
+mod time_scale;
 
 use std::time::Duration;
 
@@ -76,6 +77,7 @@ pub struct Membership {
     log: FollowedLog,
     proposals: Proposals,
     lifecycle: Lifecycle,
+    time_scale: time_scale::ScaleHandover,
     import: SettingsImport,
     slots: SlotDriver,
     health: Health,
@@ -137,6 +139,7 @@ impl Membership {
             log: FollowedLog::new(me.id, me.roles.meta),
             proposals: Proposals::default(),
             lifecycle: Lifecycle::default(),
+            time_scale: time_scale::ScaleHandover::new(&options.standalone_settings),
             import: SettingsImport::new(options.standalone_settings),
             slots: SlotDriver::default(),
             health: Health::new(me.weight),
@@ -270,6 +273,9 @@ impl Membership {
                     }
                     (Some(Purpose::Join), Ok(Err(refusal))) => {
                         self.lifecycle.on_refused(time, refusal, out);
+                    }
+                    (Some(Purpose::TimeScale), outcome) => {
+                        self.time_scale.on_result(outcome.ok().map(|it| it.is_ok()));
                     }
                     (Some(Purpose::Leave), Ok(_)) => self.lifecycle.on_departure_committed(),
                     (Some(Purpose::Import), outcome) => {
@@ -407,7 +413,8 @@ impl Machine for Membership {
         self.slots
             .update(turn, self.lifecycle.phase(), self.lifecycle.is_in_sync());
         self.health.check(turn, self.slots.is_installed());
-        let may_join = self.import.advance(turn) && self.reporter.may_join(turn);
+        let has_scale = self.time_scale.advance(turn);
+        let may_join = self.import.advance(turn) && self.reporter.may_join(turn) && has_scale;
         self.lifecycle.advance(turn, &self.health, may_join);
         self.evacuation
             .advance(turn, &self.health, &self.reporter, self.lifecycle.phase());

@@ -21,7 +21,7 @@ mod tests;
 
 pub use crate::protocol::instance_text::Edits;
 pub use change::{OverrideChange, OverrideRefusal};
-pub use effective::{EffectiveInstance, effective_instances};
+pub use effective::{EffectiveInstance, effective_instances, listed_instances};
 pub use ending::{EndReason, Ending};
 pub(crate) use ends::OverrideEnds;
 pub use record::{Author, Entry, Override, Registration, Scope};

@@ -5,10 +5,12 @@
 //! three bits come from the slot's ownership epoch, so that two owners of one shard never issue the
 //! same version. The last eighth of each millisecond's sequence belongs to isolated nodes.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
-use crate::machine::Now;
+use crate::machine::{Instant, Now};
 use crate::model::names::NodeId;
 
 /// 2019-01-01 00:00 Beijing time, in Unix milliseconds.
@@ -21,6 +23,8 @@ const OBSERVED_MAX: u64 = 1 << 61;
 /// Versions that run ahead of the clock are reserved in blocks of this many bits: half a minute's
 /// worth.
 const VERSIONS_RESERVED_BITS: u32 = 30;
+/// What a punctual clock has left when it stops following the time: a second's worth of versions.
+const PUNCTUAL_SPARE: u64 = 1 << 25;
 const OWNERSHIP_MASK: u64 = (1 << OWNERSHIP_BITS) - 1;
 const SEQUENCE_MASK: u64 = (1 << SEQUENCE_BITS) - 1;
 /// The bits of a degraded version that identify its node, above the ownership bits.
@@ -70,6 +74,11 @@ impl DatumVersion {
         Self(self.0.saturating_add(ms << SEQUENCE_BITS))
     }
 
+    /// Returns the lowest version that was issued at this time or later, in Unix milliseconds.
+    pub(crate) fn first_at(wall_ms: u64) -> Self {
+        Self(by_clock(wall_ms))
+    }
+
     /// Returns whether the version is in the range of isolated nodes.
     pub fn is_degraded(self) -> bool {
         self.0 & DEGRADED_MARK == DEGRADED_MARK
@@ -99,6 +108,18 @@ fn by_clock(wall_ms: u64) -> u64 {
 pub struct VersionClock {
     highest: u64,
     ownership: u64,
+    punctuality: Option<Punctuality>,
+}
+
+/// Keeps the time in versions close to the real time, for clients that receive it as a timestamp.
+#[derive(Debug)]
+struct Punctuality {
+    /// How far ahead versions are reserved, and so how far a restart can put them ahead.
+    reserved: Duration,
+    /// When the reservation is renewed, even if no version was issued.
+    renews_at: Instant,
+    /// When versions that are ahead of the clock may next advance by a millisecond.
+    steps_at: Instant,
 }
 
 impl VersionClock {
@@ -107,7 +128,34 @@ impl VersionClock {
         Self {
             highest: floor.0,
             ownership: ownership & OWNERSHIP_MASK,
+            punctuality: None,
         }
+    }
+
+    /// Makes the clock punctual: it reserves only seconds ahead, and does so at intervals.
+    /// Otherwise the first version after a long pause has the time of the one before it, and versions
+    /// are a minute ahead after a restart. A reservation may wait `sync_interval` for its fsync.
+    pub(crate) fn make_punctual(&mut self, sync_interval: Duration) {
+        self.punctuality = Some(Punctuality {
+            reserved: 2 * (limits::VERSIONS_RENEWAL_INTERVAL + sync_interval),
+            renews_at: Instant::default(),
+            steps_at: Instant::default(),
+        });
+    }
+
+    /// When a punctual clock renews its reservation.
+    #[inline]
+    pub(crate) fn next_renewal(&self) -> Option<Instant> {
+        self.punctuality.as_ref().map(|it| it.renews_at)
+    }
+
+    /// Returns the next reservation of a punctual clock, if it is due.
+    #[inline]
+    pub(crate) fn take_renewal(&mut self, now: Now) -> Option<Reservation> {
+        let punctuality = self.punctuality.as_mut();
+        let due = punctuality.filter(|it| it.renews_at <= now.monotonic)?;
+        due.renews_at = now.monotonic + limits::VERSIONS_RENEWAL_INTERVAL;
+        Some(self.reserve(now))
     }
 
     /// Issues a version above all earlier ones. It follows the wall clock, unless that has jumped
@@ -124,11 +172,20 @@ impl VersionClock {
         if DatumVersion(by_sequence).is_degraded() {
             by_sequence = (by_sequence | SEQUENCE_MASK).saturating_add(1);
         }
-        let next = if by_clock < clock_max.0 {
+        let mut next = if by_clock < clock_max.0 {
             by_clock.max(by_sequence)
         } else {
             by_sequence
         };
+        // Versions that are ahead advance slower than the clock, so that it catches up.
+        if let Some(punctuality) = &mut self.punctuality
+            && next > by_clock | SEQUENCE_MASK
+            && punctuality.steps_at <= now.monotonic
+            && next | SEQUENCE_MASK < clock_max.0
+        {
+            punctuality.steps_at = now.monotonic + limits::VERSION_STEP_INTERVAL;
+            next = (next | SEQUENCE_MASK) + 1;
+        }
         self.highest = next | ownership & OWNERSHIP_MASK;
         DatumVersion(self.highest)
     }
@@ -138,6 +195,15 @@ impl VersionClock {
     /// The range is based on time if versions follow the clock. If they are ahead of it, as after a
     /// quick restart, it is a fixed count.
     pub fn reserve(&self, now: Now) -> Reservation {
+        if let Some(Punctuality { reserved, .. }) = &self.punctuality {
+            let reserved_ms = u64::try_from(reserved.as_millis()).unwrap_or(0);
+            let ahead = by_clock(now.wall_ms.saturating_add(reserved_ms));
+            let version_limit = ahead.max(self.highest.saturating_add(2 * PUNCTUAL_SPARE));
+            return Reservation {
+                version_limit: DatumVersion(version_limit),
+                renew_at: DatumVersion(version_limit - PUNCTUAL_SPARE),
+            };
+        }
         let reserved = u64::try_from(limits::VERSIONS_RESERVED.as_millis()).unwrap_or(0);
         let ahead = by_clock(now.wall_ms.saturating_add(reserved));
         let version_limit = ahead.max(self.highest.saturating_add(1 << VERSIONS_RESERVED_BITS));
@@ -216,7 +282,6 @@ impl DegradedIssuer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::Instant;
 
     fn at(wall_ms: u64) -> Now {
         Now {
@@ -283,6 +348,49 @@ mod tests {
                 assert!(clock.next(rested, renew_at) < version_limit);
             }
         }
+    }
+
+    fn after_ms(ms: u64) -> Now {
+        Now {
+            monotonic: Instant(0) + Duration::from_millis(ms),
+            wall_ms: BASE_TIME_MS + 1_000_000 + ms,
+        }
+    }
+
+    fn punctual(floor: DatumVersion) -> VersionClock {
+        let mut clock = VersionClock::new(floor, 0);
+        clock.make_punctual(Duration::from_secs(1));
+        clock
+    }
+
+    #[test]
+    fn a_punctual_clock_follows_the_time_after_any_pause() {
+        let mut clock = punctual(DatumVersion::UNKNOWN);
+        let mut reserved = clock.reserve(after_ms(0));
+
+        for now in (0..100_000).step_by(500).map(after_ms) {
+            // The next reservation is not fsynced yet.
+            let version = clock.next(now, reserved.renew_at);
+            assert_eq!(version.issued_ms(), Some(now.wall_ms));
+            reserved = clock.take_renewal(now).unwrap_or(reserved);
+        }
+    }
+
+    #[test]
+    fn after_a_restart_a_punctual_clock_is_seconds_ahead_and_its_time_still_advances() {
+        let floor = punctual(DatumVersion::UNKNOWN)
+            .reserve(after_ms(0))
+            .version_limit;
+        assert_eq!(floor.issued_ms(), Some(after_ms(10_000).wall_ms));
+        let (mut clock, mut previous) = (punctual(floor), floor);
+
+        for now in (0..=21_000).step_by(2).map(after_ms) {
+            let version = clock.next(now, DatumVersion::MAX);
+            assert!(version.issued_ms() > previous.issued_ms());
+            previous = version;
+        }
+
+        assert_eq!(previous.issued_ms(), Some(after_ms(21_000).wall_ms));
     }
 
     #[test]

@@ -42,8 +42,6 @@ pub enum GrpcEvent<'a> {
         /// The request message.
         message: Bytes,
     },
-    /// The client opened its bidirectional stream.
-    StreamOpened,
     /// A message on the bidirectional stream.
     StreamMessage(&'a [u8]),
     /// A call has failed, and the client has been sent the error.

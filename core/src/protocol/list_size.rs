@@ -9,6 +9,7 @@ use crate::model::names::{DEFAULT_ZONE, DataInfoId};
 use crate::model::publisher::Publisher;
 
 use super::nacos::instance::{CLUSTER, DEFAULT_CLUSTER, InstanceText, decoded};
+use super::nacos::timers::HeartbeatTimer;
 
 /// The fixed text around the entries of a list.
 const HEAD_BYTES: usize = 256;
@@ -18,6 +19,8 @@ const JSON_ENTRY_BYTES: usize = 32;
 const NACOS_ENTRY_BYTES: usize = 310;
 /// The quotes, colon and comma of a metadata entry.
 const METADATA_ENTRY_BYTES: usize = 6;
+/// The most that a heartbeat timer adds to its own field in a Nacos list.
+const TIMER_BYTES: usize = 6;
 /// The room that every value has for the weight of an override.
 const WEIGHT_BYTES: usize = 20;
 /// The length of a control character in JSON.
@@ -131,6 +134,9 @@ impl ListScale {
             } else {
                 metadata +=
                     METADATA_ENTRY_BYTES + decoded_json_bytes(key) + decoded_json_bytes(value);
+                if HeartbeatTimer::ALL.iter().any(|it| it.key() == key) {
+                    metadata += TIMER_BYTES;
+                }
             }
         }
         let repeated = 2 * (json_bytes(text.host) + cluster) + self.repeated_name_bytes();
@@ -273,7 +279,8 @@ mod tests {
             Encoding::Bolt => publisher.pushed_bytes(),
             Encoding::Json => json::encode(service, version, publishers).len(),
             Encoding::Nacos => {
-                service_info::encode(service, &filter, 0.0, visibility, version, publishers).len()
+                service_info::encode(service, &filter, 0.0, visibility, u64::MAX >> 3, publishers)
+                    .len()
             }
         }
     }

@@ -144,7 +144,6 @@ impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
     fn on_event(&mut self, event: GrpcEvent<'_>) {
         match event {
             GrpcEvent::Request { call, message } => self.start_request(call, message),
-            GrpcEvent::StreamOpened => self.queue.on_stream_opened(),
             GrpcEvent::StreamMessage(message) => {
                 self.service.on_stream_message(self.connection, message);
             }

@@ -53,7 +53,6 @@ pub struct GrpcSendQueue {
     /// Where to schedule a flush. `None` for a client without a connection.
     flush_list: Option<(Rc<FlushList>, ConnectId)>,
     is_scheduled: Cell<bool>,
-    has_stream: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
     /// The bytes of the messages that have not been written in full.
     pending_bytes: Cell<usize>,
@@ -70,15 +69,6 @@ impl GrpcSendQueue {
             flush_list: Some((flush_list, connection)),
             ..Self::default()
         }
-    }
-
-    /// Whether the client has opened its stream. The connection closes when the stream ends.
-    pub fn has_stream(&self) -> bool {
-        self.has_stream.get()
-    }
-
-    pub(super) fn on_stream_opened(&self) {
-        self.has_stream.set(true);
     }
 
     /// Whether another list may be queued, as a push or as a response. If not, the service is notified when there is room.

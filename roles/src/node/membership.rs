@@ -18,6 +18,7 @@ mod service;
 mod sources;
 mod state_server;
 mod status;
+mod time_scale;
 mod voters;
 
 use std::cell::OnceCell;

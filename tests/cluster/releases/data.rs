@@ -86,6 +86,8 @@ fn assert_is_whole(node: &Rollcall, recording: &Path) {
     }
     assert_eq!(pushed, lists);
     assert_has_metadata(node, recording);
+    let scale = http::get(node.addresses.meta, "/api/nacos/last-ref-time");
+    assert_eq!(scale.json()["scale"], "legacy");
 
     let register = |password: &str| {
         let instance = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.3.1&port=80";

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rollcall_core::gateway::Refusal;
-use rollcall_core::gateway::leases::{HeartbeatDetail, LeaseReply, LeaseRequest};
+use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
@@ -85,17 +85,13 @@ impl SimLeaseClient {
             }
         }
         let (service, name) = (self.service.clone(), self.instance.to_string());
-        let light = HeartbeatDetail {
-            names_cluster: true,
-            is_full: false,
-        };
         let request = match (self.phase, self.ttl) {
             (Phase::Deregistered(_) | Phase::Silent, _) => return None,
             (Phase::Deregistering, Some(_)) => LeaseRequest::end_provider(service, &name),
             (Phase::Deregistering, None) => LeaseRequest::end_instance(service, &self.instance),
             (_, Some(ttl)) => LeaseRequest::put_provider(service, &name, &name, ttl),
             (Phase::Registering, None) => LeaseRequest::put_instance(service, &self.instance),
-            (Phase::Renewing, None) => LeaseRequest::renew_instance(service, &self.instance, light),
+            (Phase::Renewing, None) => LeaseRequest::renew_instance(service, &self.instance, false),
         };
         self.sent_at = now;
         Some(request)

@@ -9,11 +9,8 @@ use crate::gateway::homes::LeaseSubject;
 use crate::limits;
 use crate::model::names::DataInfoId;
 use crate::protocol::nacos::Instance;
-
-/// The metadata keys with which a Nacos instance sets its timers, in milliseconds.
-const INTERVAL_KEY: &str = "preserved.heart.beat.interval";
-const UNHEALTHY_KEY: &str = "preserved.heart.beat.timeout";
-const REMOVED_KEY: &str = "preserved.ip.delete.timeout";
+use crate::protocol::nacos::instance::InstanceText;
+use crate::protocol::nacos::timers::HeartbeatTimer;
 
 /// What a lease publishes, and how long it lasts without a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,16 +25,13 @@ pub struct LeaseTerms {
 
 impl LeaseTerms {
     fn of_instance(instance: &Instance) -> Self {
-        let timer = |key| {
-            let milliseconds = instance.metadata.get(key)?.parse().ok()?;
-            Some(Duration::from_millis(milliseconds).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX))
-        };
-        let interval = timer(INTERVAL_KEY).filter(|it| !it.is_zero());
+        let timer =
+            |timer: HeartbeatTimer| timer.of(instance).min(limits::NACOS_HEARTBEAT_EXPIRY_MAX);
         Self {
             text: instance.to_string().into(),
-            unhealthy_after: Some(timer(UNHEALTHY_KEY).unwrap_or(limits::NACOS_HEARTBEAT_TIMEOUT)),
-            removed_after: timer(REMOVED_KEY).unwrap_or(limits::NACOS_HEARTBEAT_EXPIRY),
-            interval_ms: milliseconds(interval.unwrap_or(limits::LEASE_INTERVAL_DEFAULT)),
+            unhealthy_after: Some(timer(HeartbeatTimer::Unhealthy)),
+            removed_after: timer(HeartbeatTimer::Removed),
+            interval_ms: milliseconds(timer(HeartbeatTimer::Interval)),
         }
     }
 
@@ -50,11 +44,29 @@ impl LeaseTerms {
 
     /// The text to publish while the renewal is overdue.
     pub(super) fn unhealthy_text(&self) -> Arc<str> {
-        let Some(mut instance) = Instance::parse(&self.text) else {
-            return Arc::clone(&self.text);
-        };
-        instance.healthy = false;
-        instance.to_string().into()
+        self.text_with_health(false)
+    }
+
+    /// Makes an instance healthy that was registered as unhealthy. Returns whether it was.
+    pub(super) fn mark_healthy(&mut self) -> bool {
+        let is_unhealthy = self.unhealthy_after.is_some()
+            && InstanceText::parse(&self.text).is_some_and(|it| !it.is_healthy());
+        if is_unhealthy {
+            self.text = self.text_with_health(true);
+        }
+        is_unhealthy
+    }
+
+    fn text_with_health(&self, healthy: bool) -> Arc<str> {
+        match Instance::parse(&self.text) {
+            Some(instance) => Instance {
+                healthy,
+                ..instance
+            }
+            .to_string()
+            .into(),
+            None => Arc::clone(&self.text),
+        }
     }
 }
 
@@ -69,7 +81,7 @@ pub enum LeaseAction {
     Put(LeaseTerms),
     /// Renews the lease and keeps its terms.
     Renew {
-        /// Renews the subject's leases in all clusters of the service.
+        /// Renews the subject's lease in whichever cluster it is.
         in_any_cluster: bool,
         /// The terms with which an unknown lease is created.
         or_put: Option<LeaseTerms>,
@@ -86,15 +98,6 @@ pub struct LeaseRequest {
     /// The Nacos cluster; empty for a provider.
     pub(super) cluster: Arc<str>,
     pub(super) action: LeaseAction,
-}
-
-/// How much a Nacos heartbeat contains besides the address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeartbeatDetail {
-    /// It names a cluster. Otherwise it is for every cluster at the address.
-    pub names_cluster: bool,
-    /// It describes the whole instance, and so registers an unknown one.
-    pub is_full: bool,
 }
 
 impl LeaseRequest {
@@ -120,16 +123,17 @@ impl LeaseRequest {
         Self::for_instance(service, instance, LeaseAction::Put(terms))
     }
 
-    /// The heartbeat of a Nacos instance.
-    pub fn renew_instance(service: DataInfoId, instance: &Instance, beat: HeartbeatDetail) -> Self {
+    /// The heartbeat of a Nacos instance, in whichever cluster. One that `is_full` describes the
+    /// whole instance, and so registers an unknown one.
+    pub fn renew_instance(service: DataInfoId, instance: &Instance, is_full: bool) -> Self {
         let action = LeaseAction::Renew {
-            in_any_cluster: !beat.names_cluster,
-            or_put: beat.is_full.then(|| LeaseTerms::of_instance(instance)),
+            in_any_cluster: true,
+            or_put: is_full.then(|| LeaseTerms::of_instance(instance)),
         };
         Self::for_instance(service, instance, action)
     }
 
-    /// Deregisters the Nacos instance with this address and cluster.
+    /// Deregisters the Nacos instance with this address, in whichever cluster.
     pub fn end_instance(service: DataInfoId, instance: &Instance) -> Self {
         Self::for_instance(service, instance, LeaseAction::End)
     }

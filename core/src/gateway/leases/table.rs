@@ -192,7 +192,8 @@ impl LeaseTable {
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
             let must_publish = self.store.update(key, |lease| {
-                let must_publish = lease.is_overdue || lease.is_copy();
+                let must_publish =
+                    lease.terms.mark_healthy() || lease.is_overdue || lease.is_copy();
                 lease.renew(now, write.stamp);
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
                 must_publish
@@ -211,6 +212,7 @@ impl LeaseTable {
 
     fn end(&mut self, write: &LeaseWrite, out: &mut Effects) -> LeaseReply {
         let held = self.resolve(write, false).pop();
+        let held = held.or_else(|| self.resolve(write, true).pop());
         let held = held.and_then(|key| Some((self.store.get(&key)?.stamp, key)));
         let Some((stamp, key)) = held else {
             let key = LeaseKey::new(&write.request, write.caller.owner_tag());
@@ -284,7 +286,23 @@ impl LeaseTable {
             None => self.remove(&pending.key, false, out),
         }
         if let Some((call, reply)) = pending.waiting {
+            if is_latest && result.is_ok() {
+                self.end_other_clusters(&pending.key, out);
+            }
             out.push(self.respond(call, result.map(|()| reply)));
+        }
+    }
+
+    /// As in Nacos, an address has one instance of a service, and a registration can move it to
+    /// another cluster.
+    fn end_other_clusters(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
+        let stamp = self.store.get(key).map_or(0, |it| it.stamp);
+        for other in self.store.find_in_any_cluster(LeaseKey::clone(key)) {
+            let is_earlier = |it: &Lease| it.stamp <= stamp && !it.is_awaited;
+            if other != *key && self.store.get(&other).is_some_and(is_earlier) {
+                self.ended.insert(&other, stamp);
+                self.remove(&other, false, out);
+            }
         }
     }
 

@@ -11,10 +11,8 @@ use cluster::TestCluster;
 
 const REGISTERED: LeaseReply = LeaseReply::Registered { interval_ms: 5_000 };
 const RENEWED: LeaseReply = LeaseReply::Renewed { interval_ms: 5_000 };
-const LIGHT: HeartbeatDetail = HeartbeatDetail {
-    names_cluster: true,
-    is_full: false,
-};
+const LIGHT: bool = false;
+const FULL: bool = true;
 const ADDRESS: &str = "10.0.0.7:80";
 const UNHEALTHY: &str = "10.0.0.7:80?nacos.healthy=false";
 
@@ -38,8 +36,8 @@ fn register(text: &str) -> LeaseRequest {
     LeaseRequest::put_instance(shop(), &instance(text))
 }
 
-fn beat(text: &str, detail: HeartbeatDetail) -> LeaseRequest {
-    LeaseRequest::renew_instance(shop(), &instance(text), detail)
+fn beat(text: &str, is_full: bool) -> LeaseRequest {
+    LeaseRequest::renew_instance(shop(), &instance(text), is_full)
 }
 
 fn deregister(text: &str) -> LeaseRequest {
@@ -113,38 +111,43 @@ fn metadata_sets_the_timers_up_to_their_limit() {
 #[test]
 fn a_full_heartbeat_registers_an_unknown_instance_but_changes_no_known_one() {
     let mut node = TestCluster::new(1);
-    let full = HeartbeatDetail {
-        is_full: true,
-        ..LIGHT
-    };
 
-    assert_eq!(node.send(1, beat("10.0.0.7:80?v=1", full)), REGISTERED);
-    assert_eq!(node.send(1, beat("10.0.0.7:80?v=2", full)), RENEWED);
+    assert_eq!(node.send(1, beat("10.0.0.7:80?v=1", FULL)), REGISTERED);
+    assert_eq!(node.send(1, beat("10.0.0.7:80?v=2", FULL)), RENEWED);
 
     assert_eq!(node.texts(), ["10.0.0.7:80?v=1"]);
 }
 
 #[test]
-fn one_host_has_instances_on_several_ports_and_in_several_clusters() {
+fn an_address_has_one_instance_whichever_cluster_a_request_names() {
     let mut node = TestCluster::new(1);
     let [east, west] = ["10.0.0.7:80?nacos.cluster=E", "10.0.0.7:80?nacos.cluster=W"];
     for text in [east, west, "10.0.0.7:81"] {
         node.send(1, register(text));
     }
-    assert_eq!(node.connections.len(), 2, "one for each address");
-    assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), LeaseReply::Unknown);
+    assert_eq!(node.texts(), [west, "10.0.0.7:81"]);
+    assert_eq!(node.removals, [false], "a move ends no override");
 
     node.wait(20_000);
-    let any_cluster = HeartbeatDetail {
-        names_cluster: false,
-        ..LIGHT
-    };
-    assert_eq!(node.send(1, beat(ADDRESS, any_cluster)), RENEWED);
+    assert_eq!(node.send(1, beat(east, FULL)), RENEWED);
     node.wait(10_000);
-    assert_eq!(node.texts(), [east, west]);
+    assert_eq!(node.texts(), [west]);
 
-    assert_eq!(node.send(1, deregister(east)), LeaseReply::Ended);
-    assert_eq!((node.texts(), node.connections.len()), (vec![west], 1));
+    assert_eq!(node.send(1, deregister(ADDRESS)), LeaseReply::Ended);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_heartbeat_makes_an_instance_healthy_that_was_registered_as_unhealthy() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(UNHEALTHY));
+    assert_eq!(node.texts(), [UNHEALTHY]);
+
+    for _ in 0..2 {
+        assert_eq!(node.send(1, beat(ADDRESS, LIGHT)), RENEWED);
+    }
+
+    assert_eq!((node.texts(), node.publishes), (vec![ADDRESS], 2));
 }
 
 #[test]

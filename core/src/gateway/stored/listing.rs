@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeSchedule, SkipReason};
+use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, SkipReason};
 use crate::gateway::{Grant, Guard};
 use crate::limits;
 use crate::machine::Instant;
@@ -173,11 +173,14 @@ impl StoredListing {
     }
 
     /// Records the result of a probe.
-    pub fn on_probed(&mut self, probe: &Probe, is_reachable: bool) {
+    pub fn on_probed(&mut self, probe: &Probe, result: ProbeResult) {
         self.schedule.on_finished();
         if let Some(listed) = self.instances.get_mut(&probe.id)
-            && listed.health.record(is_reachable)
+            && listed
+                .health
+                .record(result, listed.record.persistent.instance.healthy)
         {
+            let is_reachable = listed.is_healthy();
             let service = listed.grant.service().clone();
             let changed = ListingEffect::HealthChanged(service, probe.address, is_reachable);
             self.effects.extend([changed, listed.publication()]);
@@ -186,8 +189,11 @@ impl StoredListing {
 
     fn list(&mut self, now: Instant, id: &DataInfoId, record: InstanceRecord, grant: Grant) {
         let previous = self.instances.remove(id);
+        let healthy = record.persistent.instance.healthy;
+        let probed = previous.as_ref();
+        let probed = probed.filter(|it| it.record.persistent.instance.healthy == healthy);
         let listed = ListedInstance {
-            health: previous.as_ref().map(|it| it.health).unwrap_or_default(),
+            health: probed.map(|it| it.health).unwrap_or_default(),
             skipped: None,
             record,
             grant,
@@ -228,9 +234,14 @@ impl ListedInstance {
         Some(SocketAddr::new(ip.parse().ok()?, *port))
     }
 
+    fn is_healthy(&self) -> bool {
+        let registered = self.record.persistent.instance.healthy;
+        self.health.is_healthy(registered)
+    }
+
     fn publication(&self) -> ListingEffect {
         let mut instance = self.record.persistent.instance.clone();
-        instance.healthy &= self.health.is_reachable();
+        instance.healthy = self.is_healthy();
         ListingEffect::Publish(self.grant.clone(), self.id(), instance.to_string())
     }
 
@@ -255,7 +266,9 @@ impl ListedInstance {
         }
         self.skipped = skipped;
         if !is_wanted || skipped.is_some() {
-            if !std::mem::take(&mut self.health).is_reachable() {
+            let was_healthy = self.is_healthy();
+            self.health = ProbeHealth::default();
+            if self.is_healthy() != was_healthy {
                 effects.push(self.publication());
             }
             return false;

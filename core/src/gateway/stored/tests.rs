@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
-use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy};
+use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
 use crate::gateway::{Grant, Guard, Principal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
@@ -104,7 +104,7 @@ impl Node {
             ListingEffect::Skipped(_, address, _) => format!("skip {address}"),
             ListingEffect::HealthChanged(_, _, is_up) => format!("reachable {is_up}"),
             ListingEffect::Probe(probe) => {
-                self.listing.on_probed(&probe, false);
+                self.listing.on_probed(&probe, ProbeResult::Failed);
                 format!("probe {}{}", probe.address, probe.path.unwrap_or_default())
             }
         });

@@ -17,6 +17,7 @@ use crate::meta::consensus::ProposalId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     Import,
+    TimeScale,
     Join,
     Leave,
     AnnounceStop,
@@ -39,7 +40,7 @@ impl Purpose {
     fn pause(self) -> Duration {
         match self {
             Self::Remove => Duration::ZERO,
-            Self::Import | Self::Join | Self::Leave => limits::PROPOSAL_RETRY,
+            Self::Import | Self::TimeScale | Self::Join | Self::Leave => limits::PROPOSAL_RETRY,
             _ => limits::TABLE_INTERVAL_MIN,
         }
     }

@@ -332,6 +332,30 @@ fn the_node_with_restored_publishers_gets_the_first_slot_table() {
 }
 
 #[test]
+fn only_a_new_cluster_gets_the_real_time_and_a_legacy_node_takes_it_back() {
+    use crate::meta::time_scale;
+    use crate::protocol::nacos::ref_time::TimeScale::{Legacy, Milliseconds};
+    let with_scale = |index, scale| {
+        let mut options = options(index);
+        let command = time_scale::command(&options.standalone_settings, scale);
+        options.standalone_settings.apply(command).expect("room");
+        options
+    };
+    let mut new = TestCluster::of((0..3).map(|index| with_scale(index, Milliseconds)));
+    let mut upgraded = TestCluster::of_three();
+    assert_eq!(time_scale::current(new.state.settings()), Milliseconds);
+
+    for (cluster, scale) in [(&mut new, Legacy), (&mut upgraded, Milliseconds)] {
+        cluster.nodes.push(TestNode::new(with_scale(3, scale)));
+        cluster.run(2_000);
+
+        assert_healthy(cluster);
+        assert_eq!(time_scale::current(cluster.state.settings()), Legacy);
+        assert_eq!(cluster.nodes[3].backups, 0);
+    }
+}
+
+#[test]
 fn standalone_settings_are_imported_unless_the_cluster_has_its_own() {
     let mut standalone = options(3);
     let stop = MetaCommand::SetSwitch {

@@ -1,9 +1,12 @@
 //! Instances with their overrides applied, for operators and for APIs that show one instance.
 
+use std::collections::BTreeMap;
+
 use crate::meta::MetaState;
 use crate::model::names::{DataInfoId, Name, RegisterId};
 use crate::model::publisher::Publisher;
 use crate::protocol::instance_text::InstanceAddress;
+use crate::protocol::nacos::service_info::ListPlace;
 use crate::protocol::nacos::{Instance, Visibility};
 
 use super::record::{Entry, Override, Scope};
@@ -62,6 +65,20 @@ pub fn effective_instances<'a>(
             is_pinned: stored.is_pinned(),
         })
     })
+}
+
+/// The instances that Nacos clients see, in the order of their lists, and the disabled ones. Of
+/// several registrations of one instance, that is the newest.
+pub fn listed_instances(mut instances: Vec<EffectiveInstance>) -> Vec<EffectiveInstance> {
+    instances.sort_by_key(|it| it.registered_ms);
+    let mut by_place = BTreeMap::new();
+    for it in instances {
+        let Instance {
+            ip, port, cluster, ..
+        } = &it.instance;
+        by_place.insert(ListPlace::new(ip, *port, cluster, &it.register_id), it);
+    }
+    by_place.into_values().collect()
 }
 
 impl EffectiveInstance {

@@ -116,9 +116,6 @@ pub enum CallError {
     /// The path names no method of Nacos.
     #[error("unknown gRPC method")]
     UnknownMethod,
-    /// The connection already has its bidirectional stream.
-    #[error("this connection already has a stream: a proxy must not share connections")]
-    SecondStream,
     /// A unary call has no message, or several.
     #[error("a unary gRPC call takes exactly one message")]
     MessageCount,
@@ -157,7 +154,6 @@ pub enum CallError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GrpcStatus {
     DeadlineExceeded = 4,
-    AlreadyExists = 6,
     ResourceExhausted = 8,
     Unimplemented = 12,
     Internal = 13,
@@ -185,7 +181,6 @@ impl CallError {
             Self::UnknownMethod | Self::MessageCount | Self::Compressed => {
                 ErrorReply::Status(GrpcStatus::Unimplemented)
             }
-            Self::SecondStream => ErrorReply::Status(GrpcStatus::AlreadyExists),
             Self::Truncated | Self::CompressionFlag => ErrorReply::Status(GrpcStatus::Internal),
             Self::TooLarge { .. } | Self::Memory | Self::Unread => {
                 ErrorReply::Status(GrpcStatus::ResourceExhausted)

@@ -128,6 +128,14 @@ impl Sender {
         is_cut
     }
 
+    /// Prepares the pushes for another stream. Returns true if one has been written in part.
+    pub(super) fn rewind_pushes(&mut self) -> bool {
+        let mut messages = self.queue.iter_mut();
+        // Pushes are written in order, so only the first can have begun.
+        let first = messages.find(|it| matches!(it.purpose, Purpose::Push(_)));
+        first.is_some_and(|it| std::mem::take(&mut it.written_bytes) > 0)
+    }
+
     /// Starts the response to a call, unless it has started.
     pub(super) fn write_headers(&mut self, call: &mut Call, out: &mut Vec<u8>) {
         if !std::mem::replace(&mut call.has_sent_headers, true) {

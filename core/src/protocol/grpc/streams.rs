@@ -37,8 +37,9 @@ pub(super) struct Streams {
     /// The highest stream id that the server has reset. Frames for closed streams up to it are
     /// ignored, because the client may have sent them before it saw a reset.
     last_reset_id: u32,
-    /// The id of the bidirectional stream.
+    /// The id of the bidirectional stream that carries pushes: the oldest one that is open.
     stream_id: Option<u32>,
+    /// The last bidirectional stream has ended.
     pub(super) has_stream_ended: bool,
     initial_window: u32,
 }
@@ -125,12 +126,10 @@ impl Streams {
             GrpcMethod::Unary => {
                 call.phase = CallPhase::Receiving(decoder(limits::GRPC_MESSAGE_BYTES_MAX));
             }
-            GrpcMethod::Stream if self.stream_id.is_some() => return Err(CallError::SecondStream),
             GrpcMethod::Stream => {
                 call.phase = CallPhase::Streaming(decoder(limits::GRPC_RESPONSE_BYTES_MAX));
-                self.stream_id = Some(call.id);
+                self.stream_id = self.stream_id.or(Some(call.id));
                 self.sender.write_headers(call, out.own());
-                out.on_event(GrpcEvent::StreamOpened);
             }
         }
         if start.ends_stream {
@@ -204,12 +203,13 @@ impl Streams {
                 return Err(CallError::Truncated);
             }
             Some(CallPhase::Receiving(_)) => return Err(CallError::MessageCount),
-            Some(CallPhase::Streaming(_)) if self.sender.discard(id, self.stream_id) => {
-                self.reset(id, Http2ErrorCode::Cancel, out.own());
-            }
             Some(CallPhase::Streaming(_)) => {
-                self.sender.encoder.write_ok(id, out.own());
-                self.end_response(id);
+                if self.discard(id) {
+                    self.reset(id, Http2ErrorCode::Cancel, out.own());
+                } else {
+                    self.sender.encoder.write_ok(id, out.own());
+                    self.end_response(id);
+                }
             }
             Some(CallPhase::Responded(_)) => self.calls.remove(id),
             _ => {}
@@ -329,7 +329,7 @@ impl Streams {
     fn fail_with(&mut self, id: u32, error: CallError, has_body: bool, out: &mut impl GrpcOutput) {
         self.flood_guard.spend(self.now);
         out.on_event(GrpcEvent::Refused(error));
-        let (out, is_cut) = (out.own(), self.sender.discard(id, self.stream_id));
+        let (out, is_cut) = (out.own(), self.discard(id));
         let encoder = &mut self.sender.encoder;
         match (error.reply(), self.calls.find(id)) {
             (ErrorReply::Reset(code), _) => self.reset(id, code, out),
@@ -351,6 +351,19 @@ impl Streams {
         }
     }
 
+    /// Takes the unsent messages from a call that ends. Pushes move on to the next bidirectional
+    /// stream, if there is one. Returns true if a message has been written in part.
+    fn discard(&mut self, id: u32) -> bool {
+        let is_next = |it: &&Call| it.id != id && matches!(it.phase, CallPhase::Streaming(_));
+        if self.stream_id == Some(id)
+            && let Some(next) = self.calls.iter().find(is_next)
+        {
+            self.stream_id = Some(next.id);
+            return self.sender.rewind_pushes();
+        }
+        self.sender.discard(id, self.stream_id)
+    }
+
     fn end_response(&mut self, id: u32) {
         self.has_stream_ended |= self.stream_id == Some(id);
         self.calls.on_response_ended(self.now, id);
@@ -363,8 +376,8 @@ impl Streams {
     }
 
     fn close(&mut self, id: u32) {
+        self.discard(id);
         self.has_stream_ended |= self.stream_id == Some(id);
-        self.sender.discard(id, self.stream_id);
         self.calls.on_reset(id);
     }
 }

@@ -83,7 +83,6 @@ impl GrpcOutput for RecordedOutput {
             }
             GrpcEvent::StreamMessage(message) => self.messages.push(text(message)),
             GrpcEvent::Refused(error) => self.refusals.push(error),
-            GrpcEvent::StreamOpened => {}
         }
     }
 }

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::list_size::json_bytes;
 use crate::protocol::nacos::instance::{
-    CLUSTER, ENABLED, ENCODED, EPHEMERAL, HEALTHY, MetadataKey, WEIGHT, decoded,
+    BRACKETS, CLUSTER, ENABLED, ENCODED, EPHEMERAL, HEALTHY, ID, MetadataKey, WEIGHT, decoded,
 };
 
 const QUERY_START: u16 = b'?' as u16;
 const SEPARATOR: u16 = b'&' as u16;
-const FIELDS: [&str; 5] = [WEIGHT, CLUSTER, HEALTHY, ENABLED, EPHEMERAL];
+const FIELDS: [&str; 7] = [WEIGHT, CLUSTER, HEALTHY, ENABLED, EPHEMERAL, ID, BRACKETS];
 /// The quotes, colon and comma of an entry in a JSON object.
 const PAIR_BYTES: usize = 6;
 

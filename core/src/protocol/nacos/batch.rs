@@ -4,12 +4,12 @@ use std::fmt;
 
 use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
-use serde_json::Value;
 
 use crate::limits;
 
 use super::Instance;
-use super::instance::DEFAULT_CLUSTER;
+use super::instance::{DEFAULT_CLUSTER, without_brackets};
+use super::scalar::Scalar;
 
 /// The instances of a batch registration, which all belong to one connection.
 #[derive(Default)]
@@ -59,20 +59,16 @@ impl BatchTarget {
         #[serde(rename_all = "camelCase")]
         struct RawTarget {
             ip: String,
-            port: Value,
+            port: Scalar,
             cluster_name: Option<String>,
         }
         let targets: Vec<RawTarget> = serde_json::from_str(json)
             .map_err(|error| format!("invalid instances parameter: {error}"))?;
         let targets = targets.into_iter().map(|target| {
-            let port = match &target.port {
-                Value::String(text) => text.parse(),
-                other => other.to_string().parse(),
-            };
             let cluster = target.cluster_name.filter(|name| !name.trim().is_empty());
             Ok(Self {
-                ip: target.ip,
-                port: port.map_err(|_| "invalid port in instances: expected 0 to 65535")?,
+                ip: without_brackets(&target.ip).to_owned(),
+                port: target.port.port()?.unwrap_or_default(),
                 cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
             })
         });

@@ -21,7 +21,9 @@ impl ContextPath {
     /// has no empty segment. Returns `None` for a path outside the Nacos API.
     pub fn resolve(&self, path: &str) -> Option<String> {
         let mut rest = segments(path);
-        if !segments(&self.0).all(|expected| rest.next() == Some(expected)) {
+        // Nacos 3 serves its console API without a context path.
+        let is_console = rest.clone().take(2).eq(["v3", "console"]);
+        if !is_console && !segments(&self.0).all(|expected| rest.next() == Some(expected)) {
             return None;
         }
         let mut ahead = rest.clone();
@@ -93,6 +95,13 @@ mod tests {
             let route = resolve(context, path);
             assert_eq!(route.as_deref(), Some("/nacos/v1/ns/instance"), "{path}");
         }
+    }
+
+    #[test]
+    fn the_console_api_of_nacos_3_needs_no_context_path() {
+        let route = resolve("/registry", "/v3/console/server/state");
+
+        assert_eq!(route.as_deref(), Some("/nacos/v3/console/server/state"));
     }
 
     #[test]

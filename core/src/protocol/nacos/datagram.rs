@@ -9,6 +9,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
+use super::scalar::Scalar;
+
 /// Longer pushes are compressed with gzip, which clients detect by the magic bytes.
 const UNCOMPRESSED_BYTES_MAX: usize = 1_024;
 /// The largest UDP payload over IPv4.
@@ -27,7 +29,8 @@ struct UdpPush<'a> {
 #[serde(rename_all = "camelCase")]
 struct UdpAcknowledgement {
     r#type: String,
-    last_ref_time: u32,
+    /// The Java and Go clients send it as text.
+    last_ref_time: Scalar,
 }
 
 /// Encodes push `number` of a service. Returns `None` if it does not fit in a datagram; the client
@@ -50,7 +53,8 @@ pub fn encode_push(number: u32, service: &[u8]) -> Option<Vec<u8>> {
 /// The push number in an acknowledgement, or `None` if the datagram is something else.
 pub fn decode_acknowledgement(reply: &[u8]) -> Option<u32> {
     let reply: UdpAcknowledgement = serde_json::from_slice(reply).ok()?;
-    (reply.r#type == "push-ack").then_some(reply.last_ref_time)
+    let number = reply.last_ref_time.0.parse().ok();
+    number.filter(|_| reply.r#type == "push-ack")
 }
 
 #[cfg(test)]
@@ -89,6 +93,8 @@ mod tests {
     fn only_a_push_ack_is_an_acknowledgement() {
         let reply = br#"{"type":"push-ack","lastRefTime":7,"data":""}"#;
         assert_eq!(decode_acknowledgement(reply), Some(7));
+        let as_text = br#"{"type":"push-ack","lastRefTime":"7"}"#;
+        assert_eq!(decode_acknowledgement(as_text), Some(7));
         for other in [
             &b"{}"[..],
             b"\xff",

@@ -20,18 +20,20 @@ pub struct InstanceEdit {
 }
 
 impl InstanceEdit {
-    /// Parses the parameters of a request. A weight out of range is clamped, as in Nacos.
+    /// Parses the parameters of a request.
     pub fn from_form(form: &Form) -> Result<Self, String> {
         let weight = form.value("weight").map(|weight| {
-            let number = weight.parse().ok().filter(|it: &f64| !it.is_nan());
-            let number = number.map(|it| it.clamp(0.0, WEIGHT_MAX));
-            number.ok_or("parameter weight must be a number")
+            let number = weight.parse::<f64>().ok();
+            let number = number.filter(|it| (0.0..=WEIGHT_MAX).contains(it));
+            number
+                .ok_or_else(|| format!("parameter weight must be a number from 0 to {WEIGHT_MAX}"))
         });
+        let metadata = form.value("metadata").filter(|it| *it != "null");
         Ok(Self {
             weight: weight.transpose()?,
             healthy: form.boolean("healthy")?,
             enabled: form.boolean("enabled")?.or(form.boolean("enable")?),
-            metadata: form.value("metadata").map(parse_metadata).transpose()?,
+            metadata: metadata.map(parse_metadata).transpose()?,
         })
     }
 

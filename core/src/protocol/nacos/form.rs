@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::raw_instance::RawInstance;
 use super::request::{NacosRequestError, RequestFields, ServicePage};
-use super::{Instance, NacosService};
+use super::{Instance, NacosService, multipart};
 use crate::protocol::http::{ParameterError, Parameters, parameters};
 
 /// The decoded parameters of a request.
@@ -32,6 +33,10 @@ impl Form {
         body: &[u8],
     ) -> Result<Self, ParameterError> {
         let query = Parameters::parse(query.unwrap_or_default().as_bytes())?;
+        if let Some(boundary) = content_type.and_then(multipart::boundary) {
+            let fields = multipart::fields(boundary, body)?;
+            return Ok(Self::new(query.pairs().chain(fields)));
+        }
         if !parameters::is_form_type(content_type) {
             return Ok(Self::new(query.pairs()));
         }
@@ -46,10 +51,10 @@ impl Form {
         self
     }
 
-    /// The value of a parameter, unless it is missing or empty. Python clients send `None` for a
-    /// missing value.
+    /// The value of a parameter without surrounding spaces, unless it is missing or blank. Python
+    /// clients send `None` for a missing value.
     pub fn value(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name)?.as_str();
+        let value = self.0.get(name)?.trim_ascii();
         (!value.is_empty() && value != "None").then_some(value)
     }
 
@@ -72,8 +77,12 @@ impl Form {
 
     /// The value of a boolean parameter, if there is one.
     pub fn boolean(&self, name: &str) -> Result<Option<bool>, ParameterError> {
-        let value = self.value(name);
-        value.map(|it| parameters::boolean(name, it)).transpose()
+        let parse = |value| match value {
+            "y" | "Y" | "t" | "T" => Ok(true),
+            "n" | "N" | "f" | "F" => Ok(false),
+            _ => parameters::boolean(name, value),
+        };
+        self.value(name).map(parse).transpose()
     }
 }
 
@@ -121,21 +130,19 @@ pub struct NacosHeartbeat {
 }
 
 impl NacosHeartbeat {
-    /// Parses a heartbeat from the parameters of a request.
+    /// Parses a heartbeat. The other parameters supply the parts of the address that `beat` omits.
     pub fn from_form(form: &Form) -> Result<Self, String> {
-        let Some(json) = form.value("beat") else {
-            let instance = Instance::from_form(form)?;
-            return Ok(Self {
-                instance,
-                is_full: false,
-            });
+        let beat = form.value("beat").map(serde_json::from_str).transpose();
+        let beat: Option<Option<RawInstance>> =
+            beat.map_err(|error| format!("invalid beat parameter: {error}"))?;
+        let beat = beat.flatten();
+        let is_full = beat.is_some();
+        let instance = Instance {
+            healthy: true,
+            ephemeral: true,
+            ..Instance::try_from(beat.unwrap_or_default().at_address_in(form)?)?
         };
-        let instance = serde_json::from_str(json);
-        let instance = instance.map_err(|error| format!("invalid beat parameter: {error}"))?;
-        Ok(Self {
-            instance,
-            is_full: true,
-        })
+        Ok(Self { instance, is_full })
     }
 }
 
@@ -188,5 +195,11 @@ mod tests {
         assert_eq!(whole.instance, light.instance);
         assert_eq!([whole.is_full, light.is_full], [true, false]);
         assert!(NacosHeartbeat::from_form(&form(&[("beat", "{}")])).is_err());
+        let partial = [
+            ("beat", r#"{"port":"1"}"#),
+            ("ip", "a"),
+            ("cluster", "EAST"),
+        ];
+        assert_eq!(NacosHeartbeat::from_form(&form(&partial)), Ok(whole));
     }
 }

@@ -9,13 +9,14 @@
 //! all other keys are metadata. A metadata key that looks like a field has its first letter
 //! percent-encoded. A value of this form from a SOFARegistry client is an instance too.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
-use super::metadata::JsonMetadata;
+use super::raw_instance::RawInstance;
 use super::{Form, InstanceEdit};
 
 /// The cluster of an instance that names none.
@@ -26,6 +27,8 @@ pub(crate) const CLUSTER: &str = "nacos.cluster";
 pub(crate) const HEALTHY: &str = "nacos.healthy";
 pub(crate) const ENABLED: &str = "nacos.enabled";
 pub(crate) const EPHEMERAL: &str = "nacos.ephemeral";
+pub(crate) const ID: &str = "nacos.id";
+pub(crate) const BRACKETS: &str = "nacos.brackets";
 pub(crate) const WEIGHT_MAX: f64 = 10_000.0;
 /// The prefix of keys that are reserved for fields.
 const RESERVED_PREFIX: &str = "nacos.";
@@ -37,8 +40,12 @@ pub(crate) const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'=').ad
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "RawInstance")]
 pub struct Instance {
-    /// The host, usually an IP address.
+    /// The id that the client chose, if it did.
+    pub id: Option<String>,
+    /// The host, usually an IP address. It has no brackets.
     pub ip: String,
+    /// Whether the client wrote its IPv6 address in brackets.
+    pub has_brackets: bool,
     /// The port.
     pub port: u16,
     /// The relative share of calls.
@@ -102,69 +109,41 @@ impl<'a> InstanceText<'a> {
     }
 }
 
-/// An instance as clients send it. Every field may be missing or null.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawInstance {
-    ip: Option<String>,
-    port: Option<i64>,
-    weight: Option<f64>,
-    healthy: Option<bool>,
-    enabled: Option<bool>,
-    ephemeral: Option<bool>,
-    #[serde(alias = "cluster")]
-    cluster_name: Option<String>,
-    metadata: Option<JsonMetadata>,
-}
-
-impl TryFrom<RawInstance> for Instance {
-    type Error = String;
-
-    fn try_from(raw: RawInstance) -> Result<Self, String> {
-        let ip = raw.ip.unwrap_or_default();
-        if !is_host(&ip) {
-            return Err(format!(
-                "invalid ip {ip:?}: expected an IP address or host name"
-            ));
-        }
-        let port = raw.port.unwrap_or_default();
-        let port =
-            u16::try_from(port).map_err(|_| format!("invalid port {port}: expected 0 to 65535"))?;
-        let cluster = raw.cluster_name.filter(|name| !name.is_empty());
-        Ok(Self {
-            ip,
-            port,
-            weight: raw.weight.unwrap_or(1.0).clamp(0.0, WEIGHT_MAX),
-            healthy: raw.healthy.unwrap_or(true),
-            enabled: raw.enabled.unwrap_or(true),
-            ephemeral: raw.ephemeral.unwrap_or(true),
-            cluster: cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
-            metadata: raw.metadata.unwrap_or_default().0,
-        })
-    }
-}
-
 /// Whether `text` can be parsed back as the host of a published value.
 pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || "/?#@[],;\"".contains(c))
 }
 
+/// An IPv6 address without its brackets, or any other host as it is.
+pub(super) fn without_brackets(host: &str) -> &str {
+    let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    bare.filter(|it| it.contains(':')).unwrap_or(host)
+}
+
 impl Instance {
     /// Parses an instance from the parameters of an HTTP request.
     pub fn from_form(form: &Form) -> Result<Self, String> {
-        let port = form.number::<u16>("port")?;
-        let mut instance = Self::try_from(RawInstance {
-            ip: form.value("ip").map(str::to_owned),
-            port: Some(port.ok_or("parameter port is missing")?.into()),
-            weight: None,
-            healthy: None,
-            enabled: None,
-            ephemeral: form.boolean("ephemeral")?,
-            cluster_name: Self::cluster_in(form).map(str::to_owned),
-            metadata: None,
-        })?;
+        let mut instance = Self::try_from(RawInstance::default().at_address_in(form)?)?;
+        instance.ephemeral = form.boolean("ephemeral")?.unwrap_or(true);
         InstanceEdit::from_form(form)?.apply(&mut instance);
         Ok(instance)
+    }
+
+    /// The host as its client wrote it.
+    pub fn ip_as_sent(&self) -> Cow<'_, str> {
+        match self.has_brackets {
+            true => format!("[{}]", self.ip).into(),
+            false => self.ip.as_str().into(),
+        }
+    }
+
+    /// The id that the client chose, or else the one that Nacos generates. `service` is
+    /// `group@@name`.
+    pub fn id_in(&self, service: &str) -> String {
+        self.id.clone().unwrap_or_else(|| {
+            let (ip, port, cluster) = (self.ip_as_sent(), self.port, &self.cluster);
+            format!("{ip}#{port}#{cluster}#{service}")
+        })
     }
 
     /// The cluster that the parameters of an HTTP request name.
@@ -176,7 +155,9 @@ impl Instance {
     pub fn parse(text: &str) -> Option<Self> {
         let text = InstanceText::parse(text)?;
         let mut instance = Self {
+            id: None,
             ip: text.host.to_owned(),
+            has_brackets: false,
             port: text.port,
             weight: 1.0,
             healthy: true,
@@ -199,6 +180,8 @@ impl Instance {
             HEALTHY => self.healthy = value != "false",
             ENABLED => self.enabled = value != "false",
             EPHEMERAL => self.ephemeral = value != "false",
+            ID => self.id = Some(value),
+            BRACKETS => self.has_brackets = value == "true",
             key => match weight_of(key, &value) {
                 Some(weight) => self.weight = weight,
                 None => drop(self.metadata.insert(decoded(key), value)),
@@ -244,6 +227,12 @@ impl fmt::Display for Instance {
         .filter(|(_, is_true)| !is_true)
         {
             write_pair(&key, "false")?;
+        }
+        if let Some(id) = &self.id {
+            write_pair(&ID, id)?;
+        }
+        if self.has_brackets {
+            write_pair(&BRACKETS, "true")?;
         }
         for (key, value) in &self.metadata {
             write_pair(&MetadataKey(key), value)?;
@@ -350,6 +339,8 @@ mod tests {
             form(&[("ip", "a"), ("port", "1"), ("metadata", "{")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "much")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "NaN")]),
+            form(&[("ip", "a"), ("port", "1"), ("weight", "-1")]),
+            form(&[("ip", "a"), ("port", "1"), ("weight", "10001")]),
             form(&[("ip", "a"), ("port", "1"), ("enabled", "maybe")]),
             form(&[("ip", "a"), ("port", "1"), ("ephemeral", "flase")]),
             // This host could not be parsed back from the published value.

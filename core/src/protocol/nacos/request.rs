@@ -13,6 +13,7 @@ use crate::limits;
 
 use super::batch::InstanceBatch;
 use super::config::ConfigRequest;
+use super::credentials::PresentedCredentials;
 use super::payload::{Metadata, Payload};
 use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
 
@@ -24,8 +25,8 @@ const PAGE_SIZE: usize = 20;
 pub struct NacosCall {
     /// The id to echo in the response.
     pub request_id: String,
-    /// The access token from the client's login.
-    pub token: Option<String>,
+    /// The credentials in its headers.
+    pub credentials: PresentedCredentials,
     /// The operation.
     pub request: NacosRequest,
 }
@@ -186,7 +187,7 @@ struct RequestId {
 impl NacosCall {
     /// Decodes a call.
     pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
-        let (mut metadata, body) = read(message)?;
+        let (metadata, body) = read(message)?;
         let kind = metadata.r#type.as_str();
         let (request_id, request) = if kind.starts_with("Config") {
             let RequestId { request_id } = parse(&body)?;
@@ -200,7 +201,9 @@ impl NacosCall {
         };
         Ok(Self {
             request_id: request_id.unwrap_or_default(),
-            token: metadata.headers.remove("accessToken"),
+            credentials: PresentedCredentials::find(|name| {
+                Some(metadata.headers.get(name)?.as_str())
+            }),
             request,
         })
     }
@@ -242,7 +245,11 @@ impl NacosRequest {
                 return Err(NacosRequestError::InvalidField("type"));
             }
             "BatchInstanceRequest" => Self::Publish {
-                instances: fields.instances.take().unwrap_or_default().0,
+                instances: fields
+                    .instances
+                    .take()
+                    .ok_or(NacosRequestError::InvalidField("instances"))?
+                    .0,
                 service: fields.service()?,
                 operation,
                 is_batch: true,
@@ -304,6 +311,9 @@ impl RequestFields {
     pub(in crate::protocol) fn service(mut self) -> Result<NacosService, NacosRequestError> {
         let mut name = checked_name("serviceName", self.service_name.take())?;
         if let Some((group, rest)) = name.split_once(GROUP_SEPARATOR) {
+            if group.is_empty() {
+                return Err(NacosRequestError::InvalidField("the group in serviceName"));
+            }
             self.group_name = Some(group.to_owned());
             name = rest.to_owned();
         }

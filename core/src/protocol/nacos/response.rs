@@ -23,10 +23,8 @@ pub enum NacosResponse {
         /// Whether it was a batch request.
         is_batch: bool,
     },
-    /// The subscription is active. Holds the encoded service.
+    /// The subscription has begun or ended. Holds the encoded service.
     Subscribed(Bytes),
-    /// The subscription has ended.
-    Unsubscribed,
     /// The encoded service.
     Queried(Bytes),
     /// One page of service names.
@@ -84,7 +82,6 @@ impl NacosResponse {
                 };
                 success(kind, id, &json!({"type": operation}))
             }
-            Self::Unsubscribed => success("SubscribeServiceResponse", id, &()),
             Self::Subscribed(service) => {
                 let text = encode_response(id, None, &());
                 with_service("SubscribeServiceResponse", text, service)

@@ -8,18 +8,15 @@ use bytes::Bytes;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::model::names::{DataInfoId, Name};
+use crate::model::names::{DataInfoId, Name, OwnerTag, RegisterId};
 use crate::model::publisher::Publisher;
-use crate::model::version::DatumVersion;
 
-use super::instance::InstanceText;
-use super::{GROUP_SEPARATOR, Instance, Visibility};
+use super::instance::{InstanceText, without_brackets};
+use super::timers::HeartbeatTimer;
+use super::{GROUP_SEPARATOR, Instance, Visibility, repeat_of};
 
 /// How long clients may cache a list, in milliseconds.
-const CACHE_MS: u32 = 10_000;
-/// The low bits of a version, which distinguish owners. Without them the number stays exact in
-/// JavaScript for sixty years.
-const OWNERSHIP_BITS: u32 = 3;
+pub(crate) const CACHE_MS: u32 = 10_000;
 /// Precedes the last field of a service. No string contains these bytes, because JSON escapes its
 /// quotes.
 const HOSTS_FIELD: &[u8] = b",\"hosts\":";
@@ -104,7 +101,7 @@ impl Serialize for Hosts<'_> {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NacosHost<'a> {
-    /// Address, cluster and service, joined by `#`.
+    /// The client's own id, or else the address, cluster and service joined by `#`.
     pub instance_id: String,
     /// IP address or host name.
     pub ip: Cow<'a, str>,
@@ -128,8 +125,31 @@ pub struct NacosHost<'a> {
     instance_id_generator: Cow<'a, str>,
 }
 
-/// The instances of a list, ordered by address. If one owner registers an address several times,
-/// its newest registration wins. It never replaces that of another owner.
+/// A place in a list. Of the registrations that have the same one, only the newest is listed. So a
+/// registration never replaces that of another owner, or another instance of its own batch.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ListPlace {
+    host: String,
+    port: u16,
+    cluster: String,
+    owner: Option<OwnerTag>,
+    repeat: usize,
+}
+
+impl ListPlace {
+    /// The place of an instance with this address and cluster.
+    pub(crate) fn new(host: &str, port: u16, cluster: &str, register_id: &RegisterId) -> Self {
+        Self {
+            host: host.to_owned(),
+            port,
+            cluster: cluster.to_owned(),
+            owner: register_id.owner_tag(),
+            repeat: repeat_of(register_id),
+        }
+    }
+}
+
+/// The instances of a list, ordered by address.
 fn candidates<'a>(
     visibility: Visibility,
     publishers: impl Iterator<Item = &'a Publisher>,
@@ -137,7 +157,6 @@ fn candidates<'a>(
     let mut by_address = BTreeMap::new();
     for publisher in publishers.filter(|it| visibility.is_visible(&it.register_id, true)) {
         let recency = (publisher.precedence.stamp, publisher.precedence.timestamp);
-        let owner = publisher.register_id.owner_tag();
         for text in publisher.boxes.texts().flatten() {
             let text = text.to_string_lossy();
             let Some(parsed) = InstanceText::parse(&text) else {
@@ -145,7 +164,8 @@ fn candidates<'a>(
             };
             let cluster = visibility.cluster_of(&publisher.register_id, &publisher.zone);
             let cluster = cluster.unwrap_or_else(|| parsed.cluster());
-            let address = (parsed.host.to_owned(), parsed.port, cluster.clone(), owner);
+            let address =
+                ListPlace::new(parsed.host, parsed.port, &cluster, &publisher.register_id);
             let (is_enabled, is_healthy) = (parsed.is_enabled(), parsed.is_healthy());
             let newest = by_address.entry(address).or_insert((recency, None));
             if recency >= newest.0 {
@@ -168,7 +188,7 @@ pub(crate) fn encode<'a>(
     filter: &InstanceFilter,
     protect_threshold: f64,
     visibility: Visibility,
-    version: DatumVersion,
+    last_ref_time: u64,
     publishers: impl Iterator<Item = &'a Publisher>,
 ) -> Vec<u8> {
     let mut candidates = candidates(visibility, publishers);
@@ -188,7 +208,7 @@ pub(crate) fn encode<'a>(
         group_name: service.group(),
         clusters: &filter.clusters,
         cache_millis: CACHE_MS,
-        last_ref_time: version.number() >> OWNERSHIP_BITS,
+        last_ref_time,
         checksum: "",
         all_ips_of_2: false,
         all_ips: false,
@@ -223,14 +243,14 @@ pub fn hosts(service: &[u8]) -> Option<&[u8]> {
 pub fn find_host(service: &[u8], instance: &Instance) -> Option<NacosHost<'static>> {
     let hosts: Vec<NacosHost<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
     hosts.into_iter().find(|host| {
-        host.ip == instance.ip
+        without_brackets(&host.ip) == instance.ip
             && host.port == instance.port
             && host.cluster_name == instance.cluster
     })
 }
 
 /// Encodes a service without instances, for a client that may not see any.
-pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
+pub fn encode_empty(service: &DataInfoId, last_ref_time: u64) -> Vec<u8> {
     let filter = InstanceFilter {
         clusters: Name::from(""),
         only_healthy: false,
@@ -241,29 +261,27 @@ pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
         &filter,
         0.0,
         Visibility::default(),
-        version,
+        last_ref_time,
         std::iter::empty(),
     )
 }
 
-fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
-    let Instance {
-        ip, port, cluster, ..
-    } = instance;
+/// An instance as it appears in lists. `service` is `group@@name`.
+pub fn host<'a>(instance: &'a Instance, service: &'a str) -> NacosHost<'a> {
     NacosHost {
-        instance_id: format!("{ip}#{port}#{cluster}#{service}"),
-        ip: ip.into(),
-        port: *port,
+        instance_id: instance.id_in(service),
+        ip: instance.ip_as_sent(),
+        port: instance.port,
         weight: instance.weight,
         healthy: instance.healthy,
         enabled: instance.enabled,
         ephemeral: instance.ephemeral,
-        cluster_name: cluster.into(),
+        cluster_name: instance.cluster.as_str().into(),
         service_name: service.into(),
         metadata: Cow::Borrowed(&instance.metadata),
-        instance_heart_beat_interval: 5_000,
-        instance_heart_beat_time_out: 15_000,
-        ip_delete_timeout: 30_000,
+        instance_heart_beat_interval: HeartbeatTimer::Interval.milliseconds(instance),
+        instance_heart_beat_time_out: HeartbeatTimer::Unhealthy.milliseconds(instance),
+        ip_delete_timeout: HeartbeatTimer::Removed.milliseconds(instance),
         instance_id_generator: "simple".into(),
     }
 }
@@ -273,7 +291,8 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::model::names::{RegisterId, RegistrationOwner};
+    use crate::model::names::RegistrationOwner;
+    use crate::protocol::nacos::repeated_register_id;
 
     fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
         Publisher {
@@ -299,14 +318,14 @@ mod tests {
             is_grouped: only_healthy,
         };
         let service = DataInfoId::new("shop", "", "G");
-        let version = DatumVersion::new(80);
+        let last_ref_time = 10;
         let (threshold, visibility) = set;
         let mut json = encode(
             &service,
             &filter,
             threshold,
             visibility,
-            version,
+            last_ref_time,
             publishers.iter(),
         );
         assert_eq!(json.pop(), Some(b'}'), "the end of what it is in");
@@ -351,6 +370,17 @@ mod tests {
         ];
 
         assert_eq!(visible("", false, &publishers), ["a#1#DEFAULT#G@@shop"]);
+    }
+
+    #[test]
+    fn a_batch_may_have_one_address_several_times() {
+        let instance = Instance::parse("a:1").expect("an address");
+        let publishers = [0, 1].map(|repeat| Publisher {
+            register_id: repeated_register_id(&instance, repeat),
+            ..publisher(1, &[&format!("a:1?nacos.id={repeat}")])
+        });
+
+        assert_eq!(visible("", false, &publishers), ["0", "1"]);
     }
 
     #[test]
@@ -403,7 +433,7 @@ mod tests {
             instance.metadata.insert(key.to_owned(), tricky.to_owned());
         }
         let service = DataInfoId::new(tricky, "", tricky);
-        let version = DatumVersion::new(80);
+        let last_ref_time = 10;
         let filter = InstanceFilter {
             clusters: Name::from(format!("{tricky},hosts").as_str()),
             only_healthy: false,
@@ -417,12 +447,12 @@ mod tests {
                 &filter,
                 0.0,
                 visibility,
-                version,
+                last_ref_time,
                 publishers.iter(),
             )
             .into(),
         );
-        let empty = standalone(&encode_empty(&service, version).into());
+        let empty = standalone(&encode_empty(&service, last_ref_time).into());
 
         assert_eq!(hosts(&empty), Some(&b"[]"[..]));
         let found = find_host(&full, &instance).expect("the instance");

@@ -5,7 +5,9 @@
 //! the view's version, the session requests a snapshot. A body is encoded once per version and
 //! projection, however many subscribers and cores wait for it.
 
+mod body_cache;
 mod encoder;
+mod ref_times;
 mod view;
 mod watched;
 
@@ -30,8 +32,10 @@ use crate::support::tables::{Seed, SeededMap};
 use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
 use crate::session::options::SessionOptions;
+use body_cache::BodyCache;
 use encoder::ListEncoder;
 pub(super) use encoder::ListRules;
+use ref_times::is_nacos;
 use view::DatumView;
 use watched::{CachedBody, WatchedService, merge_delay};
 
@@ -62,11 +66,7 @@ pub(super) struct Interests {
     unanswered: VecDeque<(Instant, DataInfoId)>,
     /// The services without subscribers, by the time at which the interest is cancelled.
     idle: BTreeSet<(Instant, DataInfoId)>,
-    /// The cached bodies in eviction order, oldest first. Some entries refer to replaced bodies.
-    cached: VecDeque<(DataInfoId, Projection, DatumVersion)>,
-    /// The total size of the cached bodies.
-    cached_bytes: usize,
-    cached_bytes_max: usize,
+    cache: BodyCache,
     /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
     /// when it has room.
     congested: BTreeMap<CoreId, BTreeSet<(DataInfoId, Projection)>>,
@@ -74,6 +74,8 @@ pub(super) struct Interests {
     push_interval_min: Duration,
     /// The services that changed again too soon, by the time at which their bodies may be sent.
     postponed: BTreeSet<(Instant, DataInfoId)>,
+    /// The services whose Nacos lists are held back, by the time of their next check.
+    held: BTreeSet<(Instant, DataInfoId)>,
 }
 
 impl Interests {
@@ -85,12 +87,11 @@ impl Interests {
             changed: VecDeque::new(),
             unanswered: VecDeque::new(),
             idle: BTreeSet::new(),
-            cached: VecDeque::new(),
-            cached_bytes: 0,
-            cached_bytes_max: options.body_cache_bytes_max,
+            cache: BodyCache::new(options.body_cache_bytes_max),
             congested: BTreeMap::new(),
             push_interval_min: options.push_interval_min,
             postponed: BTreeSet::new(),
+            held: BTreeSet::new(),
         }
     }
 
@@ -106,13 +107,20 @@ impl Interests {
 
     /// The size of the bodies that are cached for late subscribers.
     pub(super) fn cached_bytes(&self) -> usize {
-        self.cached_bytes
+        self.cache.bytes()
     }
 
     /// The projections of a service that have subscribers on this node.
     pub(super) fn projections_of(&self, id: &DataInfoId) -> impl Iterator<Item = &Projection> {
         let watched = self.watched.get(id).into_iter();
         watched.flat_map(|watched| watched.interested.keys())
+    }
+
+    /// Whether a list of a service was encoded for Nacos clients.
+    pub(super) fn has_nacos_lists(&self, id: &DataInfoId) -> bool {
+        self.watched
+            .get(id)
+            .is_some_and(|it| it.ref_times.has_encoded())
     }
 
     /// The watched services in ring order, starting at `first`.
@@ -402,7 +410,11 @@ impl Interests {
         let unanswered = self.unanswered.front().map(|&(at, _)| at);
         let idle = self.idle.first().map(|&(at, _)| at);
         let postponed = self.postponed.first().map(|&(at, _)| at);
-        [unanswered, idle, postponed].into_iter().flatten().min()
+        let held = self.held.first().map(|&(at, _)| at);
+        [unanswered, idle, postponed, held]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Sends the bodies and retries that are due. `is_degraded` selects the services whose owner
@@ -425,12 +437,39 @@ impl Interests {
             // Bounded by the watched services: each is in `changed` or `postponed` at most once.
             self.changed.push_back(data_info_id);
         }
-        while let Some(data_info_id) = self.changed.pop_front() {
-            if !self.postpone(now.monotonic, &data_info_id) {
-                self.send_bodies(now.monotonic, data_info_id, rules, stats, actions);
+        while self
+            .held
+            .first()
+            .is_some_and(|(at, _)| *at <= now.monotonic)
+            && let Some((_, id)) = self.held.pop_first()
+        {
+            if self
+                .watched
+                .get(&id)
+                .is_some_and(|it| it.ref_times.is_holding())
+            {
+                self.mark_changed(id);
             }
         }
-        self.evict();
+        while let Some(data_info_id) = self.changed.pop_front() {
+            if !self.postpone(now.monotonic, &data_info_id) {
+                let watched = self.watched.get_mut(&data_info_id);
+                let hold = watched.and_then(|it| it.hold_nacos_lists(now.monotonic, rules.meta));
+                let hold = hold.filter(|_| !is_degraded(&data_info_id));
+                if let Some(hold) = hold {
+                    hold.schedule(&data_info_id, &mut self.held, actions);
+                }
+                self.send_bodies(
+                    now.monotonic,
+                    &data_info_id,
+                    hold.is_some(),
+                    rules,
+                    stats,
+                    actions,
+                );
+            }
+        }
+        self.cache.evict(&mut self.watched);
         self.retry_unanswered(now.monotonic, &is_degraded, actions);
         self.drop_idle(now.monotonic, &is_degraded, actions);
     }
@@ -499,22 +538,24 @@ impl Interests {
     fn send_bodies(
         &mut self,
         now: Instant,
-        data_info_id: DataInfoId,
+        id: &DataInfoId,
+        holds_nacos_lists: bool,
         rules: ListRules<'_>,
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
     ) {
-        let Some(watched) = self.watched.get_mut(&data_info_id) else {
+        let Some(watched) = self.watched.get_mut(id) else {
             return;
         };
         watched.is_changed = false;
         let Some(view) = watched.overlay.as_deref().or(watched.view.as_ref()) else {
             return;
         };
+        let is_held = |it: &Projection| holds_nacos_lists && is_nacos(it);
         let waiting = std::mem::take(&mut watched.waiting);
         let merges_until = watched.merges_until.filter(|until| *until > now);
         let (mut encoded_bytes, mut is_behind) = (0, false);
-        for (projection, cores) in &watched.interested {
+        for (projection, cores) in watched.interested.iter().filter(|(it, _)| !is_held(it)) {
             let previous = watched.bodies.get(projection);
             let merged = previous.filter(|body| merges_until.is_some() && body.is_expensive());
             let newest = view.projection_version(projection);
@@ -528,62 +569,40 @@ impl Interests {
             }
             let encode = || {
                 stats.bodies_encoded += 1;
-                Bytes::from(ListEncoder::new(rules, &data_info_id).encode(view, projection))
+                Bytes::from(ListEncoder::new(rules, id).encode(view, projection))
             };
-            let cached = previous.filter(|body| body.version == version);
-            let body = match cached.and_then(|body| body.bytes.clone()) {
+            let body = match previous.and_then(|body| body.bytes_of(version)) {
                 Some(bytes) => bytes,
                 None => {
                     let (bytes, plain_bytes) = watched.build_body(projection, version, encode);
+                    watched.ref_times.on_encoded(projection, version);
                     encoded_bytes += plain_bytes;
-                    self.cached_bytes += bytes.len();
-                    // Bounded by `evict` at the end of the turn.
-                    self.cached
-                        .push_back((data_info_id.clone(), projection.clone(), version));
                     let body = CachedBody::new(version, bytes.clone(), plain_bytes);
-                    let replaced = watched.bodies.insert(projection.clone(), body);
-                    self.cached_bytes -= replaced.map_or(0, |body| body.len());
+                    self.cache.insert(id, &mut watched.bodies, projection, body);
                     bytes
                 }
             };
             for &core in cores.iter().filter(|core| needs_body(core)) {
                 if let Some(missed) = self.congested.get_mut(&core) {
-                    missed.insert((data_info_id.clone(), projection.clone()));
+                    missed.insert((id.clone(), projection.clone()));
                     continue;
                 }
                 actions.push(InterestAction::Body {
                     core,
-                    data_info_id: data_info_id.clone(),
+                    data_info_id: id.clone(),
                     projection: projection.clone(),
                     version,
                     body: body.clone(),
                 });
             }
         }
+        if holds_nacos_lists {
+            watched.waiting = waiting.into_iter().filter(|it| is_held(&it.0)).collect();
+        }
         let delay = self.push_interval_min.max(merge_delay(encoded_bytes));
         watched.merges_until = merges_until.max((!delay.is_zero()).then(|| now + delay));
         if is_behind && let Some(until) = watched.defer_until_merged() {
-            self.postponed.insert((until, data_info_id));
-        }
-    }
-
-    fn evict(&mut self) {
-        while self.cached.len() > 1 && self.cached_bytes > self.cached_bytes_max
-            || self.cached.len() > limits::BODY_CACHE_ENTRIES_MAX
-        {
-            let Some((data_info_id, projection, version)) = self.cached.pop_front() else {
-                return;
-            };
-            let Some(watched) = self.watched.get_mut(&data_info_id) else {
-                continue;
-            };
-            if let Some(body) = watched.bodies.get_mut(&projection)
-                && body.version == version
-            {
-                self.cached_bytes -= body.len();
-                body.bytes = None;
-                watched.remove_if_unused(&projection);
-            }
+            self.postponed.insert((until, id.clone()));
         }
     }
 
@@ -637,8 +656,7 @@ impl Interests {
                 continue;
             }
             let dropped = self.watched.remove(&data_info_id);
-            let bodies = dropped.iter().flat_map(|watched| watched.bodies.values());
-            self.cached_bytes -= bodies.map(CachedBody::len).sum::<usize>();
+            dropped.iter().for_each(|it| self.cache.on_dropped(it));
             let lists = dropped.iter();
             for view in lists.flat_map(|it| it.view.iter().chain(it.overlay.as_deref())) {
                 self.viewed.subtract(&view.publishers);

@@ -2,7 +2,7 @@
 
 use crate::auth::AccessKey;
 use crate::machine::{Instant, Now};
-use crate::meta::overrides;
+use crate::meta::{overrides, time_scale};
 use crate::model::memory;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
 use crate::model::version::DatumVersion;
@@ -177,6 +177,9 @@ impl ServiceSide {
         if AccessKey::is_key_id(id) {
             return self.overrides.on_keys_changed();
         }
+        if *id == time_scale::id() {
+            return self.refresh_nacos_lists();
+        }
         let (service, address) = match (overrides::target(id), ServiceSettings::service(id)) {
             (Some((service, address)), _) => (service, Some(address)),
             (None, Some(service)) => (service, None),
@@ -191,6 +194,15 @@ impl ServiceSide {
         self.interests.mark_outdated(&service);
         let shown = self.interests.shown(&service).map(|it| it.version);
         self.refreshes.on_change(&service, shown);
+    }
+
+    /// Has the lists encoded again that have `lastRefTime` on another scale.
+    fn refresh_nacos_lists(&mut self) {
+        let services = self.interests.services_from(None);
+        for service in services.filter(|it| self.interests.has_nacos_lists(it)) {
+            let shown = self.interests.shown(service).map(|it| it.version);
+            self.refreshes.on_change(service, shown);
+        }
     }
 
     /// Sets this side's gauges, and adds its share to those that the connection side has set.

@@ -82,6 +82,7 @@ impl ClusterMember {
         self.set_raft(raft);
         rt::spawn(Rc::clone(self).run_timeouts());
         rt::spawn(Rc::clone(self).balance_clients());
+        rt::spawn(Rc::clone(self).guard_time_scale());
     }
 
     /// Passes an event to the machine. What follows from it is done after the current task yields,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rollcall_core::auth::AdminRole;
 use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::Form;
+use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};
 use rollcall_io::clock::Clock;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
@@ -15,9 +16,6 @@ use crate::admin::browser::is_from_browser;
 
 use super::Gateway;
 use super::connection::GatewayConnection;
-
-/// The token that a login returns while access control is off.
-const OPEN_TOKEN: &str = "no-rights-are-checked";
 
 impl Gateway {
     /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
@@ -34,16 +32,18 @@ impl Gateway {
             is_operator: is_operator || guard.admin_role(principal.as_ref()) >= AdminRole::Operate,
             ..Caller::new(principal, peer, protocol)
         };
-        let header = |name| head.headers.get(name)?.to_str().ok();
-        let token = form.value("accessToken").or_else(|| header("accessToken"));
-        let password = form.value("username").zip(form.value("password"));
+        let header = |name: &str| head.headers.get(name)?.to_str().ok();
+        let presented =
+            PresentedCredentials::find(|name| form.value(name).or_else(|| header(name)));
+        // The admin token is accepted only in its header, whatever form it has.
         let given = bearer(&head.headers);
+        let given =
+            given.filter(|&it| presented.bearer.as_deref() == Some(it) || self.access.is_token(it));
         let key = given.filter(|it| !self.access.is_token(it));
         let key = key.and_then(|it| it.split_once(':'));
         let key = key.filter(|(name, _)| guard.keys().find(name).is_some());
-        let passwords = password.into_iter().chain(key);
-        let passwords = passwords.map(|(name, secret)| Credential::Password(name, secret));
-        let credentials = token.map(Credential::Token).into_iter().chain(passwords);
+        let of_key = key.map(|(name, secret)| Credential::Password(name, secret));
+        let credentials = login_credentials(&presented).chain(of_key);
         for credential in credentials.filter(|_| !guard.is_open()) {
             let principal = self
                 .node_guard()
@@ -99,25 +99,31 @@ impl Gateway {
         connection.has_operator_certificate.set(is_operator);
     }
 
-    /// Authenticates a gRPC call. A connection keeps its principal until it presents the valid token
-    /// of another key.
+    /// Authenticates a gRPC call. A connection keeps its principal until it presents a valid
+    /// credential of another key.
     pub(crate) fn authenticate_call(
         &self,
         connection: &GatewayConnection,
-        token: Option<&str>,
+        presented: &PresentedCredentials,
     ) -> Caller {
         let (guard, peer) = (self.guard.borrow(), connection.peer);
         let mut identity = connection.identity.borrow_mut();
-        if let Some(token) = token.map(Credential::Token)
-            && !guard.is_open()
-            && !guard.is_authenticated_as(identity.principal(), token)
-        {
-            let node_guard = self.node_guard();
-            let checked =
-                node_guard.authenticate_connection(&guard, &mut identity, peer.ip(), token);
-            // The call may still be allowed without the token.
-            if let Err(throttled) = checked {
-                node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
+        for credential in login_credentials(presented).filter(|_| !guard.is_open()) {
+            if !guard.is_authenticated_as(identity.principal(), credential) {
+                let node_guard = self.node_guard();
+                let checked = node_guard.authenticate_connection(
+                    &guard,
+                    &mut identity,
+                    peer.ip(),
+                    credential,
+                );
+                // The call may still be allowed without the credential.
+                if let Err(throttled) = checked {
+                    node_guard.refuse(Protocol::NacosGrpc, peer, &throttled);
+                }
+            }
+            if guard.is_authenticated_as(identity.principal(), credential) {
+                break;
             }
         }
         let principal = identity.principal();
@@ -129,4 +135,12 @@ impl Gateway {
             ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)
         }
     }
+}
+
+/// The token and then the password, as far as a request has them.
+fn login_credentials(presented: &PresentedCredentials) -> impl Iterator<Item = Credential<'_>> {
+    let token = presented.token.as_deref().map(Credential::Token);
+    let password = presented.password.as_ref();
+    let password = password.map(|(name, secret)| Credential::Password(name, secret));
+    token.into_iter().chain(password)
 }

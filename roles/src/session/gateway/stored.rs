@@ -235,11 +235,11 @@ impl StoredInstances {
 
     async fn probe(self: Rc<Self>, probe: Probe) {
         let timeout = limits::NACOS_HEALTH_CHECK_TIMEOUT;
-        let is_reachable = match &probe.path {
+        let result = match &probe.path {
             Some(path) => tcp_client::probe_http(probe.address, path, timeout).await,
             None => tcp_client::probe_tcp(probe.address, timeout).await,
         };
-        self.listing.borrow_mut().on_probed(&probe, is_reachable);
+        self.listing.borrow_mut().on_probed(&probe, result);
         self.perform_effects();
     }
 

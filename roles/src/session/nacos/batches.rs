@@ -1,14 +1,14 @@
 //! Publishes the instances of a gRPC client. Each registration replaces all of the connection's
 //! instances of that service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use futures_channel::oneshot;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
 use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
-use rollcall_core::protocol::nacos::{Instance, register_id};
+use rollcall_core::protocol::nacos::{Instance, repeated_register_id};
 use rollcall_io::executor::rt;
 
 use crate::session::gateway::GatewayConnection;
@@ -28,8 +28,7 @@ impl Nacos {
         grant: Grant,
         instances: Vec<Instance>,
     ) -> Result<(), Refusal> {
-        let texts = instances.into_iter().map(|it| encode_instance(&it));
-        let texts = texts.collect::<Result<BTreeMap<_, _>, _>>()?;
+        let texts = encode_batch(&instances)?;
         let count = texts.len();
         // The concurrent calls of a connection are limited, and so are their single instances.
         if count <= 1 {
@@ -77,9 +76,24 @@ impl Nacos {
     }
 }
 
-/// The registration id and the published text of an instance. The size of a request does not bound
-/// the text, because escaping triples metadata.
-fn encode_instance(instance: &Instance) -> Result<(RegisterId, String), Refusal> {
+/// The published text of each distinct instance, by its registration id.
+fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, Refusal> {
+    let mut by_address = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut texts = BTreeMap::new();
+    for instance in instances {
+        let text = encode_instance(instance)?;
+        let address = (&instance.ip, instance.port, &instance.cluster);
+        let earlier = by_address.entry(address).or_default();
+        if earlier.insert(text.clone()) {
+            texts.insert(repeated_register_id(instance, earlier.len() - 1), text);
+        }
+    }
+    Ok(texts)
+}
+
+/// The published text of an instance. The size of a request does not bound it, because escaping
+/// triples metadata.
+fn encode_instance(instance: &Instance) -> Result<String, Refusal> {
     check_name("ip", &instance.ip)?;
     check_name("clusterName", &instance.cluster)?;
     let text = instance.to_string();
@@ -90,5 +104,5 @@ fn encode_instance(instance: &Instance) -> Result<(RegisterId, String), Refusal>
         );
         return Err(Refusal::new(RefusalKind::TooLarge, message));
     }
-    Ok((register_id(instance), text))
+    Ok(text)
 }

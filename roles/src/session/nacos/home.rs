@@ -63,7 +63,10 @@ impl Nacos {
         let request = ForwardedRequest {
             method: method.to_owned(),
             endpoint: endpoint.to_owned(),
-            form: form.with("password", "").with("accessToken", ""),
+            form: form
+                .with("Authorization", "")
+                .with("password", "")
+                .with("accessToken", ""),
             peer: caller.peer,
         };
         let response = self

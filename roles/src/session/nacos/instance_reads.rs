@@ -4,8 +4,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
-use rollcall_core::protocol::nacos::{Instance, service_info};
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, check_name};
+use rollcall_core::meta::overrides::listed_instances;
+use rollcall_core::protocol::nacos::{Form, Instance, NacosService, service_info};
 use serde_json::json;
 
 use crate::session::gateway::Endpoints;
@@ -62,6 +63,8 @@ impl Nacos {
             Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
                 let list = self.whole_list(&grant, endpoints).await?;
                 service_info::find_host(&list, &requested).map(|host| Instance {
+                    id: Some(host.instance_id),
+                    has_brackets: host.ip.starts_with('['),
                     weight: host.weight,
                     healthy: host.healthy,
                     enabled: true,
@@ -73,21 +76,36 @@ impl Nacos {
         };
         let instance =
             found.ok_or_else(|| Refusal::new(RefusalKind::NotFound, "instance not found"))?;
-        let Instance {
-            ip, port, cluster, ..
-        } = &instance;
         let service = format!("{}@@{}", grant.service().group(), grant.service().data_id());
         let body = json!({
             call.field_name("service", "serviceName"): service,
-            "ip": ip,
-            "port": port,
-            "clusterName": cluster,
+            "ip": instance.ip_as_sent(),
+            "port": instance.port,
+            "clusterName": instance.cluster,
             "weight": instance.weight,
             "healthy": instance.healthy,
             "enabled": instance.enabled,
-            "instanceId": format!("{ip}#{port}#{cluster}#{service}"),
+            "instanceId": instance.id_in(&service),
             "metadata": instance.metadata,
         });
+        Ok(NacosHttpResult::json(body.to_string()))
+    }
+
+    /// The address and the health of each instance of the service `[namespace##]group@@name`.
+    pub(super) async fn list_statuses(
+        &self,
+        caller: &Caller,
+        key: &str,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let (namespace, name) = key.split_once("##").unwrap_or(("", key));
+        let form = Form::new([("namespaceId", namespace), ("serviceName", name)].into_iter());
+        let service = NacosService::from_form(&form)?;
+        let grant = self.authorize(caller, Permission::Subscribe, &service)?;
+        let listed = listed_instances(self.gateway.instances_of(&grant, None).await?);
+        let instances = listed.iter().map(|it| &it.instance);
+        let statuses =
+            instances.map(|it| format!("{}:{}_{}", it.ip_as_sent(), it.port, it.healthy));
+        let body = json!({"ips": statuses.collect::<Vec<_>>()});
         Ok(NacosHttpResult::json(body.to_string()))
     }
 

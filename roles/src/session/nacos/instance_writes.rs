@@ -4,16 +4,16 @@
 use std::rc::Rc;
 
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::leases::{HeartbeatDetail, LeaseReply, LeaseRequest};
+use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::OverrideChange;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::form::NacosHeartbeat;
-use rollcall_core::protocol::nacos::instance::DEFAULT_CLUSTER;
+use rollcall_core::protocol::nacos::timers::HeartbeatTimer;
 use rollcall_core::protocol::nacos::{
-    Form, Instance, InstanceEdit, NacosService, PersistentInstance,
+    Form, Instance, InstanceEdit, NacosService, PersistentInstance, rules,
 };
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
@@ -103,10 +103,29 @@ impl Nacos {
         stored.await
     }
 
+    /// Refuses what Nacos would not register. It checks more for an instance that `is_single`.
+    pub(super) fn check_registration(
+        &self,
+        service: &NacosService,
+        instances: &[Instance],
+        is_single: bool,
+    ) -> Result<(), Refusal> {
+        // A deregistration has no instances.
+        if !self.checks_names || instances.is_empty() {
+            return Ok(());
+        }
+        let mut singles = instances.iter().filter(|_| is_single);
+        singles
+            .try_for_each(rules::check_single)
+            .map_err(malformed)?;
+        rules::check_names(service, instances).map_err(malformed)
+    }
+
     async fn register(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {
         // In the v3 API, a valid `true` makes the request a heartbeat.
         request.form.boolean("heartBeat").map_err(malformed)?;
         let named = named_instance(request.form)?;
+        self.check_registration(&named.service, std::slice::from_ref(&named.instance), true)?;
         if !named.instance.ephemeral {
             return self.store(request, StoredChange::Register(named)).await;
         }
@@ -124,23 +143,21 @@ impl Nacos {
     }
 
     async fn on_heartbeat(&self, request: &FormRequest<'_>) -> Result<NacosHttpResult, Refusal> {
-        let service = self.id_of(&NacosService::from_form(request.form)?);
-        let beat = NacosHeartbeat::from_form(request.form).map_err(malformed)?;
-        let (mut instance, named) = (beat.instance, Instance::cluster_in(request.form));
-        instance.ephemeral = true;
-        if let Some(named) = named.filter(|_| instance.cluster == DEFAULT_CLUSTER) {
-            named.clone_into(&mut instance.cluster);
-        }
-        let detail = HeartbeatDetail {
-            names_cluster: named.is_some() || instance.cluster != DEFAULT_CLUSTER,
-            is_full: beat.is_full,
-        };
-        let renewal = LeaseRequest::renew_instance(service, &instance, detail);
+        let service = NacosService::from_form(request.form)?;
+        let NacosHeartbeat { instance, is_full } =
+            NacosHeartbeat::from_form(request.form).map_err(malformed)?;
+        let checked = self.check_registration(&service, std::slice::from_ref(&instance), true);
+        // What may not be registered may still exist.
+        let registers = is_full && checked.is_ok();
+        let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
         let (code, interval_ms) = match self.gateway.lease(request.caller, renewal).await? {
             LeaseReply::Registered { interval_ms } | LeaseReply::Renewed { interval_ms } => {
                 (HEARTBEAT_ACCEPTED, u128::from(interval_ms))
             }
             LeaseReply::Ended | LeaseReply::Unknown => {
+                if is_full {
+                    checked?;
+                }
                 tracing::debug!(target: "rollcall::nacos::beats", peer = %request.caller.peer, "heartbeat of an unknown instance");
                 (
                     HEARTBEAT_UNKNOWN,
@@ -169,8 +186,10 @@ impl Nacos {
             ..OverrideChange::default()
         };
         let has_older_peers = self.gateway.has_older_peers();
+        let is_set = |timer: HeartbeatTimer| named.instance.metadata.contains_key(timer.key());
+        let sets_timers = HeartbeatTimer::ALL.into_iter().any(is_set);
         self.override_instance(request, &named, change).await?;
-        if named.instance.ephemeral && has_older_peers {
+        if named.instance.ephemeral && (has_older_peers || sets_timers) {
             return self.rewrite_lease(request, &named).await;
         }
         // An override has no health, and older nodes do not obey it.
@@ -215,8 +234,8 @@ impl Nacos {
         result
     }
 
-    /// Registers the caller's lease again with its override applied, for the nodes that do not obey
-    /// overrides. An older home has done that itself.
+    /// Registers the caller's lease again with the timers of its override, or with all of it while
+    /// some nodes do not obey overrides. An older home has done that itself.
     async fn rewrite_lease(
         &self,
         request: &FormRequest<'_>,
@@ -227,11 +246,7 @@ impl Nacos {
         let (Ok(grant), None) = (grant, gateway.older_home_of(instance)) else {
             return Ok(());
         };
-        let detail = HeartbeatDetail {
-            names_cluster: true,
-            is_full: false,
-        };
-        let renewal = LeaseRequest::renew_instance(grant.service().clone(), instance, detail);
+        let renewal = LeaseRequest::renew_instance(grant.service().clone(), instance, false);
         if gateway.lease(request.caller, renewal).await? == LeaseReply::Unknown {
             return Ok(());
         }
@@ -244,14 +259,27 @@ impl Nacos {
                 && it.instance.ephemeral
                 && it.instance.cluster == instance.cluster
         });
-        let Some(mut own) = own.max_by_key(|it| it.registered_ms).map(|it| it.instance) else {
+        let Some(newest) = own.max_by_key(|it| it.registered_ms) else {
             return Ok(());
+        };
+        let mut own = match Instance::parse(&newest.published) {
+            Some(published) if !gateway.has_older_peers() => {
+                with_timers(published, &newest.instance)
+            }
+            _ => newest.instance,
         };
         // The listing may be older than the renewal.
         own.healthy = instance.healthy;
         let put = LeaseRequest::put_instance(grant.service().clone(), &own);
         gateway.lease(request.caller, put).await.map(drop)
     }
+}
+
+fn with_timers(mut instance: Instance, of: &Instance) -> Instance {
+    let keys = HeartbeatTimer::ALL.map(HeartbeatTimer::key).into_iter();
+    let timers = keys.filter_map(|key| Some((key.to_owned(), of.metadata.get(key)?.clone())));
+    instance.metadata.extend(timers);
+    instance
 }
 
 fn is_not_found(refusal: &Refusal) -> bool {

@@ -82,9 +82,7 @@ fn target(instance: &Instance) -> BatchTarget {
 
 /// An entry of the response, as Nacos writes it.
 fn describe(instance: &Instance) -> String {
-    let Instance {
-        ip, port, cluster, ..
-    } = instance;
+    let (ip, port, cluster) = (instance.ip_as_sent(), instance.port, &instance.cluster);
     let kind = if instance.ephemeral {
         "ephemeral"
     } else {

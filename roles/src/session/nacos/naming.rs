@@ -3,19 +3,22 @@
 use std::rc::Rc;
 
 use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, HeaderValue};
 use rollcall_core::gateway::Refusal;
+use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::nacos::service_info;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
+use crate::admin::reply;
 use crate::session::gateway::Endpoints;
 
 use super::Nacos;
-use super::http::{FormRequest, RoutedRequest};
+use super::http::{FormRequest, RoutedRequest, malformed};
 use super::route_table::Route;
 use super::versions::{self, ApiVersion, NacosHttpResult};
 
-use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Write};
+use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Statuses, Write};
 
 /// The token lifetime reported to clients, in seconds.
 const TOKEN_TTL_S: u32 = 18_000;
@@ -26,6 +29,7 @@ pub(super) enum NamingOperation {
     Get,
     Write(InstanceWrite),
     List,
+    Statuses,
     SetMetadata,
     RemoveMetadata,
     SetHealth,
@@ -68,6 +72,7 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("GET", INSTANCE_V3, Get),
     Route::new("POST", INSTANCE_V3, REGISTER),
     Route::new("PUT", INSTANCE_V3, UPDATE),
+    Route::new("PATCH", INSTANCE_V3, UPDATE),
     Route::new("DELETE", INSTANCE_V3, DEREGISTER),
     Route::new("GET", INSTANCE_ADMIN, Get),
     Route::new("POST", INSTANCE_ADMIN, REGISTER),
@@ -76,6 +81,9 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", UPDATE),
     Route::new("PUT", "/nacos/v1/ns/instance/beat", HEARTBEAT),
     Route::new("PUT", "/nacos/v2/ns/instance/beat", HEARTBEAT),
+    Route::new("PUT", "/nacos/v3/client/ns/instance/beat", HEARTBEAT),
+    Route::new("GET", "/nacos/v1/ns/instance/statuses", Statuses),
+    Route::new("GET", "/nacos/v2/ns/instance/statuses/*", Statuses),
     Route::new("GET", "/nacos/v1/ns/instance/list", List),
     Route::new("GET", "/nacos/v2/ns/instance/list", List),
     Route::new("GET", "/nacos/v3/client/ns/instance/list", List),
@@ -88,6 +96,8 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("DELETE", METADATA_ADMIN, RemoveMetadata),
     Route::new("PUT", "/nacos/v1/ns/health/instance", SetHealth),
     Route::new("PUT", "/nacos/v2/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v2/ns/health", SetHealth),
+    Route::new("PUT", "/nacos/v3/client/ns/health/instance", SetHealth),
     Route::new("PUT", "/nacos/v3/admin/ns/health/instance", SetHealth),
     Route::new("POST", "/nacos/v1/auth/login", LogIn),
     Route::new("POST", "/nacos/v1/auth/users/login", LogIn),
@@ -105,13 +115,9 @@ impl Nacos {
         let is_v3 = call.version() == ApiVersion::V3;
         let result = match operation {
             REGISTER if is_v3 && request.form.boolean("heartBeat") == Ok(Some(true)) => {
-                let result = self.route_write(InstanceWrite::Heartbeat, "PUT", request);
-                return Ok(versions::v3_heartbeat_response(call, result.await?));
+                return self.respond_to_heartbeat(routed).await;
             }
-            Write(InstanceWrite::Heartbeat) => {
-                let result = self.route_write(InstanceWrite::Heartbeat, "PUT", request);
-                result.await?
-            }
+            Write(InstanceWrite::Heartbeat) => return self.respond_to_heartbeat(routed).await,
             Write(write) => {
                 let method = routed.http.head.method.as_str();
                 self.route_write(write, method, request).await?
@@ -123,12 +129,28 @@ impl Nacos {
                 NacosHttpResult::json(list.slice_ref(service_info::hosts(&list).unwrap_or(&list)))
             }
             List => self.list_instances(request, endpoints).await?,
+            Statuses => self.list_statuses(request.caller, &key_of(routed)?).await?,
             SetMetadata => self.edit_metadata(request, Some).await?,
             RemoveMetadata => self.edit_metadata(request, |_| None).await?,
             SetHealth => self.set_health(request).await?,
-            LogIn => self.log_in(request)?,
+            LogIn => return self.log_in(routed),
         };
         Ok(routed.respond(result))
+    }
+
+    async fn respond_to_heartbeat(
+        self: &Rc<Self>,
+        routed: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let request = routed.form_request();
+        let result = self.route_write(InstanceWrite::Heartbeat, "PUT", &request);
+        let result = result.await?;
+        Ok(match routed.call.version() {
+            ApiVersion::V3 => versions::v3_heartbeat_response(routed.call, result),
+            // The v2 API has no envelope here.
+            _ if result.status == StatusCode::OK => reply::typed(reply::JSON, result.body),
+            _ => routed.respond(result),
+        })
     }
 
     /// Handles a write here, unless an older node is the home of its instance.
@@ -152,15 +174,29 @@ impl Nacos {
     }
 
     /// Clients that have a user name and a password request a token first.
-    fn log_in(&self, request: &FormRequest<'_>) -> Result<NacosHttpResult, Refusal> {
+    fn log_in(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
         let [name, password] =
             ["username", "password"].map(|it| request.form.value(it).unwrap_or_default());
-        let token = json!({
-            "accessToken": self.gateway.log_in(request.caller.peer, name, password)?,
+        let token = self.gateway.log_in(request.caller.peer, name, password)?;
+        let mut response = reply::json(&json!({
+            "accessToken": token,
             "tokenTtl": TOKEN_TTL_S,
             "globalAdmin": false,
             "username": name,
-        });
-        Ok(NacosHttpResult::json(token.to_string()))
+        }));
+        let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
+        let headers = response.headers_mut();
+        headers.extend(header.map(|it| (AUTHORIZATION, it)));
+        Ok(response)
     }
+}
+
+/// The service of a request for statuses: a parameter in v1, and the last segment of the path in v2.
+fn key_of(request: &RoutedRequest<'_>) -> Result<String, Refusal> {
+    if request.call.version() == ApiVersion::V1 {
+        let key = request.form.value("key").map(str::to_owned);
+        return key.ok_or_else(|| malformed("parameter key is missing"));
+    }
+    let segment = request.path.rsplit('/').next().unwrap_or_default();
+    decode_segment(segment).map_err(|reason| malformed(format!("the key {reason}")))
 }

@@ -3,10 +3,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rollcall_core::gateway::{Grant, ListFormat, Refusal, RefusalKind};
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, ListFormat, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
-use rollcall_core::protocol::nacos::InstanceFilter;
+use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, service_info};
 use rollcall_io::executor::rt;
 
 use crate::session::gateway::requests::accepted;
@@ -46,6 +47,23 @@ impl Nacos {
         };
         let list = self.subscribe_and_wait(connection, grant, &query.id, filter, true);
         list.await
+    }
+
+    /// The list in the response to an unsubscribe. Clients need one even if it is not available.
+    pub(super) async fn last_list(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        caller: &Caller,
+        service: &NacosService,
+        clusters: &str,
+    ) -> Bytes {
+        let filter = self.instance_filter(clusters, false, false);
+        if let Ok(grant) = self.authorize(caller, Permission::Subscribe, service)
+            && let Ok(list) = self.query(connection, &grant, filter).await
+        {
+            return list;
+        }
+        service_info::encode_empty(&service.id(), 0).into()
     }
 
     /// Subscribes and waits for the first list. With `is_once`, that list is not also pushed.

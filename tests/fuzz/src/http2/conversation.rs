@@ -306,7 +306,7 @@ impl Client<'_> {
                 Event::StreamMessage(message) => stream_messages.push(message),
                 Event::PushSent(number) => sent_pushes.push(number),
                 Event::Refused(error) => panic!("a valid call was refused: {error}"),
-                Event::Request(..) | Event::StreamOpened => {}
+                Event::Request(..) => {}
             }
         }
         assert!(stream_messages == self.stream_messages);

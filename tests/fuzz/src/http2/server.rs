@@ -15,7 +15,6 @@ use rollcall_core::protocol::nacos::GrpcMessage;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Request(u32, Bytes),
-    StreamOpened,
     StreamMessage(Vec<u8>),
     Refused(CallError),
     PushSent(u32),
@@ -50,7 +49,6 @@ impl GrpcOutput for Output {
     fn on_event(&mut self, event: GrpcEvent<'_>) {
         self.events.push(match event {
             GrpcEvent::Request { call, message } => Event::Request(call, message),
-            GrpcEvent::StreamOpened => Event::StreamOpened,
             GrpcEvent::StreamMessage(message) => Event::StreamMessage(message.to_vec()),
             GrpcEvent::Refused(error) => Event::Refused(error),
         });

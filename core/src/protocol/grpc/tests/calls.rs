@@ -117,15 +117,36 @@ fn long_requests_are_received_with_window_updates() {
 }
 
 #[test]
+fn a_connection_lasts_until_its_last_stream_ends() {
+    let mut client = FrameClient::new();
+    for id in [3, 5, 7] {
+        client.call(id, STREAM_PATH);
+    }
+    client.send(DATA, END_STREAM, 3, &[]);
+    client.set_initial_window(10);
+    client.push(answer(20), 9);
+    assert_eq!(client.received().last(), Some(&Sent::Data(1, 10)));
+
+    client.reset(1);
+    client.set_initial_window(100);
+
+    assert_eq!(client.received().last(), Some(&Sent::Data(5, 25)));
+    assert_eq!(client.sent_pushes(), [9]);
+    client.send(DATA, END_STREAM, 5, &[]);
+    assert!(!client.server.is_finished() && client.out.refusals.is_empty());
+    client.reset(7);
+    assert!(client.server.is_finished());
+}
+
+#[test]
 fn an_invalid_call_ends_with_its_status_and_affects_no_other() {
     let two = [message(b"a"), message(b"b")].concat();
     let gzip = post(UNARY_PATH, &[("grpc-encoding", "gzip")]);
     let identity = post(UNARY_PATH, &[("grpc-encoding", "identity")]);
     let grpc = [("content-type", "application/grpc")];
-    let cases: [(&[u8], &[u8], u32); 10] = [
+    let cases: [(&[u8], &[u8], u32); 9] = [
         (&post(b"/Request/other", &[]), &[], 12),
         (&post(b"/", &grpc), &[], 12),
-        (&post(STREAM_PATH, &[]), &[], 6),
         (&identity, &[], 12),
         (&identity, &two, 12),
         (&identity, &message(MESSAGE)[..7], 13),

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::meta::MetaState;
 use crate::meta::overrides::ServiceOverrides;
+use crate::meta::{MetaState, time_scale};
 use crate::model::names::DataInfoId;
 use crate::model::publisher::{Publisher, Zone};
 use crate::protocol::instance_text::available;
@@ -80,7 +80,8 @@ impl<'a> ListEncoder<'a> {
             _ if !self.fits(encoding, &listed) => Vec::new(),
             Projection::Instances(filter) => {
                 let (threshold, visibility) = (self.protect_threshold(), self.visibility);
-                service_info::encode(service, filter, threshold, visibility, version, publishers)
+                let time = time_scale::current(self.meta).ref_time(version);
+                service_info::encode(service, filter, threshold, visibility, time, publishers)
             }
             _ => json::encode(service, version, publishers),
         }

@@ -7,11 +7,13 @@ use bytes::Bytes;
 
 use crate::limits;
 use crate::machine::Instant;
+use crate::meta::MetaState;
 use crate::model::names::CoreId;
 use crate::model::version::DatumVersion;
 use crate::protocol::sofa::packed;
 use crate::query::topic::Projection;
 
+use super::ref_times::{Hold, RefTimes, is_nacos};
 use super::view::DatumView;
 
 /// A service with subscribers on this node.
@@ -31,6 +33,7 @@ pub(super) struct WatchedService {
     /// The service changed again too soon. Its bodies are sent at this time, unless a core requests
     /// one earlier.
     pub(super) postponed_until: Option<Instant>,
+    pub(super) ref_times: RefTimes,
     /// A request to the owner is unanswered.
     pub(super) is_awaiting_owner: bool,
     /// When the entry expires, if it has no subscribers.
@@ -49,6 +52,17 @@ pub(super) struct CachedBody {
 impl WatchedService {
     pub(super) fn shown(&self) -> Option<&DatumView> {
         self.overlay.as_deref().or(self.view.as_ref())
+    }
+
+    /// Decides whether the Nacos lists of the owner's current version must wait.
+    #[inline]
+    pub(super) fn hold_nacos_lists(&mut self, now: Instant, meta: &MetaState) -> Option<Hold> {
+        if !self.ref_times.has_encoded() || self.overlay.is_some() {
+            return None;
+        }
+        let mut projections = self.interested.keys();
+        projections.find(|it| is_nacos(it))?;
+        self.ref_times.hold(now, self.view.as_ref()?.version, meta)
     }
 
     /// Keeps the service marked as changed until its merge window ends, and returns that time.
@@ -72,8 +86,7 @@ impl WatchedService {
             return (bytes.clone(), bytes.len());
         };
         let existing = self.bodies.get(&uncompressed);
-        let existing = existing.filter(|body| body.version == version);
-        let bytes = existing.and_then(|body| body.bytes.clone());
+        let bytes = existing.and_then(|body| body.bytes_of(version));
         let bytes = bytes.unwrap_or_else(encode);
         (packed::compress(bytes.clone(), compression), bytes.len())
     }
@@ -98,6 +111,7 @@ impl WatchedService {
             is_changed: false,
             merges_until: None,
             postponed_until: None,
+            ref_times: RefTimes::new(),
             is_awaiting_owner: false,
             expires_at: None,
         }
@@ -111,6 +125,14 @@ impl CachedBody {
             bytes: Some(bytes),
             uncompressed_bytes,
         }
+    }
+
+    /// The body, if it has this version and was not evicted.
+    pub(super) fn bytes_of(&self, version: DatumVersion) -> Option<Bytes> {
+        self.bytes
+            .as_ref()
+            .filter(|_| self.version == version)
+            .cloned()
     }
 
     /// Whether the body is cached, and large enough to delay encoding its successor.

@@ -1,0 +1,77 @@
+//! Bounds the encoded bodies that the watched services keep for late subscribers.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::limits;
+use crate::model::names::DataInfoId;
+use crate::model::version::DatumVersion;
+use crate::query::topic::Projection;
+use crate::support::tables::SeededMap;
+
+use super::watched::{CachedBody, WatchedService};
+
+/// The size and the eviction order of the cached bodies.
+#[derive(Debug)]
+pub(super) struct BodyCache {
+    /// Oldest first. Some entries refer to replaced bodies.
+    order: VecDeque<(DataInfoId, Projection, DatumVersion)>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl BodyCache {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self {
+            order: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Stores a body among the `bodies` of its service.
+    #[inline]
+    pub(super) fn insert(
+        &mut self,
+        service: &DataInfoId,
+        bodies: &mut BTreeMap<Projection, CachedBody>,
+        projection: &Projection,
+        body: CachedBody,
+    ) {
+        self.bytes += body.len();
+        // Bounded by `evict` at the end of the turn.
+        self.order
+            .push_back((service.clone(), projection.clone(), body.version));
+        let replaced = bodies.insert(projection.clone(), body);
+        self.bytes -= replaced.map_or(0, |body| body.len());
+    }
+
+    /// Forgets the bodies of a service that is no longer watched.
+    pub(super) fn on_dropped(&mut self, service: &WatchedService) {
+        self.bytes -= service.bodies.values().map(CachedBody::len).sum::<usize>();
+    }
+
+    #[inline]
+    pub(super) fn evict(&mut self, services: &mut SeededMap<DataInfoId, WatchedService>) {
+        while self.order.len() > 1 && self.bytes > self.bytes_max
+            || self.order.len() > limits::BODY_CACHE_ENTRIES_MAX
+        {
+            let Some((data_info_id, projection, version)) = self.order.pop_front() else {
+                return;
+            };
+            let Some(watched) = services.get_mut(&data_info_id) else {
+                continue;
+            };
+            if let Some(body) = watched.bodies.get_mut(&projection)
+                && body.version == version
+            {
+                self.bytes -= body.len();
+                body.bytes = None;
+                watched.remove_if_unused(&projection);
+            }
+        }
+    }
+}
