@@ -7,7 +7,8 @@ mod core_client;
 mod cores;
 pub(crate) mod membership;
 pub(crate) mod ports;
-pub(crate) mod worker;
+pub(crate) mod time_scale;
+mod worker;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -236,11 +237,12 @@ fn open_settings(
     directory: &DataDirectory,
 ) -> Result<(SettingsStore, Arc<MetaState>), StartError> {
     let opened = SettingsStore::open(directory.path());
-    let (mut store, admin_state) = opened.map_err(StartError::unavailable)?;
+    let (mut store, mut admin_state) = opened.map_err(StartError::unavailable)?;
     if !config.cluster.is_enabled() && store.cluster().is_some() {
         let written = store.replace(&admin_state, None);
         written.map_err(StartError::unavailable)?;
     }
+    time_scale::initialize(config, directory, &mut store, &mut admin_state);
     Ok((store, Arc::new(admin_state)))
 }
 
@@ -349,6 +351,7 @@ impl CorePlan {
                 visibility,
                 traced_clients: config.nacos.traced.0.clone().into(),
                 context_path: config.nacos.context_path.clone(),
+                check_names: config.nacos.check_names,
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
                 access: AccessPolicy::from_config(config).with_root(persisted.root),
@@ -367,6 +370,7 @@ impl CorePlan {
                 journals: persisted.journals,
                 return_grace: config.data.return_grace,
                 protect: config.data.protect,
+                has_nacos: config.nacos.is_enabled(),
                 admin_state: persisted.admin_state,
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),

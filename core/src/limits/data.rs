@@ -26,6 +26,12 @@ pub const PUBLISHER_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX - (64 << 10);
 /// Versions are reserved this far ahead of the clock, so that a change never waits for the version
 /// limit to be fsynced.
 pub const VERSIONS_RESERVED: Duration = Duration::from_secs(60);
+/// A node that serves Nacos clients renews that reservation at this interval, also while it is idle.
+/// It then needs to reserve only seconds ahead, which keeps `lastRefTime` close to the clock.
+pub const VERSIONS_RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
+/// Versions that are ahead of the clock gain a millisecond at most this often for the sake of
+/// `lastRefTime`. It exceeds a millisecond, so that the clock catches up.
+pub const VERSION_STEP_INTERVAL: Duration = Duration::from_millis(2);
 /// Grace period for publishers restored after a restart. Clients need up to 10 s to reconnect, and
 /// some Nacos clients register again only 30 s after that.
 pub const RESTART_GRACE: Duration = Duration::from_secs(40);

@@ -7,17 +7,24 @@
 pub mod batch;
 pub mod config;
 pub mod context_path;
+pub mod credentials;
 pub mod datagram;
 mod edit;
 pub mod form;
 pub mod instance;
 pub mod metadata;
+mod multipart;
 pub mod payload;
 pub mod persistent;
+mod raw_instance;
+pub mod ref_time;
 pub mod request;
 pub mod response;
+pub mod rules;
+mod scalar;
 pub mod service_info;
 pub mod settings;
+pub mod timers;
 
 use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 
@@ -71,6 +78,25 @@ pub fn register_id(instance: &Instance) -> RegisterId {
         ip, port, cluster, ..
     } = instance;
     RegisterId::new(&format!("{ip}#{port}#{cluster}"))
+}
+
+/// The registration id of an instance whose batch has had its address and cluster `repeat` times
+/// before: `ip#port+repeat#cluster`.
+pub fn repeated_register_id(instance: &Instance, repeat: usize) -> RegisterId {
+    let (ip, port, cluster) = (&instance.ip, instance.port, &instance.cluster);
+    match repeat {
+        0 => register_id(instance),
+        _ => RegisterId::new(&format!("{ip}#{port}+{repeat}#{cluster}")),
+    }
+}
+
+/// The `repeat` in a registration id.
+fn repeat_of(register_id: &RegisterId) -> usize {
+    let RegisterId::Text(text) = register_id else {
+        return 0;
+    };
+    let repeat = text.split('#').nth(1).and_then(|it| it.split_once('+'));
+    repeat.and_then(|(_, it)| it.parse().ok()).unwrap_or(0)
 }
 
 /// The cluster in the id of a Nacos instance. Returns `None` for other publishers, whose ids are

@@ -25,6 +25,7 @@ pub(super) mod services;
 pub(super) mod session;
 pub(super) mod session_nodes;
 pub(super) mod switches;
+pub(super) mod time_scale;
 mod voter_list;
 pub(super) mod voters;
 

@@ -21,6 +21,7 @@ pub(super) enum Endpoint {
     Busiest,
     Backup,
     Centers,
+    TimeScale,
     Keys,
     Instances,
     Overrides,
@@ -153,6 +154,7 @@ pub(super) enum AdminChange {
     ResetPeers,
     RemovePeers,
     ReplicaCount,
+    TimeScale,
     AddKey,
     RemoveKey,
     AddCenter,
@@ -192,6 +194,7 @@ impl AdminChange {
             | Self::SetSwitches(..)
             | Self::Node(_)
             | Self::ReplicaCount
+            | Self::TimeScale
             | Self::Blacklist
             | Self::Put
             | Self::Remove

@@ -22,6 +22,8 @@ pub struct NacosConfig {
     pub grpc: ListenOrOff,
     /// The path under which the Nacos HTTP API is served.
     pub context_path: ContextPath,
+    /// Whether registrations are refused for the names and timers that Nacos refuses.
+    pub check_names: bool,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
     /// Whether configuration entries may be changed through this node.
@@ -66,6 +68,13 @@ impl FromStr for TracedAddresses {
 }
 
 impl NacosConfig {
+    /// Whether either port is on.
+    pub fn is_enabled(&self) -> bool {
+        [&self.http, &self.grpc]
+            .iter()
+            .any(|it| matches!(it, ListenOrOff::At(_)))
+    }
+
     /// How Nacos and SOFARegistry clients see each other's providers.
     pub fn visibility(&self) -> Visibility {
         Visibility {
@@ -86,6 +95,7 @@ impl NacosConfig {
                 ContextPath::default(),
                 "must be \"/\", or a path outside /v1 such as \"/nacos\"",
             ),
+            check_names: settings.parsed("nacos", "check_names", true, YES_OR_NO),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
             config_api: settings.parsed("nacos", "config_api", true, YES_OR_NO),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),

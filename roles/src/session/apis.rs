@@ -41,6 +41,8 @@ pub(crate) struct ApiOptions {
     pub(crate) traced_clients: Arc<[IpAddr]>,
     /// The path under which the Nacos HTTP API is served.
     pub(crate) context_path: ContextPath,
+    /// Whether Nacos registrations are checked as Nacos checks them.
+    pub(crate) check_names: bool,
     /// The networks to which health probes are restricted.
     pub(crate) probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
@@ -90,7 +92,11 @@ impl ClientApis {
         let stored = || StoredInstances::new(Rc::clone(&gateway), options.probe_networks);
         Rc::new(Self {
             stored: (core == CoreId(0)).then(stored),
-            nacos: Rc::new(Nacos::new(Rc::clone(&gateway), options.traced_clients)),
+            nacos: Rc::new(Nacos::new(
+                Rc::clone(&gateway),
+                options.traced_clients,
+                options.check_names,
+            )),
             http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
             gateway,
             http_server: RefCell::default(),
@@ -177,7 +183,8 @@ impl ClientApis {
             } => connection.on_response(reply_to.request_id, response),
             ClientEffect::Push { request_id, .. } => {
                 if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
-                    self.nacos.push(&connection, request_id, push);
+                    self.nacos
+                        .push(&connection, request_id, push, session.settings());
                 }
             }
             ClientEffect::Resume(_) => self.gateway.schedule(connection),

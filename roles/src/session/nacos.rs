@@ -37,6 +37,7 @@ use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
+use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::config::response::notification_number;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
@@ -64,6 +65,8 @@ pub(crate) struct Nacos {
     gateway: Rc<Gateway>,
     /// The client addresses whose requests are logged.
     traced_clients: Arc<[IpAddr]>,
+    /// Whether registrations are checked as Nacos checks them.
+    checks_names: bool,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
@@ -74,10 +77,15 @@ pub(crate) struct Nacos {
 }
 
 impl Nacos {
-    pub(crate) fn new(gateway: Rc<Gateway>, traced_clients: Arc<[IpAddr]>) -> Self {
+    pub(crate) fn new(
+        gateway: Rc<Gateway>,
+        traced_clients: Arc<[IpAddr]>,
+        checks_names: bool,
+    ) -> Self {
         Self {
             gateway,
             traced_clients,
+            checks_names,
             peers: RefCell::default(),
             server: RefCell::default(),
             pollers: Pollers::default(),
@@ -176,11 +184,20 @@ impl Nacos {
 
     /// Completes the calls that wait for this list. Also sends it to the client, unless all of them
     /// were one-time queries.
-    pub(crate) fn push(&self, connection: &Rc<GatewayConnection>, number: u32, push: PushContent) {
+    pub(crate) fn push(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        number: u32,
+        push: PushContent,
+        meta: &MetaState,
+    ) {
         let service = match push.key.projection {
             Projection::Instances(_) => push.body,
             // A client that may not subscribe receives an empty list in the Nacos format.
-            _ => service_info::encode_empty(&push.key.data_info_id, push.version).into(),
+            _ => {
+                let time = time_scale::current(meta).ref_time(push.version);
+                service_info::encode_empty(&push.key.data_info_id, time).into()
+            }
         };
         // An empty body stands for a list that is too large to send.
         if connection.deliver_list(&push.register_ids, &service) || service.is_empty() {

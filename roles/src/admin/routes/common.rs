@@ -17,7 +17,7 @@ const fn config(path: &'static str, action: ConfigAction) -> Route {
     post(path, AdminChange::Config(action))
 }
 
-const fn common(role: Role) -> [Route; 35] {
+const fn common(role: Role) -> [Route; 37] {
     [
         vital("/health/check", Produces::Json, Endpoint::Health(role)),
         vital("/livez", Produces::Anything, Endpoint::Alive),
@@ -38,6 +38,12 @@ const fn common(role: Role) -> [Route; 35] {
         post("/api/cluster/meta/remove", AdminChange::RunMeta(false)),
         post("/api/cluster/meta/recover", AdminChange::Recover),
         post("/api/cluster/copies", AdminChange::ReplicaCount),
+        get(
+            "/api/nacos/last-ref-time",
+            Produces::Json,
+            Endpoint::TimeScale,
+        ),
+        post("/api/nacos/last-ref-time", AdminChange::TimeScale),
         get("/api/access", Produces::Json, Endpoint::Keys),
         post("/api/access/add", AdminChange::AddKey),
         post("/api/access/remove", AdminChange::RemoveKey),

@@ -56,6 +56,7 @@ impl admin::AdminNode for Control {
             degraded_reasons: problems,
             unready_reason: problem.as_ref().map(Problem::to_string),
             is_isolated: member.is_some_and(|member| member.machine().is_isolated()),
+            warnings: crate::node::time_scale::with_notice(&self.facts.warnings, &self.meta()),
             preference,
             peers: member.map_or_else(Vec::new, |member| member.peer_entries()),
             raft: member.map(|member| member.raft()),
@@ -91,6 +92,11 @@ impl admin::AdminNode for Control {
 
     fn large_response_permit(&self) -> Option<LargeResponsePermit> {
         self.whole_answer.take()
+    }
+
+    fn time_scale_obstacles(&self) -> Vec<String> {
+        let member = self.member.get();
+        member.map_or_else(Vec::new, |it| it.time_scale_obstacles())
     }
 
     fn meta(&self) -> Ref<'_, MetaState> {

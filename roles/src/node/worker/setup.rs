@@ -30,6 +30,8 @@ pub(crate) struct EngineSetup {
     pub(crate) return_grace: Duration,
     /// How long publishers are retained when a list would lose most of them.
     pub(crate) protect: Duration,
+    /// Whether the configuration has a Nacos port, even if this node's roles leave it closed.
+    pub(crate) has_nacos: bool,
     /// The admin settings from the previous run.
     pub(crate) admin_state: Arc<MetaState>,
     /// The admin settings file was lost.
@@ -112,7 +114,10 @@ impl EngineSetup {
     }
 
     /// Applies the configured protection and limits to a shard.
-    fn configure(&self, data: Data) -> Data {
+    fn configure(&self, mut data: Data) -> Data {
+        if self.has_nacos {
+            data.keep_versions_punctual();
+        }
         let memory = Arc::clone(&self.session_options.memory);
         data.with_protection(self.protect)
             .with_session_grace(self.session_options.grace_period)

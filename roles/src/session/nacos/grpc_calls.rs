@@ -37,7 +37,7 @@ impl Nacos {
         };
         let NacosCall {
             request_id,
-            token,
+            credentials,
             request,
         } = match NacosCall::decode(message) {
             Ok(call) => call,
@@ -49,7 +49,7 @@ impl Nacos {
             let refusal = Refusal::new(RefusalKind::Malformed, reason);
             return refuse(UNREGISTERED, refusal).encode(&request_id);
         }
-        let caller = self.gateway.authenticate_call(connection, token.as_deref());
+        let caller = self.gateway.authenticate_call(connection, &credentials);
         let response = self.dispatch_call(connection, &caller, request, &request_id);
         let refused = |refusal: Refusal| refuse(error_code(refusal.kind), refusal);
         let response = response.await;
@@ -73,6 +73,7 @@ impl Nacos {
                 is_batch,
             } => {
                 let grant = self.authorize(caller, Permission::Publish, &service)?;
+                self.check_registration(&service, &instances, !is_batch)?;
                 self.publish(connection, grant, instances).await?;
                 NacosResponse::Published {
                     operation,
@@ -141,6 +142,10 @@ impl Nacos {
         persistent: PersistentInstance,
         is_removal: bool,
     ) -> Result<(), Refusal> {
+        if !is_removal {
+            let instances = std::slice::from_ref(&persistent.instance);
+            self.check_registration(&persistent.service, instances, false)?;
+        }
         let change = match is_removal {
             true => StoredChange::Deregister(persistent),
             false => StoredChange::Register(persistent),
@@ -164,7 +169,8 @@ impl Nacos {
                     .unsubscribe(connection, &self.id_of(service), &id),
             )
             .await?;
-            return Ok(NacosResponse::Unsubscribed);
+            let list = self.last_list(connection, caller, service, clusters);
+            return Ok(NacosResponse::Subscribed(list.await));
         }
         let grant = self.authorize(caller, Permission::Subscribe, service)?;
         let filter = self.instance_filter(clusters, false, false);
