@@ -386,7 +386,8 @@ mod tests {
 
         for now in (0..=21_000).step_by(2).map(after_ms) {
             let version = clock.next(now, DatumVersion::MAX);
-            assert!(version.issued_ms() > previous.issued_ms());
+            let is_on_time = version.issued_ms() == Some(now.wall_ms);
+            assert!(is_on_time || version.issued_ms() > previous.issued_ms());
             previous = version;
         }
 

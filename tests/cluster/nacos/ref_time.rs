@@ -110,8 +110,15 @@ fn a_used_data_directory_keeps_the_legacy_scale_until_an_operator_switches() {
         "legacy"
     );
 
+    let register_odd_name = |node: &Rollcall| {
+        let path = "/nacos/v1/ns/instance?serviceName=other&ip=a&port=80&clusterName=zone_a";
+        http::request(node.nacos(), "POST", path, None).status
+    };
+    assert_eq!(register_odd_name(&node), 200);
+
     switch(&node, "milliseconds");
 
+    assert_eq!(register_odd_name(&node), 400);
     eventually("the unchanged list has a time", || {
         !is_legacy(time_of(&list(&node)))
     });

@@ -111,7 +111,7 @@ impl Nacos {
         is_single: bool,
     ) -> Result<(), Refusal> {
         // A deregistration has no instances.
-        if !self.checks_names || instances.is_empty() {
+        if !self.checks_names.get() || instances.is_empty() {
             return Ok(());
         }
         let mut singles = instances.iter().filter(|_| is_single);

@@ -128,7 +128,7 @@ fn a_connection_lasts_until_its_last_stream_ends() {
     assert_eq!(client.received().last(), Some(&Sent::Data(1, 10)));
 
     client.reset(1);
-    client.set_initial_window(100);
+    client.send(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100]);
 
     assert_eq!(client.received().last(), Some(&Sent::Data(5, 25)));
     assert_eq!(client.sent_pushes(), [9]);
