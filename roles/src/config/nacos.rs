@@ -23,7 +23,8 @@ pub struct NacosConfig {
     /// The path under which the Nacos HTTP API is served.
     pub context_path: ContextPath,
     /// Whether registrations are refused for the names and timers that Nacos refuses.
-    pub check_names: bool,
+    /// `None` leaves that to the registry: not while it is on the legacy scale of `lastRefTime`.
+    pub check_names: Option<bool>,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
     /// Whether configuration entries may be changed through this node.
@@ -95,7 +96,7 @@ impl NacosConfig {
                 ContextPath::default(),
                 "must be \"/\", or a path outside /v1 such as \"/nacos\"",
             ),
-            check_names: settings.parsed("nacos", "check_names", true, YES_OR_NO),
+            check_names: settings.parsed_if_set("nacos", "check_names", YES_OR_NO),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
             config_api: settings.parsed("nacos", "config_api", true, YES_OR_NO),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),

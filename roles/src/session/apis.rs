@@ -42,7 +42,7 @@ pub(crate) struct ApiOptions {
     /// The path under which the Nacos HTTP API is served.
     pub(crate) context_path: ContextPath,
     /// Whether Nacos registrations are checked as Nacos checks them.
-    pub(crate) check_names: bool,
+    pub(crate) check_names: Option<bool>,
     /// The networks to which health probes are restricted.
     pub(crate) probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.

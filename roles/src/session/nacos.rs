@@ -40,6 +40,7 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::config::response::notification_number;
+use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
 use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
 use rollcall_core::query::ClientInfo;
@@ -66,7 +67,9 @@ pub(crate) struct Nacos {
     /// The client addresses whose requests are logged.
     traced_clients: Arc<[IpAddr]>,
     /// Whether registrations are checked as Nacos checks them.
-    checks_names: bool,
+    checks_names: Cell<bool>,
+    /// `[nacos] check_names`.
+    configured_check: Option<bool>,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
@@ -80,18 +83,27 @@ impl Nacos {
     pub(crate) fn new(
         gateway: Rc<Gateway>,
         traced_clients: Arc<[IpAddr]>,
-        checks_names: bool,
+        configured_check: Option<bool>,
     ) -> Self {
         Self {
             gateway,
             traced_clients,
-            checks_names,
+            checks_names: Cell::default(),
+            configured_check,
             peers: RefCell::default(),
             server: RefCell::default(),
             pollers: Pollers::default(),
             config_queries: config::QueryCache::default(),
             batched_instances: Cell::default(),
         }
+    }
+
+    /// Reads the stored settings that requests depend on, at startup and after each change.
+    pub(crate) fn on_settings(&self, meta: &MetaState) {
+        // The clients of an upgraded registry may use names that earlier releases accepted.
+        let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
+        self.checks_names
+            .set(self.configured_check.unwrap_or(is_new));
     }
 
     /// Starts the gRPC server.

@@ -76,6 +76,12 @@ impl Worker {
             self.reload_keys();
         }
         self.update_stored(|instances, meta| instances.on_stored_change(stored, meta));
+        self.load_nacos_settings();
+    }
+
+    pub(super) fn load_nacos_settings(&mut self) {
+        let settings = self.handler.engine.session().settings();
+        self.frontends.apis.nacos.on_settings(settings);
     }
 
     /// Serves the configuration entries after a write of the keys `written`, or of any if it is
