@@ -16,6 +16,8 @@ mod difference;
 pub mod drained;
 pub mod leases;
 pub mod membership;
+pub mod nacos_switches;
+pub mod namespaces;
 pub mod overrides;
 pub mod planner;
 pub mod reports;

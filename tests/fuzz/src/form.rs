@@ -3,7 +3,7 @@
 use rollcall_core::limits::HTTP_PARAMETERS_MAX;
 use rollcall_core::protocol::http::Parameters;
 use rollcall_core::protocol::nacos::form::NacosHeartbeat;
-use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
 use rollcall_core::protocol::nacos::{Form, Instance, NacosService};
 
 /// Parses the bytes as request parameters, and as a string published by another client.
@@ -33,9 +33,10 @@ pub fn nacos_form(bytes: &[u8]) {
 fn read_nacos_request(form: &Form) {
     let _service = NacosService::from_form(form);
     let _typed = (form.boolean("enabled"), form.decimal("weight"));
-    if let Ok(page) = ServicePage::requested_by(form) {
-        assert!(page.slice(&[0; 100]).len() <= page.size);
+    if let Ok(page) = NacosPage::from_form(form, ToolApi::V1, 20) {
+        let _fields = page.v3_fields(page.of(0..100).count());
     }
+    let _is_found = NamePattern::new(form.value("expr").unwrap_or_default()).matches("shop");
     let beat = NacosHeartbeat::from_form(form).map(|beat| beat.instance);
     for instance in beat.ok().into_iter().chain(Instance::from_form(form).ok()) {
         super::publish_instance(&instance);

@@ -11,8 +11,14 @@ use super::{MetaState, Provided};
 use crate::limits;
 use crate::model::names::DataInfoId;
 
-/// The groups that clients can write: persistent instances, service settings and overrides.
-const CLIENT_GROUPS: [&str; 3] = ["NACOS_PERSISTENT", "NACOS_SERVICE", "INSTANCE_OVERRIDE"];
+/// The groups that clients can write: persistent instances, service settings, overrides and
+/// namespaces.
+const CLIENT_GROUPS: [&str; 4] = [
+    "NACOS_PERSISTENT",
+    "NACOS_SERVICE",
+    "INSTANCE_OVERRIDE",
+    "NACOS_NAMESPACE",
+];
 
 /// A value does not fit in the share of the store that clients may fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::raw_instance::RawInstance;
-use super::request::{NacosRequestError, RequestFields, ServicePage};
+use super::request::{NacosRequestError, RequestFields};
 use super::{Instance, NacosService, multipart};
 use crate::protocol::http::{ParameterError, Parameters, parameters};
 
@@ -98,18 +98,6 @@ impl NacosService {
     }
 }
 
-impl ServicePage {
-    /// The page that a form requests.
-    pub fn requested_by(form: &Form) -> Result<Self, ParameterError> {
-        let fields = RequestFields {
-            page_no: form.number("pageNo")?,
-            page_size: form.number("pageSize")?,
-            ..RequestFields::default()
-        };
-        Ok(fields.page())
-    }
-}
-
 fn fields(form: &Form) -> RequestFields {
     let text = |name| form.value(name).map(str::to_owned);
     RequestFields {
@@ -169,7 +157,7 @@ mod tests {
         assert_eq!(given.number::<u16>("a"), Ok(None));
         assert_eq!(given.boolean("b"), Ok(Some(true)));
         assert!(given.decimal("b").is_err());
-        assert!(ServicePage::requested_by(&given).is_err());
+        assert!(given.number::<i64>("pageNo").is_err());
     }
 
     #[test]

@@ -44,6 +44,11 @@ impl ClusterMember {
         Some((slot, table.row(slot).clone()))
     }
 
+    /// A copy of the slot table, which shares its rows.
+    pub(crate) fn slot_table(&self) -> Option<SlotTable> {
+        self.state().slots().cloned()
+    }
+
     /// Cached for each table, because commands that wait for a change poll often.
     fn slot_facts(&self, table: &SlotTable) -> SlotFacts {
         let mut counted = self.slot_stats.borrow_mut();

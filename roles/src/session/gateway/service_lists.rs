@@ -1,5 +1,7 @@
-//! Lists the services of a group. That scans every service of the cluster, so equal requests share a
-//! scan. A request never joins one that has begun, which could miss the client's last registration.
+//! The listings that scan every service of the cluster: the names in a group, and the Nacos catalog.
+//!
+//! Clients ask for names often, so equal requests share a scan. A request never joins one that has
+//! begun, which could miss the client's last registration.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,25 +9,78 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind, check_service};
+use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::NacosService;
+use rollcall_core::protocol::nacos::tools::ToolApi;
 use rollcall_io::executor::rt;
 
+use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
 use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::control::no_response;
+use super::permit::RequestQueue;
 
-type ScanResult = Result<Rc<[String]>, Refusal>;
+/// Each name, and whether its service has publishers.
+type ScanResult = Result<Rc<[(String, bool)]>, Refusal>;
 
-/// The requests that wait for the next scan, for each group that has a scanning task.
-#[derive(Default)]
-pub(super) struct ServiceScans(RefCell<BTreeMap<DataInfoId, Vec<oneshot::Sender<ScanResult>>>>);
+/// The requests that wait for a scan.
+pub(super) struct ServiceScans {
+    /// For each group that has a scanning task.
+    by_group: RefCell<BTreeMap<DataInfoId, Vec<oneshot::Sender<ScanResult>>>>,
+    /// Apart from the other queries, so that tools do not hold up clients.
+    of_catalog: Rc<RequestQueue>,
+}
+
+impl Default for ServiceScans {
+    fn default() -> Self {
+        Self {
+            by_group: RefCell::default(),
+            of_catalog: RequestQueue::new("catalog queries", limits::CATALOG_SCANS_MAX),
+        }
+    }
+}
 
 impl Gateway {
-    /// The sorted names of a group's services that have instances and that the caller may see.
+    /// Has the control executor answer a Nacos tool or Prometheus.
+    pub(crate) async fn ask_catalog(
+        &self,
+        caller: &Caller,
+        api: ToolApi,
+        query: CatalogQuery,
+    ) -> Result<CatalogBody, ToolError> {
+        let (client, is_write) = (caller.peer.ip(), query.is_write());
+        let mut visibility = self.visibility;
+        // Monitoring covers every protocol, also if their clients are kept apart.
+        visibility.is_isolated &= !matches!(query, CatalogQuery::Targets { .. });
+        let permit = if query.is_scan() {
+            Some(self.service_scans.of_catalog.acquire(client).await?)
+        } else {
+            None
+        };
+        let guard = self.guard.borrow().clone();
+        let request = ControlRequest::Catalog(Box::new(CatalogRequest {
+            query,
+            api,
+            caller: caller.clone(),
+            guard,
+            visibility,
+        }));
+        let response = match permit {
+            Some(permit) => self.control.exchange(permit, request).await,
+            None if is_write => self.control.write(client, request).await,
+            None => self.control.read(client, request).await,
+        };
+        match response? {
+            ControlResponse::Catalog(answer) => answer,
+            _ => Err(no_response().into()),
+        }
+    }
+
+    /// The sorted names of a group's services that the caller may see: those with publishers, and for
+    /// a Nacos client also those that were created.
     pub(crate) async fn list_services(
         self: &Rc<Self>,
         caller: &Caller,
@@ -36,10 +91,11 @@ impl Gateway {
         self.authorize_listing(caller)?;
         let scanned = self.join_next_scan(caller.peer.ip(), &group)?;
         let names = scanned.await.map_err(|_| no_response())??;
-        let visible = names
-            .iter()
-            .filter(|name| self.is_visible(caller, &group, name));
-        Ok(visible.cloned().collect())
+        let is_nacos = matches!(caller.protocol, Protocol::NacosGrpc | Protocol::NacosHttp);
+        let visible = names.iter().filter(|(name, has_publishers)| {
+            (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
+        });
+        Ok(visible.map(|(name, _)| name.clone()).collect())
     }
 
     fn join_next_scan(
@@ -47,7 +103,7 @@ impl Gateway {
         client: IpAddr,
         group: &DataInfoId,
     ) -> Result<oneshot::Receiver<ScanResult>, Refusal> {
-        let mut scans = self.service_scans.0.borrow_mut();
+        let mut scans = self.service_scans.by_group.borrow_mut();
         let has_task = scans.contains_key(group);
         let waiting = scans.entry(group.clone()).or_default();
         if waiting.len() >= limits::QUEUED_REQUESTS_MAX {
@@ -65,7 +121,7 @@ impl Gateway {
 
     /// Scans until no request for the group is left.
     async fn scan_group(self: Rc<Self>, client: IpAddr, group: DataInfoId) {
-        let scans = &self.service_scans.0;
+        let scans = &self.service_scans.by_group;
         while scans.borrow().get(&group).is_some_and(|it| !it.is_empty()) {
             let permit = self.control.read_permit(client).await;
             let waiting = scans.borrow_mut().insert(group.clone(), Vec::new());

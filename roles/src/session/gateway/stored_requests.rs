@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 use hyper::HeaderMap;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
-use rollcall_core::protocol::nacos::ServiceSettings;
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 
 use crate::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
 
@@ -48,18 +47,6 @@ impl Gateway {
         }));
         match self.control.write(client, request).await? {
             ControlResponse::Store(stored) => stored,
-            _ => Err(no_response()),
-        }
-    }
-
-    /// The stored settings of the grant's service.
-    pub(crate) async fn settings_of(
-        &self,
-        grant: &Grant,
-    ) -> Result<Option<ServiceSettings>, Refusal> {
-        let request = ControlRequest::Settings(grant.service().clone());
-        match self.control.read(grant.caller().peer.ip(), request).await? {
-            ControlResponse::Settings(settings) => Ok(settings),
             _ => Err(no_response()),
         }
     }

@@ -165,8 +165,9 @@ impl Nacos {
                 )
             }
         };
+        let is_light = self.is_light_beat_enabled.get();
         let answer =
-            json!({"clientBeatInterval": interval_ms, "code": code, "lightBeatEnabled": true});
+            json!({"clientBeatInterval": interval_ms, "code": code, "lightBeatEnabled": is_light});
         Ok(NacosHttpResult::json(answer.to_string()))
     }
 

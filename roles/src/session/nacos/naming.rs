@@ -87,7 +87,6 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("GET", "/nacos/v1/ns/instance/list", List),
     Route::new("GET", "/nacos/v2/ns/instance/list", List),
     Route::new("GET", "/nacos/v3/client/ns/instance/list", List),
-    Route::new("GET", "/nacos/v3/admin/ns/instance/list", List),
     Route::new("PUT", METADATA, SetMetadata),
     Route::new("DELETE", METADATA, RemoveMetadata),
     Route::new("PUT", METADATA_V2, SetMetadata),

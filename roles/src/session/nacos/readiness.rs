@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::protocol::nacos::tools::ToolApi;
 use serde_json::json;
 
 use crate::runtime::messages::{ControlRequest, ControlResponse, NodeReadiness};
@@ -16,18 +17,26 @@ use super::versions::NacosHttpResult;
 const DEFAULT_PORT: u16 = 8848;
 
 impl Nacos {
+    /// The response to a health check that passes.
+    pub(super) fn alive(api: ToolApi) -> NacosHttpResult {
+        NacosHttpResult::text(if api == ToolApi::V1 { "OK" } else { "ok" })
+    }
+
     /// `/console/health/readiness`, for load balancers.
-    pub(super) async fn on_readiness_request(&self) -> Result<NacosHttpResult, Refusal> {
+    pub(super) async fn on_readiness_request(
+        &self,
+        api: ToolApi,
+    ) -> Result<NacosHttpResult, Refusal> {
         Ok(match self.readiness().await?.unready_reason {
             Some(reason) => NacosHttpResult {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 ..NacosHttpResult::text(reason)
             },
-            None => NacosHttpResult::text("OK"),
+            None => Self::alive(api),
         })
     }
 
-    /// `/ns/operator/metrics`, for client libraries. An isolated node is up, because applications
+    /// `/ns/operator/metrics` and `/actuator/health`. An isolated node is up, because applications
     /// refuse to start, or fail their own health checks, if the registry is down.
     pub(super) async fn on_status_request(&self) -> Result<NacosHttpResult, Refusal> {
         let readiness = self.readiness().await?;

@@ -1,56 +1,54 @@
-//! The HTTP requests about services: their names, and their settings.
+//! The HTTP requests that list the names of services, and that create, change and remove a service.
 
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
-use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::settings::SettingsEdit;
-use rollcall_core::protocol::nacos::{NacosService, PUBLIC_NAMESPACE};
+use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
 use serde_json::json;
 
+use crate::runtime::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
+
 use super::Nacos;
-use super::http::{FormRequest, malformed};
-use super::versions::{NacosHttpCall, NacosHttpResult};
+use super::http::{FormRequest, RoutedRequest, malformed};
+use super::versions::NacosHttpResult;
+
+/// The page size of a request that names none.
+const PAGE_SIZE: usize = 20;
+/// The largest page of `/v2`, as in Nacos.
+const V2_PAGE_SIZE_MAX: usize = 500;
 
 impl Nacos {
     pub(super) async fn list_services(
         &self,
-        call: &NacosHttpCall,
-        request: &FormRequest<'_>,
+        request: &RoutedRequest<'_>,
     ) -> Result<NacosHttpResult, Refusal> {
-        let group = NacosService::group_from_form(request.form)?;
-        let page = ServicePage::requested_by(request.form).map_err(malformed)?;
+        let (form, api) = (request.form, ToolApi::of_path(request.path));
+        let group = NacosService::group_from_form(form)?;
+        let mut page = NacosPage::from_form(form, api, PAGE_SIZE).map_err(malformed)?;
+        if api == ToolApi::V2 {
+            page = page.at_most(V2_PAGE_SIZE_MAX);
+        }
         let names = self.gateway.list_services(request.caller, &group).await?;
-        let field = call.field_name("doms", "services");
-        let body = json!({"count": names.len(), field: page.slice(&names)});
+        let field = request.call.field_name("doms", "services");
+        let body = json!({"count": names.len(), field: page.of(&names).collect::<Vec<_>>()});
         Ok(NacosHttpResult::json(body.to_string()))
     }
 
-    pub(super) async fn get_service(
+    /// Stores the settings of a service that has none, which keeps it listed without instances.
+    pub(super) async fn create_service(
         &self,
-        call: &NacosHttpCall,
-        request: &FormRequest<'_>,
-    ) -> Result<NacosHttpResult, Refusal> {
-        let grant = self.authorize_form(request, Permission::Publish);
-        let grant = grant.or_else(|_| self.authorize_form(request, Permission::Subscribe))?;
-        let settings = self.gateway.settings_of(&grant).await?;
-        if settings.is_none() && !self.has_instances(&grant).await? {
-            return Err(Refusal::new(RefusalKind::NotFound, "service not found"));
+        request: &RoutedRequest<'_>,
+    ) -> Result<NacosHttpResult, ToolError> {
+        let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
+        let (caller, api) = (request.caller, ToolApi::of_path(request.path));
+        if !caller.is_operator {
+            self.authorize(caller, Permission::Publish, &service)?;
         }
-        let settings = settings.unwrap_or_default();
-        let namespace = request
-            .form
-            .value("namespaceId")
-            .unwrap_or(PUBLIC_NAMESPACE);
-        let body = json!({
-            call.field_name("name", "serviceName"): grant.service().data_id(),
-            "groupName": grant.service().group(),
-            call.field_name("namespaceId", "namespace"): namespace,
-            "protectThreshold": settings.protect_threshold,
-            "metadata": settings.metadata,
-            "selector": {"type": "none"},
-        });
-        Ok(NacosHttpResult::json(body.to_string()))
+        let query = CatalogQuery::ExpectNew(service.id());
+        self.gateway.ask_catalog(caller, api, query).await?;
+        Ok(self.edit_service(&request.form_request()).await?)
     }
 
     pub(super) async fn edit_service(
@@ -73,16 +71,15 @@ impl Nacos {
     pub(super) async fn remove_service(
         &self,
         request: &FormRequest<'_>,
-    ) -> Result<NacosHttpResult, Refusal> {
+    ) -> Result<NacosHttpResult, ToolError> {
         if let Ok(grant) = self.authorize_form(request, Permission::Publish)
             && self.has_instances(&grant).await?
         {
-            return Err(malformed(
-                "the service still has instances; deregister them first",
-            ));
+            let message = "the service still has instances; deregister them first";
+            return Err(ToolErrorCode::ServiceNotEmpty.error(message));
         }
-        let service = NacosService::from_form(request.form)?.id();
-        self.store(request, StoredChange::RemoveSettings(service))
+        let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
+        self.store(request, StoredChange::RemoveSettings(service.id()))
             .await?;
         Ok(NacosHttpResult::ok())
     }

@@ -1,78 +1,207 @@
 //! The Nacos HTTP paths that tools and operators use.
+//!
+//! This core parses a request and checks the permission for a change. The control executor builds
+//! every answer about the whole cluster, and this core sends it.
+
+mod namespaces;
+mod queries;
+mod responses;
+mod routes;
 
 use std::rc::Rc;
 
-use rollcall_core::gateway::Refusal;
+use hyper::StatusCode;
+use hyper::header::AUTHORIZATION;
+use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
+use rollcall_core::meta::{MetaState, nacos_switches};
+use rollcall_core::protocol::nacos::tools::{ToolApi, services, switches};
 use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
 
 use super::Nacos;
-use super::http::RoutedRequest;
-use super::route_table::Route;
+use super::http::{RoutedRequest, malformed};
 use super::versions::NacosHttpResult;
+use responses::Wrapper;
 
-use ToolOperation::{
-    EditService, GetService, ListNamespaces, ListServers, ListServices, Liveness, Readiness,
-    RemoveService, Status,
-};
-
-/// The namespace list. Clients may use any namespace, so it shows only the default one.
-const NAMESPACES: &str = r#"{"code":200,"message":null,"data":[{"namespace":"","namespaceShowName":"public","quota":0,"configCount":0,"type":0}]}"#;
-
-/// What a request of a tool asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ToolOperation {
-    GetService,
-    EditService,
-    RemoveService,
-    ListServices,
-    ListServers,
-    ListNamespaces,
-    Status,
-    Readiness,
-    Liveness,
-}
-
-pub(super) static ROUTES: &[Route<ToolOperation>] = &[
-    Route::new("GET", "/nacos/v1/ns/service", GetService),
-    Route::new("POST", "/nacos/v1/ns/service", EditService),
-    Route::new("PUT", "/nacos/v1/ns/service", EditService),
-    Route::new("DELETE", "/nacos/v1/ns/service", RemoveService),
-    Route::new("GET", "/nacos/v2/ns/service", GetService),
-    Route::new("POST", "/nacos/v2/ns/service", EditService),
-    Route::new("PUT", "/nacos/v2/ns/service", EditService),
-    Route::new("DELETE", "/nacos/v2/ns/service", RemoveService),
-    Route::new("GET", "/nacos/v1/ns/service/list", ListServices),
-    Route::new("GET", "/nacos/v2/ns/service/list", ListServices),
-    Route::new("PUT", "/nacos/v1/ns/cluster", EditService),
-    Route::new("PUT", "/nacos/v2/ns/cluster", EditService),
-    Route::new("GET", "/nacos/v1/ns/operator/metrics", Status),
-    Route::new("GET", "/nacos/v2/ns/operator/metrics", Status),
-    Route::new("GET", "/nacos/serverlist", ListServers),
-    Route::new("GET", "/nacos/v1/console/namespaces", ListNamespaces),
-    Route::new("GET", "/nacos/v1/console/health/readiness", Readiness),
-    Route::new("GET", "/nacos/v2/console/health/readiness", Readiness),
-    Route::new("GET", "/nacos/v1/console/health/liveness", Liveness),
-    Route::new("GET", "/nacos/v2/console/health/liveness", Liveness),
-];
+pub(super) use routes::{ROUTES, ToolOperation};
 
 impl Nacos {
+    /// Reads the switches that this front end obeys.
+    pub(super) fn load_switches(&self, settings: &MetaState) {
+        let is_on = nacos_switches::is_on(settings, switches::NacosSwitch::LightBeat);
+        self.is_light_beat_enabled.set(is_on);
+    }
+
     pub(super) async fn on_tool_request(
         self: &Rc<Self>,
         operation: ToolOperation,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let (call, form) = (request.call, &request.form_request());
-        let result = match operation {
-            GetService => self.get_service(call, form).await?,
-            EditService => self.edit_service(form).await?,
-            RemoveService => self.remove_service(form).await?,
-            ListServices => self.list_services(call, form).await?,
-            ListServers => self.on_server_list_request(request.http.local).await?,
-            ListNamespaces => NacosHttpResult::json(NAMESPACES),
-            Status => self.on_status_request().await?,
-            Readiness => self.on_readiness_request().await?,
-            Liveness => NacosHttpResult::text("OK"),
-        };
-        Ok(request.respond(result))
+        match self.perform_for_tool(operation, request).await {
+            Ok(response) => Ok(response),
+            Err(ToolError { refusal, code }) => {
+                let api = ToolApi::of_path(request.path);
+                let response = code.and_then(|it| responses::error(api, it, &refusal));
+                let response = response.ok_or_else(|| refusal.clone())?;
+                self.gateway
+                    .refuse(Protocol::NacosHttp, request.caller.peer, &refusal);
+                Ok(response)
+            }
+        }
     }
+
+    async fn perform_for_tool(
+        &self,
+        operation: ToolOperation,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, ToolError> {
+        use ToolOperation::*;
+        let (form, api) = (request.form, ToolApi::of_path(request.path));
+        let (plain, rest) = (Wrapper::of(api), Wrapper::rest_in_v1(api));
+        let members = |selection| CatalogQuery::Members(selection, request.http.local);
+        let respond = |result| Ok(request.respond(result));
+        let (query, wrapper) = match operation {
+            CreateService => return respond(self.create_service(request).await?),
+            EditService => return respond(self.edit_service(&request.form_request()).await?),
+            RemoveService => return respond(self.remove_service(&request.form_request()).await?),
+            ListServices => return respond(self.list_services(request).await?),
+            ListSelectors => return Ok(rest.value(&json!(["none"]))),
+            ListCheckers => return Ok(plain.value(&services::checkers())),
+            ListServers => return respond(self.on_server_list_request(request.http.local).await?),
+            SetSwitch => return respond(self.set_switch(request).await?),
+            Metrics => return self.metrics(request).await,
+            ServerState => return Ok(self.server_state(request)),
+            Status => return respond(self.on_status_request().await?),
+            Liveness => return respond(Self::alive(api)),
+            Readiness => return respond(self.on_readiness_request(api).await?),
+            CreateNamespace | EditNamespace | RemoveNamespace => {
+                return self.change_namespace(operation, request).await;
+            }
+            ReadNamespaces | GetNamespace | CheckNamespace => {
+                // Any caller sees the default namespace.
+                let (query, wrapper) = namespaces::read(operation, form, api)?;
+                return Ok(wrapper.body(self.ask_catalog(request, query).await?).await);
+            }
+            GetService => (CatalogQuery::Service(queries::service(form)?), plain),
+            CatalogService => (CatalogQuery::CatalogService(queries::service(form)?), plain),
+            CatalogServices => (queries::services(form, api)?, plain),
+            CatalogInstances => (queries::instances(form, api)?, plain),
+            SearchNames => (queries::names(form)?, plain),
+            ListSubscribers => (queries::subscribers(form, api)?, plain),
+            ListTargets => {
+                self.check_credentials(request)?;
+                (queries::targets(request.path)?, plain)
+            }
+            GetSwitches => (CatalogQuery::Switches, plain),
+            ListMembers => (members(queries::members(form, api)?), rest),
+            ListAddresses => (members(MemberSelection::Addresses), rest),
+            GetMember => (members(MemberSelection::This), rest),
+            GetMemberState => (members(MemberSelection::ThisState), rest),
+        };
+        self.gateway.authorize_listing(request.caller)?;
+        Ok(wrapper.body(self.ask_catalog(request, query).await?).await)
+    }
+
+    /// Has the control executor answer a query.
+    async fn ask_catalog(
+        &self,
+        request: &RoutedRequest<'_>,
+        query: CatalogQuery,
+    ) -> Result<CatalogBody, ToolError> {
+        let api = ToolApi::of_path(request.path);
+        self.gateway.ask_catalog(request.caller, api, query).await
+    }
+
+    /// Refuses wrong credentials. Elsewhere they make a caller anonymous, which here would give
+    /// Prometheus a shorter list instead of an error.
+    fn check_credentials(&self, request: &RoutedRequest<'_>) -> Result<(), Refusal> {
+        let (caller, guard) = (request.caller, self.gateway.guard().borrow());
+        let has_credentials = request.http.head.headers.contains_key(AUTHORIZATION)
+            || ["accessToken", "password"].map(|it| request.form.value(it)) != [None; 2];
+        let has_key = guard.key_name(caller.principal.as_ref()).is_some();
+        if has_credentials && !(has_key || caller.is_operator || guard.is_open()) {
+            let message = "wrong credentials; use an access key name as the user and its secret as the password";
+            return Err(Refusal::new(RefusalKind::Denied, message));
+        }
+        Ok(())
+    }
+
+    /// Checks that the caller may change something that all clients share. While there are no keys,
+    /// any client may.
+    fn authorize_shared_change(&self, request: &RoutedRequest<'_>) -> Result<(), Refusal> {
+        let is_open = self.gateway.guard().borrow().is_open();
+        require_operator(is_open || request.caller.is_operator)
+    }
+
+    async fn set_switch(&self, request: &RoutedRequest<'_>) -> Result<NacosHttpResult, ToolError> {
+        self.authorize_shared_change(request)?;
+        let form = request.form;
+        let entry = queries::required(form, "entry")?;
+        let change = switches::parse_change(entry, queries::required(form, "value")?);
+        let Some((switch, on)) = change.map_err(malformed)? else {
+            return Ok(NacosHttpResult::ok());
+        };
+        if switch == switches::NacosSwitch::Push {
+            // It affects every protocol, so it needs the same right as on the admin port.
+            require_operator(request.caller.is_operator)?;
+        }
+        if form.boolean("debug").map_err(malformed)? == Some(true) {
+            let message = format!("switch {entry} cannot be set on one node only; omit debug");
+            return Err(malformed(message).into());
+        }
+        self.ask_catalog(request, CatalogQuery::SetSwitch(switch, on))
+            .await?;
+        Ok(NacosHttpResult::ok())
+    }
+
+    /// The status, and on request the counts that the caller may see.
+    async fn metrics(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, ToolError> {
+        let only_status = request.form.boolean("onlyStatus").map_err(malformed)?;
+        let status = self.on_status_request().await?;
+        if only_status != Some(false)
+            || status.status != StatusCode::OK
+            || self.gateway.authorize_listing(request.caller).is_err()
+        {
+            return Ok(request.respond(status));
+        }
+        let counts = self.ask_catalog(request, CatalogQuery::Counts).await?;
+        let wrapper = Wrapper::of(ToolApi::of_path(request.path));
+        Ok(wrapper.body(counts).await)
+    }
+
+    /// What tools read to learn the version and whether they must log in.
+    fn server_state(&self, request: &RoutedRequest<'_>) -> HttpResponse {
+        let api = ToolApi::of_path(request.path);
+        let is_cluster = self.peers.borrow().is_some();
+        let mode = if is_cluster { "cluster" } else { "standalone" };
+        let has_keys = !self.gateway.guard().borrow().is_open();
+        let state = json!({
+            "version": api.nacos_version(),
+            "rollcall_version": env!("CARGO_PKG_VERSION"),
+            "startup_mode": mode,
+            "standalone_mode": mode,
+            "function_mode": null,
+            "server_port": request.http.local.port().to_string(),
+            "auth_enabled": has_keys.to_string(),
+            "auth_system_type": "nacos",
+            "auth_admin_request": "false",
+            "login_page_enabled": "false",
+            "console_ui_enabled": "false",
+        });
+        if request.path.contains("/console/") {
+            Wrapper::None.value(&state)
+        } else {
+            Wrapper::of(api).value(&state)
+        }
+    }
+}
+
+fn require_operator(is_allowed: bool) -> Result<(), Refusal> {
+    let message =
+        "permission denied: this change needs the admin token or a key with the role operate";
+    is_allowed
+        .then_some(())
+        .ok_or_else(|| Refusal::new(RefusalKind::Denied, message))
 }

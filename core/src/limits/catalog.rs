@@ -1,0 +1,26 @@
+//! Limits for the Nacos catalog and for Prometheus service discovery, which read the whole registry.
+
+use std::time::Duration;
+
+/// Maximum number of such reads that one core has in progress. Further ones wait.
+pub const CATALOG_SCANS_MAX: usize = 2;
+/// Maximum size of all responses to them that a node is building or sending. It holds about 800,000
+/// Prometheus targets with little metadata.
+pub const CATALOG_RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// Time allowed to build one response.
+pub const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a read waits for slots that are changing owner.
+pub const CATALOG_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a read waits to receive the changes that the Raft leader has. It then uses the stored
+/// values that its node has.
+pub const CATALOG_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often a read that waits checks again.
+pub const CATALOG_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a read occupies the control executor before other tasks run.
+pub const CATALOG_WORK_SLICE: Duration = Duration::from_millis(5);
+/// A node ends a page of services for another node at this size.
+pub const CATALOG_PAGE_BYTES: usize = 512 << 10;
+/// It also ends the page after this time, which is well within the timeout of the other node.
+pub const CATALOG_PAGE_TIME: Duration = Duration::from_millis(500);
+/// Up to this many services are looked up one by one instead of scanning all.
+pub const CATALOG_LOOKUPS_MAX: usize = 100;

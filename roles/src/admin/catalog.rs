@@ -1,0 +1,108 @@
+//! Answers Nacos tools and Prometheus about the whole cluster.
+//!
+//! The work grows with the registry, so it runs on the control executor, in short slices. A data core
+//! only answers pages of queries, and sends the finished response. A response is complete or an
+//! error: Prometheus, for one, drops every target that a successful response lacks.
+
+mod changes;
+mod clients;
+mod context;
+mod members;
+mod namespaces;
+mod older;
+mod pages;
+mod scan;
+mod services;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rollcall_core::meta::nacos_switches;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::nacos::tools::switches;
+
+use super::node::AdminNode;
+use super::peer_query::CatalogPeerQuery;
+use super::service_names;
+use crate::meta::database::encode;
+use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
+use context::Context;
+
+/// Answers a tool's request.
+pub(crate) async fn answer(
+    node: &dyn AdminNode,
+    request: &CatalogRequest,
+) -> Result<CatalogBody, ToolError> {
+    members::catch_up(node).await;
+    let context = Context::new(node, request);
+    let pieces = match &request.query {
+        CatalogQuery::Services(search) => services::page(&context, search).await?,
+        CatalogQuery::Names(namespace, pattern) => {
+            services::names(&context, namespace.as_deref(), pattern).await?
+        }
+        CatalogQuery::Service(id) => {
+            services::detail(&context, id, |view| view.detail(request.api)).await?
+        }
+        CatalogQuery::CatalogService(id) => {
+            services::detail(&context, id, |view| view.catalog_detail()).await?
+        }
+        CatalogQuery::ExpectNew(id) => services::expect_new(&context, id)?,
+        CatalogQuery::Instances(search) => services::instances(&context, search).await?,
+        CatalogQuery::Subscribers {
+            service,
+            page,
+            is_this_node_only,
+        } => clients::subscribers(&context, service, *page, *is_this_node_only).await?,
+        CatalogQuery::Targets { namespace, name } => {
+            services::targets(&context, namespace.as_deref(), name.as_deref()).await?
+        }
+        CatalogQuery::Counts => clients::counts(&context).await?,
+        CatalogQuery::Members(selection, local) => {
+            members::list(&context, selection, *local).await?
+        }
+        CatalogQuery::Switches => {
+            let listing = switches::listing(|it| nacos_switches::is_on(&node.meta(), it));
+            context.value(&listing)?
+        }
+        CatalogQuery::SetSwitch(switch, on) => changes::set_switch(&context, *switch, *on).await?,
+        CatalogQuery::Namespaces => namespaces::list(&context).await?,
+        CatalogQuery::Namespace(id) => namespaces::one(&context, id).await?,
+        CatalogQuery::HasNamespace(id) => namespaces::check(&context, id).await?,
+        CatalogQuery::ChangeNamespace(id, change) => {
+            changes::change_namespace(&context, id, change).await?
+        }
+    };
+    Ok(context.finish(pieces))
+}
+
+/// The sorted names of the services in the tenant and group of `of` that have publishers or were
+/// created, and whether each has publishers.
+pub(crate) async fn group_names(
+    node: Rc<dyn AdminNode>,
+    of: DataInfoId,
+) -> Option<Vec<(String, bool)>> {
+    let published = service_names(Rc::clone(&node), of.clone()).await?;
+    members::catch_up(&*node).await;
+    let is_in_group =
+        |id: &DataInfoId| (id.instance_id(), id.group()) == (of.instance_id(), of.group());
+    let created = scan::created(&*node).into_iter().filter(is_in_group);
+    let created = created.map(|id| (id.data_id().to_owned(), false));
+    let mut names: BTreeMap<_, _> = created.collect();
+    names.append(&mut published.into_iter().map(|name| (name, true)).collect());
+    Some(names.into_iter().collect())
+}
+
+/// Answers another node's query, unless a core does not respond.
+pub(in crate::admin) async fn answer_peer(
+    node: &dyn AdminNode,
+    query: CatalogPeerQuery,
+) -> Option<Vec<u8>> {
+    Some(match query {
+        CatalogPeerQuery::Node => encode(&members::NodeReport::of(node)),
+        CatalogPeerQuery::Page(request) => encode(&pages::read(node, &request).await.ok()?),
+        CatalogPeerQuery::Subscribers(service) => {
+            encode(&clients::local_subscribers(node, &service).await.ok()?)
+        }
+        CatalogPeerQuery::Clients => encode(&clients::local_clients(node).await.ok()?),
+    })
+}

@@ -1,0 +1,196 @@
+//! The answers about clients, which need every session node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rollcall_core::gateway::Refusal;
+use rollcall_core::gateway::stored::Author;
+use rollcall_core::model::names::{DataInfoId, Name, NodeId};
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::protocol::nacos::tools::services::NacosSubscriber;
+use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::admin::gather::{self, deadline, for_each};
+use crate::admin::node::{AdminNode, QueryError};
+use crate::admin::peer_query::{CatalogPeerQuery, ScanFilter};
+
+use super::context::{Context, Pieces, ask, core_failure, unavailable};
+use super::scan::{self, ByName, Scan};
+
+/// The clients of one node.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct ClientCounts {
+    /// Bolt and gRPC connections.
+    connected: u64,
+    /// Clients that hold a lease or a subscription over HTTP or DNS.
+    connectionless: u64,
+    subscriptions: u64,
+    publishers: u64,
+}
+
+/// One page of the subscribers of a service.
+pub(super) async fn subscribers(
+    context: &Context<'_>,
+    service: &DataInfoId,
+    page: NacosPage,
+    is_this_node_only: bool,
+) -> Result<Pieces, Refusal> {
+    context.require(context.sees_addresses(service), service)?;
+    let local = local_subscribers(context.node, service).await;
+    let mut all = local.map_err(core_failure)?;
+    if !is_this_node_only {
+        let query = CatalogPeerQuery::Subscribers(service.clone());
+        for mut of_node in ask_sessions::<BTreeSet<_>>(context.node, &query).await? {
+            all.append(&mut of_node);
+        }
+    }
+    let api = context.request.api;
+    let entries = page.of(&all).map(|it| it.entry(service, api));
+    let rows = [context.rows(entries).await?];
+    let (fields, name) = match api {
+        ToolApi::V1 | ToolApi::V2 => (json!({"count": all.len()}), "subscribers"),
+        ToolApi::V3 => (page.v3_fields(all.len()), "pageItems"),
+    };
+    context.object(&fields, name, rows).await
+}
+
+/// The counts of `/ns/operator/metrics`. Only a caller that sees everything gets those of clients.
+pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
+    let scan = Scan {
+        context,
+        filter: ScanFilter::default(),
+        is_wanted: &|id| context.sees_service(id),
+        has_instances: true,
+        reduce: async |_: &DataInfoId, instances: Vec<Instance>| {
+            let persistent = instances.iter().filter(|it| !it.ephemeral);
+            let persistent = persistent.filter_map(|it| InstanceAddress::new(&it.ip, it.port));
+            Ok::<_, Refusal>((instances.len(), persistent.collect::<Vec<_>>()))
+        },
+    };
+    let services = scan.run().await?;
+    let created = scan::created(context.node).into_iter().map(ByName);
+    let empty = created.filter(|id| context.sees_service(&id.0) && !services.contains_key(id));
+    let mut counts = json!({
+        "status": "UP",
+        "serviceCount": services.len() + empty.count(),
+        "instanceCount": services.values().map(|(count, _)| count).sum::<usize>(),
+    });
+    if !context.sees_all() {
+        return context.value(&counts);
+    }
+    let own = local_clients(context.node).await.map_err(core_failure)?;
+    let others = ask_sessions::<ClientCounts>(context.node, &CatalogPeerQuery::Clients).await?;
+    let total = |of: fn(&ClientCounts) -> u64| {
+        let counts = others.iter().map(of);
+        counts.fold(of(&own), u64::saturating_add)
+    };
+    let persistent: BTreeSet<_> = services.values().flat_map(|(_, it)| it).collect();
+    let (connected, connectionless) = (total(|it| it.connected), total(|it| it.connectionless));
+    let clients = connected.saturating_add(connectionless);
+    for (name, count) in [
+        ("subscribeCount", total(|it| it.subscriptions)),
+        (
+            "clientCount",
+            clients.saturating_add(persistent.len() as u64),
+        ),
+        ("connectionBasedClientCount", connected),
+        ("ephemeralIpPortClientCount", connectionless),
+        ("persistentIpPortClientCount", persistent.len() as u64),
+        ("responsibleInstanceCount", own.publishers),
+        ("responsibleClientCount", own.connected + own.connectionless),
+    ] {
+        counts[name] = count.into();
+    }
+    context.value(&counts)
+}
+
+/// The subscribers of a service among this node's clients.
+pub(super) async fn local_subscribers(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+) -> Result<BTreeSet<NacosSubscriber>, QueryError> {
+    let (until, mut by_connection) = (deadline(node), BTreeMap::new());
+    let query = |after| Query::Subscribers {
+        selection: Selection::DataInfoId(service.clone()),
+        after,
+    };
+    for_each(node, until, query, async |row: SubscriberRow| {
+        let (address, app) = (row.registration.address, row.registration.app);
+        // A client without a port only polls, and gets no pushes.
+        if address.port() != 0 {
+            let (ip, agent) = (address.ip().to_canonical(), None);
+            by_connection.insert(address, NacosSubscriber { ip, app, agent });
+        }
+        Ok(())
+    })
+    .await?;
+    if !by_connection.is_empty() {
+        for_each(node, until, connections, async |row: ConnectionRow| {
+            if let Some(subscriber) = by_connection.get_mut(&row.address) {
+                subscriber.agent = row.client_info.client_version;
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(by_connection.into_values().collect())
+}
+
+pub(super) async fn local_clients(node: &dyn AdminNode) -> Result<ClientCounts, QueryError> {
+    let totals = gather::counts(node).await?;
+    let mut counts = ClientCounts {
+        subscriptions: totals.subscribers,
+        publishers: totals.publishers,
+        ..ClientCounts::default()
+    };
+    for_each(
+        node,
+        deadline(node),
+        connections,
+        async |row: ConnectionRow| {
+            if row.protocol.starts_with("bolt") || row.client_info.connection.is_some() {
+                counts.connected += 1;
+            } else if row.address != Author::ADDRESS && row.publishers + row.subscribers > 0 {
+                counts.connectionless += 1;
+            }
+            Ok(())
+        },
+    )
+    .await?;
+    Ok(counts)
+}
+
+fn connections(after: PageCursor) -> Query {
+    let address = None;
+    Query::Connections { address, after }
+}
+
+/// The answers of all other session nodes.
+async fn ask_sessions<T: DeserializeOwned + 'static>(
+    node: &dyn AdminNode,
+    query: &CatalogPeerQuery,
+) -> Result<Vec<T>, Refusal> {
+    let mut pending = Vec::new();
+    for (peer, name) in other_sessions(node) {
+        pending.push((name, ask(node, peer, query.clone())));
+    }
+    let mut answers = Vec::new();
+    for (name, answer) in pending {
+        let why = || format!("node {name} did not respond, or runs an older release");
+        answers.push(answer.await.ok_or_else(|| unavailable(&why()))?);
+    }
+    Ok(answers)
+}
+
+fn other_sessions(node: &dyn AdminNode) -> Vec<(NodeId, Name)> {
+    let Some(cluster) = node.cluster() else {
+        return Vec::new();
+    };
+    let others = cluster.nodes.into_iter();
+    let others = others.filter(|it| it.roles.session && it.id != cluster.node);
+    others.map(|it| (it.id, it.name)).collect()
+}

@@ -1,0 +1,192 @@
+//! What one request may see, and how much time and memory its answer may take.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use rollcall_core::auth::{AdminRole, Permission};
+use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{DataInfoId, NodeId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::admin::node::{AdminNode, Pending, QueryError};
+use crate::admin::peer_query::{AdminPeerQuery, CatalogPeerQuery};
+use crate::meta::database::decode;
+use crate::runtime::messages::catalog::{CatalogBody, CatalogRequest, ResponseMemory};
+
+/// The JSON of a response.
+pub(super) type Pieces = Vec<Bytes>;
+
+/// JSON values that are separated by commas, and whose memory is reserved.
+#[derive(Default)]
+pub(super) struct Rows(Vec<u8>);
+
+/// The state of one request.
+pub(super) struct Context<'a> {
+    pub(super) node: &'a dyn AdminNode,
+    pub(super) request: &'a CatalogRequest,
+    until: Instant,
+    yielded_at: Cell<Instant>,
+    memory: ResponseMemory,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(node: &'a dyn AdminNode, request: &'a CatalogRequest) -> Self {
+        let now = node.monotonic();
+        Self {
+            node,
+            request,
+            until: now + limits::CATALOG_TIMEOUT,
+            yielded_at: Cell::new(now),
+            memory: ResponseMemory::default(),
+        }
+    }
+
+    /// Whether the caller may see everything that the admin API shows.
+    pub(super) fn sees_all(&self) -> bool {
+        let CatalogRequest { caller, guard, .. } = self.request;
+        guard.is_open()
+            || caller.is_operator
+            || guard.admin_role(caller.principal.as_ref()) >= AdminRole::Read
+    }
+
+    /// Whether the caller may see the name, the settings and the counts of a service.
+    pub(super) fn sees_service(&self, id: &DataInfoId) -> bool {
+        let CatalogRequest { caller, guard, .. } = self.request;
+        guard.is_open() || guard.is_visible(caller, id)
+    }
+
+    /// Whether the caller may see the addresses of its instances and subscribers.
+    pub(super) fn sees_addresses(&self, id: &DataInfoId) -> bool {
+        let CatalogRequest { caller, guard, .. } = self.request;
+        self.sees_all() || guard.allows(caller.principal.as_ref(), Permission::Subscribe, id)
+    }
+
+    /// Refuses the request unless `is_allowed`, which the permission to subscribe implies.
+    pub(super) fn require(&self, is_allowed: bool, id: &DataInfoId) -> Result<(), Refusal> {
+        let CatalogRequest { caller, guard, .. } = self.request;
+        if is_allowed {
+            return Ok(());
+        }
+        guard.authorize(caller, Permission::Subscribe, id).map(drop)
+    }
+
+    /// Lets the node's other tasks run from time to time, among them the renewal of its lease. Fails
+    /// once the request has taken too long.
+    pub(super) async fn pace(&self) -> Result<(), Refusal> {
+        let now = self.node.monotonic();
+        if now >= self.until {
+            let seconds = limits::CATALOG_TIMEOUT.as_secs();
+            return Err(unavailable(&format!("it took more than {seconds} s")));
+        }
+        if now.since(self.yielded_at.get()) >= limits::CATALOG_WORK_SLICE {
+            self.node.yield_now().await;
+            self.yielded_at.set(self.node.monotonic());
+        }
+        Ok(())
+    }
+
+    /// Encodes values for [`Self::list`].
+    pub(super) async fn rows<T: Serialize>(
+        &self,
+        values: impl IntoIterator<Item = T>,
+    ) -> Result<Rows, Refusal> {
+        let mut json = Vec::new();
+        for value in values {
+            let start = json.len();
+            json.extend((start > 0).then_some(b','));
+            write(&mut json, &value);
+            self.memory.reserve(json.len() - start)?;
+            self.pace().await?;
+        }
+        json.shrink_to_fit();
+        Ok(Rows(json))
+    }
+
+    /// A response that is one value.
+    pub(super) fn value(&self, value: &impl Serialize) -> Result<Pieces, Refusal> {
+        let mut json = Vec::new();
+        write(&mut json, value);
+        self.memory.reserve(json.len())?;
+        Ok(vec![json.into()])
+    }
+
+    /// A response that is an array.
+    pub(super) async fn list(
+        &self,
+        rows: impl IntoIterator<Item = Rows>,
+    ) -> Result<Pieces, Refusal> {
+        self.join("[", rows, "]").await
+    }
+
+    /// A response that is the object `fields`, with an array under `name` as its last field.
+    pub(super) async fn object(
+        &self,
+        fields: &Value,
+        name: &str,
+        rows: impl IntoIterator<Item = Rows>,
+    ) -> Result<Pieces, Refusal> {
+        let mut head = fields.to_string();
+        head.pop();
+        self.join(&format!("{head},\"{name}\":["), rows, "]}").await
+    }
+
+    /// Joins rows between two texts.
+    pub(super) async fn join(
+        &self,
+        head: &str,
+        rows: impl IntoIterator<Item = Rows>,
+        tail: &str,
+    ) -> Result<Pieces, Refusal> {
+        let (mut pieces, mut piece) = (Vec::new(), Vec::from(head));
+        let filled = rows.into_iter().filter(|rows| !rows.0.is_empty());
+        for (index, Rows(json)) in filled.enumerate() {
+            piece.extend((index > 0).then_some(b','));
+            for part in json.chunks(limits::HTTP_CHUNK_BYTES) {
+                piece.extend_from_slice(part);
+                if piece.len() >= limits::HTTP_CHUNK_BYTES {
+                    pieces.push(Bytes::copy_from_slice(&piece));
+                    piece.clear();
+                    self.pace().await?;
+                }
+            }
+        }
+        piece.extend_from_slice(tail.as_bytes());
+        pieces.push(piece.into());
+        Ok(pieces)
+    }
+
+    pub(super) fn finish(self, pieces: Pieces) -> CatalogBody {
+        let memory = self.memory;
+        CatalogBody { pieces, memory }
+    }
+}
+
+fn write(json: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(json, value).expect("strings, numbers and lists always serialize");
+}
+
+/// Sends a query at once. The answer is `None` if the node does not respond, or runs a release
+/// without the catalog.
+pub(super) fn ask<T: DeserializeOwned + 'static>(
+    node: &dyn AdminNode,
+    peer: NodeId,
+    query: CatalogPeerQuery,
+) -> Pending<Option<T>> {
+    let answer = node.query_peer(peer, AdminPeerQuery::Catalog(query));
+    Box::pin(async move { decode(&answer.await?) })
+}
+
+/// The refusal of a request that cannot be answered completely.
+pub(super) fn unavailable(why: &str) -> Refusal {
+    let message = format!("no complete answer is available: {why}; retry");
+    Refusal::new(RefusalKind::Unavailable, message)
+}
+
+/// The refusal of a request that a core of this node did not answer.
+pub(super) fn core_failure(error: QueryError) -> Refusal {
+    unavailable(&error.to_string())
+}

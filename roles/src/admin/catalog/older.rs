@@ -1,0 +1,39 @@
+//! Reads the services of a node that runs a release without the catalog, with the slower queries of
+//! the console.
+
+use std::collections::BTreeSet;
+
+use rollcall_core::model::names::{DataInfoId, NodeId};
+
+use crate::admin::node::AdminNode;
+use crate::admin::params::data_info_id;
+use crate::admin::peer_query::{AdminPeerQuery, ScanFilter, ServiceFilter, Survey};
+use crate::admin::survey::services::ServiceRows;
+
+use super::context::Context;
+
+/// The matching services that the node stores, or `None` if it does not respond.
+pub(super) async fn services(
+    context: &Context<'_>,
+    peer: NodeId,
+    filter: &ScanFilter,
+) -> Option<BTreeSet<DataInfoId>> {
+    let (mut found, mut next) = (BTreeSet::new(), Some(String::new()));
+    while let Some(after) = next {
+        context.pace().await.ok()?;
+        let named = filter.data_id.clone().unwrap_or_default();
+        let rows;
+        (rows, next) = page(context.node, peer, ServiceFilter { named, after })
+            .await?
+            .page();
+        let published = rows.iter().filter(|(_, summary)| summary.publishers > 0);
+        let ids = published.filter_map(|(id, _)| data_info_id("id", id).ok());
+        found.extend(ids.filter(|id| filter.matches(id)));
+    }
+    Some(found)
+}
+
+async fn page(node: &dyn AdminNode, peer: NodeId, filter: ServiceFilter) -> Option<ServiceRows> {
+    let query = AdminPeerQuery::Console(Survey::Services(filter));
+    serde_json::from_slice(&node.query_peer(peer, query).await?).ok()
+}

@@ -1,0 +1,47 @@
+//! The queries with which a node collects the Nacos catalog. Their answers are bincode.
+
+use std::collections::BTreeSet;
+
+use rollcall_core::cluster::slots::Slot;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::query::PageCursor;
+use serde::{Deserialize, Serialize};
+
+/// What a node asks another one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum CatalogPeerQuery {
+    /// Its position in the log, and its Nacos port.
+    Node,
+    /// One page of the services that it owns.
+    Page(PageRequest),
+    /// The subscribers of a service among its clients.
+    Subscribers(DataInfoId),
+    /// The number of its clients of each kind.
+    Clients,
+}
+
+/// Selects a page of the services that have publishers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PageRequest {
+    pub(in crate::admin) filter: ScanFilter,
+    /// Whether the page has the publishers, or only the names.
+    pub(in crate::admin) has_publishers: bool,
+    /// The slots to read; `None` on a standalone node.
+    pub(in crate::admin) slots: Option<BTreeSet<Slot>>,
+    /// The core and the position at which the page starts.
+    pub(in crate::admin) start: (u16, PageCursor),
+}
+
+/// Selects services. `None` matches everything.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::admin) struct ScanFilter {
+    pub(in crate::admin) instance_id: Option<String>,
+    pub(in crate::admin) data_id: Option<String>,
+}
+
+impl ScanFilter {
+    pub(in crate::admin) fn matches(&self, id: &DataInfoId) -> bool {
+        let is = |wanted: &Option<String>, name| wanted.as_deref().is_none_or(|it| it == name);
+        is(&self.instance_id, id.instance_id()) && is(&self.data_id, id.data_id())
+    }
+}
