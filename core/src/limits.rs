@@ -4,6 +4,7 @@
 //! A "turn" is one iteration of a core's event loop.
 
 mod admin;
+mod catalog;
 mod client;
 mod cluster;
 mod codec;
@@ -25,6 +26,7 @@ mod state_transfer;
 mod stored;
 
 pub use admin::*;
+pub use catalog::*;
 pub use client::*;
 pub use cluster::*;
 pub use codec::*;

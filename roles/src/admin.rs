@@ -10,6 +10,7 @@
 pub(crate) mod api;
 pub(crate) mod auth;
 pub(crate) mod browser;
+pub(crate) mod catalog;
 pub(crate) mod configs;
 pub(crate) mod console;
 mod endpoint;

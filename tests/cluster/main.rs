@@ -36,6 +36,7 @@ mod members;
 mod meta_identity;
 mod metadata;
 mod nacos;
+mod nacos_tools;
 mod openness;
 mod operating;
 mod overrides;

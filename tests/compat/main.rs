@@ -19,6 +19,7 @@ mod latency;
 mod nacos;
 mod overrides;
 mod plain;
+mod prometheus;
 mod refusals;
 mod restart;
 mod strings;

@@ -25,6 +25,7 @@ mod scalar;
 pub mod service_info;
 pub mod settings;
 pub mod timers;
+pub mod tools;
 
 use crate::model::names::{DataInfoId, Interner, Name, RegisterId};
 

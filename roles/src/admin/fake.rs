@@ -128,6 +128,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         bolt: "0.0.0.0:9600".parse().expect("a valid address"),
         nacos: None,
         advertise: None,
+        nacos_port: None,
         started_ms: 1_795_364_900_000,
         degraded_reasons: Vec::new(),
         unready_reason: None,

@@ -278,6 +278,7 @@ mod tests {
             bolt: "127.0.0.1:9600".parse().expect("an address"),
             nacos: None,
             advertise: None,
+            nacos_port: None,
             started_ms: 1_500,
             degraded_reasons: Vec::new(),
             unready_reason: None,

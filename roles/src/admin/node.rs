@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
@@ -75,6 +75,11 @@ pub trait AdminNode {
     /// A service's slot and its row in the slot table.
     fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, SlotRow)>;
 
+    /// The slot table, or `None` on a standalone node.
+    fn slot_table(&self) -> Option<SlotTable> {
+        None
+    }
+
     /// The counts of a cluster node, or `None` if it does not respond in time.
     fn counts_of(&self, node: NodeId) -> Pending<Option<CoreCounts>>;
 
@@ -136,6 +141,8 @@ pub struct NodeFacts {
     pub nacos: Option<SocketAddr>,
     /// The address to give to clients instead, if one is configured.
     pub advertise: Option<AdvertisedBolt>,
+    /// The configured Nacos HTTP port, unless it is off.
+    pub nacos_port: Option<u16>,
     /// The process start time, in Unix milliseconds.
     pub started_ms: u64,
     /// The reasons why the node is degraded although it serves.

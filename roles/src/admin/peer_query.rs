@@ -4,6 +4,8 @@
 //! `AdminNode` trait depend on them. They are serialized on peer links, so the order of variants
 //! and fields is fixed.
 
+mod catalog;
+
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::meta::balance::Transfers;
@@ -12,6 +14,8 @@ use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::AdminCommand;
 use serde::{Deserialize, Serialize};
+
+pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
 
 /// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,6 +36,8 @@ pub enum AdminPeerQuery {
     Operator(OperatorQuery),
     /// A step in balancing clients.
     Balance(BalanceQuery),
+    /// A query for the Nacos catalog. Its answer is bincode.
+    Catalog(CatalogPeerQuery),
 }
 
 impl AdminPeerQuery {
@@ -39,7 +45,7 @@ impl AdminPeerQuery {
     pub(crate) fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(_) => 3,
-            Self::Operator(_) | Self::Balance(_) => 4,
+            Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
             _ => 1,
         }
     }

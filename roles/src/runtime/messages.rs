@@ -1,5 +1,7 @@
 //! The messages between the executors of one process.
 
+pub(crate) mod catalog;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::{Form, InstanceFilter, ServiceSettings};
+use rollcall_core::protocol::nacos::{Form, InstanceFilter};
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
 use serde::{Deserialize, Serialize};
@@ -149,6 +151,8 @@ pub(crate) struct ForwardedRequest {
 pub(crate) enum ControlRequest {
     /// List the names of all services in this service's group, across the cluster.
     Services(DataInfoId),
+    /// Answer a Nacos tool or Prometheus.
+    Catalog(Box<catalog::CatalogRequest>),
     /// Resolve DNS names to services, across the cluster.
     Resolve(Vec<NameSearch>),
     /// Forward a Nacos request to this node.
@@ -157,8 +161,6 @@ pub(crate) enum ControlRequest {
     Store(Box<StoreRequest>),
     /// Change a configuration entry for a caller that may write it.
     Config(Box<(Caller, ConfigCommand)>),
-    /// Read the settings of a service.
-    Settings(DataInfoId),
     /// Find the ports of all nodes.
     ClusterPorts,
     /// Report which nodes can serve clients.
@@ -172,8 +174,10 @@ pub(crate) enum ControlRequest {
 /// The response to the [`ControlRequest`] variant of the same name.
 #[derive(Debug)]
 pub(crate) enum ControlResponse {
-    /// Service names in sorted order.
-    Services(Vec<String>),
+    /// Service names in sorted order, and whether each has publishers or was only created.
+    Services(Vec<(String, bool)>),
+    /// The JSON of the answer, or why there is none.
+    Catalog(Result<catalog::CatalogBody, catalog::ToolError>),
     /// One result for each name in the request.
     Resolve(Vec<NameMatch>),
     /// The peer's response as it arrived on the link.
@@ -182,8 +186,6 @@ pub(crate) enum ControlResponse {
     Store(Result<(), Refusal>),
     /// Whether the entry was written, or why not.
     Config(Result<ConfigOutcome, Refusal>),
-    /// The settings, if any are stored.
-    Settings(Option<ServiceSettings>),
     /// The ports, as far as they are known.
     ClusterPorts(ClusterPorts),
     /// The readiness of this node and its peers.

@@ -70,6 +70,8 @@ pub(crate) struct Nacos {
     checks_names: Cell<bool>,
     /// `[nacos] check_names`.
     configured_check: Option<bool>,
+    /// The switch `lightBeatEnabled`.
+    is_light_beat_enabled: Cell<bool>,
     /// The other nodes, in cluster mode.
     peers: RefCell<Option<Arc<ClusterTopology>>>,
     server: RefCell<Option<GrpcServer<Self>>>,
@@ -90,6 +92,7 @@ impl Nacos {
             traced_clients,
             checks_names: Cell::default(),
             configured_check,
+            is_light_beat_enabled: Cell::new(true),
             peers: RefCell::default(),
             server: RefCell::default(),
             pollers: Pollers::default(),
@@ -104,6 +107,7 @@ impl Nacos {
         let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
         self.checks_names
             .set(self.configured_check.unwrap_or(is_new));
+        self.load_switches(meta);
     }
 
     /// Starts the gRPC server.

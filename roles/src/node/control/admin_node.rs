@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, TableChange};
+use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::Problem;
@@ -148,6 +148,10 @@ impl admin::AdminNode for Control {
         self.member.get()?.slot_of(data_info_id)
     }
 
+    fn slot_table(&self) -> Option<SlotTable> {
+        self.member.get()?.slot_table()
+    }
+
     fn counts_of(&self, node: NodeId) -> Pending<Option<CoreCounts>> {
         match self.member.get() {
             Some(member) => member.counts_of(node),
@@ -241,6 +245,10 @@ pub(crate) fn initial_facts(
                 host: advertise.host().to_owned(),
                 port: advertise.port(),
             }),
+        nacos_port: match config.nacos.http {
+            crate::config::ListenOrOff::At(listen) => Some(listen.port()),
+            crate::config::ListenOrOff::Off => None,
+        },
         started_ms: Clock::now().wall_ms,
         degraded_reasons: Vec::new(),
         unready_reason: None,

@@ -3,8 +3,6 @@
 
 use std::rc::Rc;
 
-use rollcall_core::protocol::nacos::ServiceSettings;
-
 use super::Control;
 use crate::admin;
 use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
@@ -17,7 +15,10 @@ impl Control {
     ) -> Option<ControlResponse> {
         Some(match request {
             ControlRequest::Services(of) => {
-                ControlResponse::Services(admin::service_names(self as _, of).await?)
+                ControlResponse::Services(admin::catalog::group_names(self as _, of).await?)
+            }
+            ControlRequest::Catalog(request) => {
+                ControlResponse::Catalog(admin::catalog::answer(&*self, &request).await)
             }
             ControlRequest::Resolve(names) => {
                 ControlResponse::Resolve(admin::services_named(self as _, names).await?)
@@ -29,11 +30,6 @@ impl Control {
             ControlRequest::Config(request) => {
                 let (caller, command) = *request;
                 ControlResponse::Config(self.write_config(caller, command).await)
-            }
-            ControlRequest::Settings(service) => {
-                let meta = self.settings.state();
-                let stored = meta.value(&ServiceSettings::id(&service));
-                ControlResponse::Settings(stored.map(|_| ServiceSettings::load(&service, &meta)))
             }
             ControlRequest::ClusterPorts => {
                 ControlResponse::ClusterPorts(self.cluster_ports().await)
