@@ -122,9 +122,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
             .map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
-    let (data, bolt, addresses) = (directory.path(), ports.bolt[0], listening_addresses(&ports));
-    let nacos = ports.nacos();
-    let join = |listeners| prepare_cluster(&config, data, &mut plan, listeners, bolt);
+    let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
+    let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(ClusterSetup::start_raft);
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
