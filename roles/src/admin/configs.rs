@@ -49,7 +49,7 @@ pub(super) fn key_in(params: &Params) -> Result<ConfigKey, ApiError> {
     record::key(part("namespace"), part("group"), part("dataId")).map_err(invalid)
 }
 
-/// The entry with this key, whoever asks.
+/// The entry with this key. It checks no permission.
 pub(super) fn find(node: &dyn AdminNode, key: &ConfigKey) -> Result<Arc<ConfigEntry>, ApiError> {
     let entry = node.meta().configs().get(key).cloned();
     entry.ok_or_else(|| no_such_entry(key))

@@ -43,10 +43,11 @@ struct EntryJson<'a> {
 
 impl<'a> EntryJson<'a> {
     fn without_content(entry: &'a ConfigEntry, may_read: bool) -> Self {
+        let key = entry.key();
         Self {
-            namespace: entry.key().namespace(),
-            group: entry.key().group(),
-            data_id: entry.key().data_id(),
+            namespace: key.namespace(),
+            group: key.group(),
+            data_id: key.data_id(),
             kind: entry.kind(),
             app: entry.app(),
             description: entry.description(),

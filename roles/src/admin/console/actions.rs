@@ -86,7 +86,7 @@ pub(in crate::admin) async fn confirmation(
         section.ask {
             h1 { (action.title()) }
             @if action.is_about_clients() {
-                p.whom {
+                p.subject {
                     @if !app.is_empty() { b { (app) } " at " }
                     b { (ips) }
                     @if let Some(affected) = affected { span.soft { ", " (figures::count(affected)) " connected" } }

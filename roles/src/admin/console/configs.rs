@@ -142,7 +142,7 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     configs::find(context.node, &key)?;
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
-        p.whom { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (key.namespace()) } }
+        p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (key.namespace()) } }
         p { "Listeners are notified at once. No earlier version is kept, so this cannot be undone." }
         @if context.configs.may_write(&key) {
             form method="post" action=(entry_link(console_path::CONFIG_DELETE, &key)) {

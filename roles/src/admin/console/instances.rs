@@ -56,7 +56,7 @@ impl Target<'_> {
     }
 
     fn heading(&self) -> Markup {
-        html! { p.whom {
+        html! { p.subject {
             b { (self.address) } " of "
             a href=(parts::service_link(self.service)) { (parts::name(self.service.data_id())) }
             (parts::scope_badges(self.service))

@@ -38,7 +38,7 @@ pub(super) fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, 
     if zip.has_duplicate_names() {
         return Err("it has several files with the same name".to_owned());
     }
-    // Many programs write UTF-8 names without the flag that says so.
+    // Many programs write UTF-8 names without setting the UTF-8 flag.
     let layout = Layout::of(zip.file_names_raw().map(String::from_utf8_lossy))?;
     let mut reader = ExportReader {
         zip,
