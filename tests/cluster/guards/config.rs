@@ -115,7 +115,7 @@ fn every_config_action_needs_its_permission() {
         (key("reader", "readConfig=shop.*"), [true, false]),
         (key("writer", "writeConfig=shop.*"), [false, true]),
         (
-            key("stranger", "readConfig=*%23@%23dev&writeConfig=pay.*"),
+            key("unrelated", "readConfig=*%23@%23dev&writeConfig=pay.*"),
             [false, false],
         ),
         (key("operator", "may=operate"), [false, false]),
