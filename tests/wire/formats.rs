@@ -22,7 +22,10 @@ use rollcall_core::gateway::leases::{
 };
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
-use rollcall_core::meta::config::{ConfigCommand, ConfigCondition, ConfigPart, ConfigRefusal};
+use rollcall_core::meta::config::{
+    ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
+    ConfigPart, ConfigRefusal,
+};
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
@@ -104,8 +107,28 @@ fn commands() -> Json {
     layouts.with::<ClusterCommand>().listed()
 }
 
-/// The snapshot of a new cluster that two nodes have joined, in hexadecimal.
-fn snapshot() -> String {
+/// A command that writes one configuration entry.
+fn config_write() -> ClusterCommand {
+    let key = ConfigKey::new("dev", "group", "shop.yaml").unwrap();
+    let attributes = ConfigAttributes {
+        kind: "yaml".into(),
+        app: "shop".into(),
+        description: "prices".into(),
+    };
+    let entry = ConfigEntry::new(key, "a: 1".into(), attributes, 7).unwrap();
+    ClusterCommand::Admin(MetaCommand::ConfigBatch(ConfigBatch {
+        writer: 3,
+        sequence: 4,
+        is_retry: false,
+        commands: vec![ConfigCommand::Put {
+            entry: entry.into(),
+            expected: ConfigCondition::Any,
+        }],
+    }))
+}
+
+/// The snapshot of a new cluster after two nodes have joined and after `last`, in hexadecimal.
+fn snapshot(last: Option<ClusterCommand>) -> String {
     let mut state = ClusterState::default();
     let founded = ClusterCommand::Bootstrap {
         cluster: ClusterId(1),
@@ -124,7 +147,7 @@ fn snapshot() -> String {
             has_previous_data: false,
         })
     });
-    for command in [founded].into_iter().chain(joined) {
+    for command in [founded].into_iter().chain(joined).chain(last) {
         state.apply(command).unwrap();
     }
     let bytes = bincode::DefaultOptions::new().serialize(&state).unwrap();
@@ -134,7 +157,7 @@ fn snapshot() -> String {
 /// The layouts that a protocol version added.
 fn added_in(protocol: u8) -> Json {
     match protocol {
-        1 => json!({ "links": links(), "commands": first_commands(), "snapshot": snapshot() }),
+        1 => json!({ "links": links(), "commands": first_commands(), "snapshot": snapshot(None) }),
         2 => {
             let health = Layouts::new()
                 .with::<HealthReport>()
@@ -142,7 +165,7 @@ fn added_in(protocol: u8) -> Json {
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
         3 => json!({ "links": leases() }),
-        4 => json!({ "commands": commands() }),
+        4 => json!({ "commands": commands(), "snapshot": snapshot(Some(config_write())) }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -65,7 +65,10 @@ impl<'a> TimeoutWatch<'a> {
             HttpPhase::Head => (limits.receive, Ending::Refused(Cutoff::HeadTimeout)),
             HttpPhase::Body => (limits.receive, Ending::Refused(Cutoff::BodyTimeout)),
             HttpPhase::Idle => (limits.idle, Ending::Quiet("idle")),
-            HttpPhase::Answering(_) | HttpPhase::Waiting | HttpPhase::Streaming | HttpPhase::Finished => return None,
+            HttpPhase::Answering(_)
+            | HttpPhase::Waiting
+            | HttpPhase::Streaming
+            | HttpPhase::Finished => return None,
         };
         (now.duration_since(progress.since()) >= limit).then_some(ending)
     }

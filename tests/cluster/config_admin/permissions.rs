@@ -16,18 +16,18 @@ fn add_key(admin: Operator<'_>, name: &str, flags: &str) -> String {
 
 /// Asserts that no route shows the content or the MD5 of `shop.yml` to a request with these headers.
 fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
-        for path in [
-            "/api/config?dataId=shop.yml",
-            "/api/configs",
-            "/api/operators",
-            "/console/configs",
-            "/console/config?dataId=shop.yml",
-            "/console/config/edit?dataId=shop.yml",
-            "/console/operators",
-        ] {
-            let body = http::request_with(node.addresses.meta, "GET", path, headers).body;
-            assert!(!body.contains("hunter2") && !body.contains(md5), "{path}");
-        }
+    for path in [
+        "/api/config?dataId=shop.yml",
+        "/api/configs",
+        "/api/operators",
+        "/console/configs",
+        "/console/config?dataId=shop.yml",
+        "/console/config/edit?dataId=shop.yml",
+        "/console/operators",
+    ] {
+        let body = http::request_with(node.addresses.meta, "GET", path, headers).body;
+        assert!(!body.contains("hunter2") && !body.contains(md5), "{path}");
+    }
 }
 
 #[test]

@@ -10,7 +10,11 @@ struct Waiter(Arc<()>);
 impl HttpService for Waiter {
     type Context = ();
 
-    fn admit(&self, head: &RequestHead, peer: SocketAddr) -> Result<Admitted<()>, Box<HttpResponse>> {
+    fn admit(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Admitted<()>, Box<HttpResponse>> {
         Echo.admit(head, peer)
     }
 
