@@ -32,11 +32,12 @@ pub(in crate::admin) async fn datum(
     let name = |name| call.params.required(name);
     // SOFARegistry 6.x has defaults for the instance id and the data center.
     let is_v6 = format == SofaFormat::V6;
+    let data_id = name("dataId")?;
     let instance_id = match call.params.value("instanceId") {
         None if is_v6 => "",
         _ => name("instanceId")?,
     };
-    let id = DataInfoId::new(name("dataId")?, instance_id, name("group")?);
+    let id = DataInfoId::new(data_id, instance_id, name("group")?);
     let requested = call.params.value("dataCenter");
     let requested = requested.or(is_v6.then_some(own.as_str()));
     let absent = || reply::json(&requested.map_or(json!({}), |name| json!({ name: null })));
