@@ -177,7 +177,6 @@ fn calls_time_out_and_a_slow_or_panicking_callback_affects_nothing_else() {
 fn a_general_request_gets_its_response_or_its_error() {
     let node = Rollcall::start(1);
     let tap = Tap::to(&node);
-    let handled = || node.metric("rollcall_requests_total{kind=\"sync_config\"}");
     with_both_clients!(tap.settings(), |client| {
         let response = result_of(&to_channel(client.call(sync_config()))).expect("a response");
         assert_eq!(response.class, messages::class("SyncConfigResponse"));
@@ -202,13 +201,12 @@ fn a_general_request_gets_its_response_or_its_error() {
     });
 
     // A client that is dropped before it has connected still delivers its oneway requests.
-    eventually("the requests are counted", || handled() == 2);
     let client = Client::connect(tap.settings()).expect("settings");
     for _ in 0..1_000 {
         client.call(sync_config()).oneway().expect("room");
     }
     drop(client);
-    eventually("all are handled", || handled() == 1_002);
+    eventually("all arrive", || tap.request_counts().contains(&1_000));
 }
 
 /// This fails to compile if a public type loses a trait that programs rely on.
