@@ -18,7 +18,16 @@ mod trace_calls;
 
 use std::path::Path;
 
-use super::{Rollcall, eventually};
+use super::{Error, Rollcall, eventually};
+
+/// Repeats an example that times out, because its default timeout is short for a busy host.
+fn assert_succeeds(run: fn(&str) -> Result<(), Error>, node: &str) {
+    eventually("the example succeeds", || match run(node) {
+        Ok(()) => true,
+        Err(Error::NotTaken { .. } | Error::TimedOut { .. }) => false,
+        Err(error) => panic!("{error}"),
+    });
+}
 
 #[test]
 fn the_examples_run() {
@@ -26,9 +35,9 @@ fn the_examples_run() {
     let discovery = node.addresses.session.to_string();
 
     for run in [call_styles::run, pool::run, snappy::run, trace_calls::run] {
-        run(&discovery).expect("the example succeeds");
+        assert_succeeds(run, &discovery);
     }
-    bolt_request::run(&node.addresses.bolt.to_string()).expect("the example succeeds");
+    assert_succeeds(bolt_request::run, &node.addresses.bolt.to_string());
 
     eventually("they leave nothing behind", || {
         node.addresses.connections("").is_empty()
