@@ -1,5 +1,6 @@
 //! Debian's Prometheus finds its targets through `http_sd_configs`.
 
+use std::cell::RefCell;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -36,7 +37,8 @@ impl Prometheus {
     fn start(nodes: &[SocketAddr], key: Option<&Key>) -> Self {
         let source = |node| {
             let url = format!("http://{node}/nacos/prometheus");
-            let mut source = json!({"url": url, "refresh_interval": "200ms"});
+            // The interval is also the timeout of a request.
+            let mut source = json!({"url": url, "refresh_interval": "4s"});
             if let Some(key) = key {
                 source["basic_auth"] = json!({"username": key.name, "password": key.secret});
             }
@@ -125,12 +127,15 @@ fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
     let mut nodes = cluster.start_all_with_nacos();
     wait_until_settled(&nodes);
     let (services, at) = (services(), nodes[0].addresses.session.to_string());
-    let mut provider = nodes[0].client();
-    provider.publish_all(&services, "a", 1, &at);
+    let provider = RefCell::new(nodes[0].client());
+    provider.borrow_mut().publish_all(&services, "a", 1, &at);
     let prometheus = Prometheus::start(&[nodes[1].nacos()], None);
-    eventually("it has all targets", || {
-        prometheus.targets().len() == services.len()
-    });
+    let count_targets = || {
+        // An idle connection would be closed.
+        provider.borrow_mut().heartbeat();
+        prometheus.targets().len()
+    };
+    eventually("it has all targets", || count_targets() == services.len());
 
     nodes[2].kill();
 
@@ -139,7 +144,7 @@ fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
         http::request(nodes[0].nacos(), "PUT", &lease, None).status == 200
     });
     eventually("it has the new target, and has lost none", || {
-        let count = prometheus.targets().len();
+        let count = count_targets();
         assert!(count >= services.len(), "{count} targets");
         count == services.len() + 1
     });

@@ -42,7 +42,7 @@ impl<'a> TargetGroup<'a> {
         ];
         labels.extend(own.map(|(name, value)| (Cow::Borrowed(name), value)));
         let Instance { ip, port, .. } = instance;
-        let target = match ip.trim_matches(['[', ']']) {
+        let target = match ip.as_str() {
             ip if ip.contains(':') => format!("[{ip}]:{port}"),
             host => format!("{host}:{port}"),
         };
