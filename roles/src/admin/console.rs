@@ -52,7 +52,7 @@ const SIGN_IN: &str = "/console/sign-in";
 const MENU: [(&str, &str); 5] = [
     (ROOT, "Overview"),
     ("/console/services", "Services"),
-    (console_path::CONFIGS, configs::TITLE),
+    (console_path::CONFIGS, "Config"),
     ("/console/connections", "Connections"),
     ("/console/operators", "Admin"),
 ];

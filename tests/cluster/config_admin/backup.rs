@@ -26,7 +26,12 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
     let nodes = cluster.start_all();
     let target = Operator::of(&nodes[1]);
 
-    let report = target.succeeds("restore INPUT", backup.as_bytes());
+    // An election may interrupt a restore, which is then repeated.
+    let mut attempts = (0..3).map(|_| target.run("restore INPUT", backup.as_bytes()));
+    let report = match attempts.find(|it| it.status.success()) {
+        Some(output) => String::from_utf8(output.stdout).expect("text"),
+        None => target.succeeds("restore INPUT", backup.as_bytes()),
+    };
 
     assert_eq!(
         report,

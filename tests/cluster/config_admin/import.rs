@@ -14,7 +14,7 @@ fn every_layout_of_an_export_is_imported() {
     let node = Rollcall::start(1);
     let operator = Operator::of(&node);
     let marked = format!("\u{feff}{}", METADATA.replace('\n', "\r\n"));
-    let tagged = METADATA.replace("  desc:", "  configTags: x\n  desc:");
+    let tagged = METADATA.replace("type: text", "type: TEXT\n  configTags: x");
     let described = ["text", "shop", "商店"];
     let cases = [
         ("", "/", ".DS_Store", "", ["yaml", "", ""]),

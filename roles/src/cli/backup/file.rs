@@ -41,11 +41,7 @@ impl BackupFile {
         let mut file = Self::default();
         for (kind, section) in sections {
             match section {
-                Value::Array(_) if kind == CONFIGS => {
-                    let records = serde_json::from_value(section);
-                    file.configs = records.map_err(|error| record::without_value(&error))?;
-                    record::to_entries(&file.configs, 0)?;
-                }
+                Value::Array(items) if kind == CONFIGS => file.configs = records(items)?,
                 Value::Array(settings) => drop(file.settings.insert(kind, settings)),
                 _ => return Err(format!("the field {kind:?} is not a list")),
             }
@@ -70,6 +66,17 @@ impl BackupFile {
         file.settings.insert(VALUES.to_owned(), values);
         Ok(file)
     }
+}
+
+/// The configuration entries of a backup, which must all be valid.
+fn records(items: Vec<Value>) -> Result<Vec<ConfigRecord>, String> {
+    let records = items.into_iter().zip(1_usize..).map(|(item, number)| {
+        let record = serde_json::from_value::<ConfigRecord>(item);
+        let record = record.map_err(|error| record::without_value(&error));
+        let record = record.and_then(|record| record.to_entry(0).map(|_| record));
+        record.map_err(|why| format!("configuration entry number {number}: {why}"))
+    });
+    records.collect()
 }
 
 fn is_from_sofaregistry(fields: &Map<String, Value>) -> bool {
@@ -138,6 +145,7 @@ mod tests {
             (r#"{"success":true,"data":[1]}"#, "lacks the text field"),
             (r#"{"values":[]} {"values":[]}"#, "JSON document 1"),
             (r#"{"values":[],"configs":[{"dataId"#, "EOF"),
+            (r#"{"configs":[{"dataId":1}]}"#, "number 1: a value"),
             (r#"{"values":1}"#, "not a list"),
             (
                 r#"{"configs":[{"dataId":"a b","content":"1"}]}"#,

@@ -126,8 +126,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         record::check_unencrypted(data_id)?;
         let bytes = self.decompress(file, limits::CONFIG_CONTENT_BYTES_MAX)?;
         let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
+        let normalized = |kind: String| record::known_kind(&kind).map_or(kind, str::to_owned);
         let record = ConfigRecord {
-            kind: attributes.kind,
+            kind: attributes.kind.map(normalized),
             app: attributes.app,
             description: attributes.description,
             ..ConfigRecord::new(&key, content.into())

@@ -39,7 +39,7 @@ impl Metadata {
     pub(super) fn add_apps(&mut self, text: &str) -> Result<(), String> {
         let text = text.replace("\r\n", "\n");
         for (line, number) in text.split(['\r', '\n']).map(str::trim).zip(1..) {
-            if line.is_empty() || line.starts_with('#') {
+            if matches!(line, "" | "---" | "...") || line.starts_with('#') {
                 continue;
             }
             let pair = line.split_once('=');
@@ -230,7 +230,7 @@ mod tests {
     fn the_older_format_names_applications() {
         let mut metadata = Metadata::default();
 
-        let added = metadata.add_apps("G.a.b~yaml.app=shop\r\n\r\nG.plain.app=x=y\r\n");
+        let added = metadata.add_apps("---\nG.a.b~yaml.app=shop\r\n\r\nG.plain.app=x=y\r\n");
 
         assert_eq!(added, Ok(()));
         assert_eq!(metadata.take("G", "a.b.yaml").app.as_deref(), Some("shop"));
