@@ -284,7 +284,7 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
             Some(&b"changed, and long enough"[..]),
             "snapshot piece 1 has checksum",
         ),
-        (None, "snapshot has 1048576 bytes, expected 1572864"),
+        (None, "snapshot has 1048320 bytes, expected 1572480"),
     ] {
         let directory = directory();
         let file = filled(&directory);
