@@ -71,6 +71,8 @@ impl Endpoint {
                 | Self::Links
                 | Self::Cluster
                 | Self::Slot
+                // A node that restarts without a leader has its saved entries.
+                | Self::Config
                 | Self::Root
                 | Self::Console(_)
                 | Self::SignIn
