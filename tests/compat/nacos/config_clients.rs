@@ -106,6 +106,10 @@ fn edit_own_entry(client: &mut SimClient, id: &str) {
 #[test]
 fn config_clients_get_publish_swap_listen_and_remove() {
     let nodes = [node(2)];
+    // The Rust SDK does not report the first value of an entry that it listens to.
+    let form = format!("dataId={SHARED}&group=DEFAULT_GROUP&content=first");
+    let reply = http::post_form(nodes[0].nacos(), "/nacos/v1/cs/configs", &form);
+    assert_eq!(reply.body, "true");
     let mut clients = CLIENTS.map(|kind| listening(kind, &nodes, None, None));
 
     for (number, client) in clients.iter_mut().enumerate() {
