@@ -1,11 +1,13 @@
 //! Finds one page of configuration entries, in the order of their keys.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
+use rollcall_io::executor::rt;
 
 use crate::admin::auth::config_rights::ConfigRights;
-use crate::admin::node::AdminNode;
+use crate::admin::node::{AdminNode, NodePhase};
 use crate::admin::params::Params;
 use crate::admin::reply::ApiError;
 
@@ -66,7 +68,7 @@ impl<'a> ConfigSearch<'a> {
         let mut entries: Vec<Arc<ConfigEntry>> = Vec::new();
         for (entry, number) in candidates.zip(1_usize..) {
             if number.is_multiple_of(SLICE_ENTRIES) {
-                node.yield_now().await;
+                pause(node).await;
             }
             let key = entry.key();
             let is_match = (self.namespace.is_empty() || key.namespace() == self.namespace)
@@ -83,5 +85,14 @@ impl<'a> ConfigSearch<'a> {
         }
         let next = None;
         FoundConfigs { entries, next }
+    }
+}
+
+/// Lets other tasks run. A yield waits for the node's main loop, which a starting node does not run.
+async fn pause(node: &dyn AdminNode) {
+    if node.facts().phase == NodePhase::Starting {
+        rt::sleep(Duration::from_millis(1)).await;
+    } else {
+        node.yield_now().await;
     }
 }
