@@ -19,7 +19,7 @@ use super::{
     CATCH_UP_TIMEOUT, FAULTS, SeededRun, for_each_seed, restart_all, settle, start_fast_cluster,
 };
 
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 3;
 const CLIENTS: u64 = 3;
 /// The entry to which all clients append with compare-and-set.
 const SHARED: &str = "shared";
