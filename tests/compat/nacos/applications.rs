@@ -90,10 +90,11 @@ fn reports_dead_server(line: &str, grpc: SocketAddr) -> bool {
             "StatusRuntimeException",
         ],
         ["Server check fail", &dead_server],
-        // `RpcClient` and `ClientWorker`, for a periodic request that is under way or due meanwhile.
+        // `RpcClient` and its callers, for a periodic request that is under way or due meanwhile.
         ["Send request fail", "StatusRuntimeException"],
         ["Send request fail", "Client not connected"],
         ["Execute listen config change error", "Client not connected"],
+        ["Redo subscriber operation", "Client not connected"],
     ];
     let is_match = |parts: &[&str; 2]| parts.iter().all(|part| line.contains(part));
     line.starts_with("com.alibaba.nacos.") && lines.iter().any(is_match)

@@ -20,18 +20,6 @@ public final class DubboDriver extends Commanded {
     private final Map<String, Caller> callers = new HashMap<>();
     private String registry;
 
-    /** The service: whoever is called tells its address. */
-    public interface Echo {
-        /** The address of the provider. */
-        String address();
-    }
-
-    /** The service of `register-mode: instance`. Each mode has its own interface, so that none relies on the mapping of another. */
-    public interface InstanceEcho extends Echo {}
-
-    /** The service of `register-mode: interface`. */
-    public interface InterfaceEcho extends Echo {}
-
     public static void main(String[] arguments) throws IOException {
         DubboDriver driver = new DubboDriver();
         ErrorReporter.install(driver);

@@ -1,0 +1,4 @@
+package rollcall;
+
+/** The Dubbo service of `register-mode: interface`. */
+public interface InterfaceEcho extends Echo {}
