@@ -121,7 +121,12 @@ impl SystemdHost {
     /// Runs commands from the documentation as root, for whom `sudo` is not needed.
     pub fn shell(&self, script: &str) -> Result<String, String> {
         let script = format!("sudo() {{ \"$@\"; }}\n{script}");
-        self.run("bash", &["-e", "-o", "pipefail", "-c", &script])
+        // systemctl waits without a limit for a node that waits for its cluster.
+        let limit = WAIT_TIMEOUT.as_secs().to_string();
+        self.run(
+            "timeout",
+            &[&limit, "bash", "-e", "-o", "pipefail", "-c", &script],
+        )
     }
 
     /// Writes a file in the container that only root can read.

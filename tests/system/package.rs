@@ -7,7 +7,8 @@ const INSTANCE: &str = "rollcall@meta";
 /// Starts an instance of the template as a cluster of one, on another address than the package's node.
 const START_INSTANCE: &str = r#"
 (umask 077; echo correct-horse-battery-staple > /etc/rollcall/secret)
-sed 's/127.0.0.1:/127.0.0.2:/; s/^meta = .*/meta = ["127.0.0.2"]/' /usr/share/rollcall/examples/meta.toml > /etc/rollcall/meta.toml
+sed 's/127.0.0.1:/127.0.0.2:/; s/^meta = .*/meta = ["127.0.0.2"]/; s/^roles = .*/roles = "data,meta"/' \
+    /usr/share/rollcall/examples/meta.toml > /etc/rollcall/meta.toml
 systemctl enable --now rollcall@meta
 "#;
 
