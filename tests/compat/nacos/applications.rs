@@ -95,6 +95,7 @@ fn reports_dead_server(line: &str, grpc: SocketAddr) -> bool {
         ["Send request fail", "Client not connected"],
         ["Execute listen config change error", "Client not connected"],
         ["Redo subscriber operation", "Client not connected"],
+        ["Redo instance operation", "Client not connected"],
     ];
     let is_match = |parts: &[&str; 2]| parts.iter().all(|part| line.contains(part));
     line.starts_with("com.alibaba.nacos.") && lines.iter().any(is_match)
