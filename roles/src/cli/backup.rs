@@ -16,7 +16,7 @@ use crate::cli::output::{Output, warn};
 use crate::cli::saved_text;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::AdminClient;
-use file::{BackupFile, VALUES};
+use file::{BackupFile, OMITTED, VALUES};
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
@@ -29,6 +29,11 @@ pub fn back_up(client: &AdminClient, with_configs: bool) -> Result<Output, Statu
     let query = if with_configs { "" } else { "?configs=false" };
     let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
     let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
+    if sections.contains_key(OMITTED) {
+        warn(
+            "this backup lacks the configuration entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them without this warning, use --without-configs",
+        );
+    }
     if sections.contains_key(VALUES) {
         Ok(Output::json(&json))
     } else {

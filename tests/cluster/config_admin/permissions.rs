@@ -30,6 +30,24 @@ fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
     }
 }
 
+/// Asserts that a backup by `author` succeeds without the entries, and that this is reported when
+/// it is taken and when it is restored.
+fn assert_backup_warns(author: Operator<'_>, admin: Operator<'_>) {
+    let taken = author.run("backup", b"");
+    let restored = admin.run("restore INPUT", &taken.stdout);
+    for output in [&taken, &restored] {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}");
+        assert!(
+            stderr.contains("lacks the configuration entries"),
+            "{stderr}"
+        );
+    }
+    let backup: serde_json::Value = serde_json::from_slice(&taken.stdout).expect("JSON");
+    assert_eq!(backup["omitted"][0], "configs");
+    assert!(backup["configs"].is_null());
+}
+
 #[test]
 fn only_the_highest_role_or_a_config_permission_reveals_content() {
     let node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
@@ -46,17 +64,24 @@ fn only_the_highest_role_or_a_config_permission_reveals_content() {
     let assert_hidden = |headers: &str| assert_hidden(&node, headers, md5);
 
     // Without keys, anyone may read the admin port.
+    let demanded = http::request_with(
+        node.addresses.meta,
+        "GET",
+        "/api/operators?configs=true",
+        "",
+    );
+    assert!([401, 403].contains(&demanded.status), "{}", demanded.body);
     assert_hidden("");
     assert_eq!(nobody.names("").len(), 3);
-    nobody.fails("backup", b"", 1, &["--without-configs"]);
-    nobody.succeeds("backup --without-configs", b"");
+    assert_backup_warns(nobody, admin);
+    assert!(nobody.json("backup --without-configs")["omitted"].is_null());
 
     let operates = add_key(admin, "operates", "--may operate --subscribe * --publish *");
     assert_hidden(&format!("Authorization: Bearer {operates}\r\n"));
     let operates = admin.with(&operates);
     operates.fails("config get shop.yml", b"", 1, &["--read-config"]);
     operates.fails("config delete shop.yml", b"", 1, &["--write-config"]);
-    operates.fails("backup", b"", 1, &["--read-config '*'"]);
+    assert_backup_warns(operates, admin);
     let saves = add_key(admin, "saves", "--may read --read-config *");
     assert!(
         admin

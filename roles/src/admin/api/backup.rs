@@ -36,6 +36,9 @@ struct Backup {
     values: Vec<BackupValue>,
     clients_off: Vec<DisabledClient>,
     configs: Vec<ConfigRecord>,
+    /// The sections that the backup's author could not read.
+    #[serde(rename = "omitted")]
+    _omitted: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,10 +91,17 @@ pub(in crate::admin) async fn show(
         };
         out.write_list("{\"values\":[", values).await?;
         out.write_list("],\"clientsOff\":[", clients).await?;
-        // A release without configuration entries refuses even an empty section.
-        if !configs.is_empty() {
-            let records = configs.iter().map(|entry| ConfigRecord::of(entry));
-            out.write_list("],\"configs\":[", records).await?;
+        match &configs {
+            // A release without configuration entries refuses even an empty section.
+            Some(configs) if configs.is_empty() => {}
+            Some(configs) => {
+                let records = configs.iter().map(|entry| ConfigRecord::of(entry));
+                out.write_list("],\"configs\":[", records).await?;
+            }
+            None => {
+                out.write_list("],\"omitted\":[", ["configs"].iter())
+                    .await?
+            }
         }
         out.buffer.extend_from_slice(b"]}");
         out.sink.send(out.buffer.into()).await;
@@ -100,18 +110,19 @@ pub(in crate::admin) async fn show(
     Ok(reply::typed_body(reply::JSON, body.await?))
 }
 
-/// All configuration entries, or none if the caller asks for that. A backup never has only some.
-fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<ConfigStore, ApiError> {
-    if call.params.boolean("configs")? == Some(false) {
-        return Ok(ConfigStore::default());
-    }
+/// All configuration entries, or an empty store if the caller asks for none. A backup never has only
+/// some. `None` if the caller may not read them all: a backup job with the role `read` must keep
+/// working when a client writes the first entry.
+fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
     let configs = node.meta().configs().clone();
-    if configs.is_empty() || call.configs.may_read_all() {
-        return Ok(configs);
+    match call.params.boolean("configs")? {
+        Some(false) => Ok(Some(ConfigStore::default())),
+        _ if configs.is_empty() || call.configs.may_read_all() => Ok(Some(configs)),
+        None => Ok(None),
+        Some(true) => Err(ApiError::Forbidden {
+            why: "a backup of the configuration entries needs the admin token, the role administer, or a key with --read-config '*'",
+        }),
     }
-    Err(ApiError::Forbidden {
-        why: "a backup holds the configuration entries, so it needs the admin token, the role administer, or a key with --read-config '*'; to omit them, use --without-configs (over HTTP, ?configs=false)",
-    })
 }
 
 /// The values in the order in which they can be restored. An override needs the key that made it.

@@ -236,7 +236,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall backup",
         details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and configuration\n\
                   entries. It does not hold the registrations of connected clients. If the request fails, nothing is printed.\n\n\
-                  If configuration entries exist, the backup needs the permission to read them all, or `--without-configs`.",
+                  Without the permission to read all configuration entries, the backup omits them, and the command warns.",
         examples: &["rollcall backup > operators.json"],
     },
     HelpTopic {

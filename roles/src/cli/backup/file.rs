@@ -11,6 +11,8 @@ use crate::admin::configs::record::{self, ConfigRecord};
 pub(super) const VALUES: &str = "values";
 /// The section of the configuration entries.
 const CONFIGS: &str = "configs";
+/// The list of the sections that the backup's author could not read.
+pub(super) const OMITTED: &str = "omitted";
 
 /// What a file restores.
 #[derive(Default)]
@@ -42,6 +44,10 @@ impl BackupFile {
         for (kind, section) in sections {
             match section {
                 Value::Array(items) if kind == CONFIGS => file.configs = records(items)?,
+                Value::Array(_) if kind == OMITTED => file.warnings.push(
+                    "this backup lacks the configuration entries, because its author could not read them"
+                        .to_owned(),
+                ),
                 Value::Array(settings) => drop(file.settings.insert(kind, settings)),
                 _ => return Err(format!("the field {kind:?} is not a list")),
             }
