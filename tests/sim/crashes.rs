@@ -254,6 +254,10 @@ impl SimWorld {
         };
         let mut data =
             Data::new(tables, floor, journal).with_protection(limits::LIST_PROTECTION_PERIOD);
+        // As with and without a Nacos port.
+        if core.is_multiple_of(2) {
+            data.keep_versions_punctual();
+        }
         let services = found.replayed.services;
         data.recover(self.now.monotonic, grace, services);
         data.serve(self.now.monotonic);

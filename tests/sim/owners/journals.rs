@@ -96,6 +96,10 @@ impl ClusterWorld {
             Journal::new(incarnation, former, floor),
         );
         let mut data = data.with_protection(limits::LIST_PROTECTION_PERIOD);
+        // As with and without a Nacos port.
+        if node.is_multiple_of(2) {
+            data.keep_versions_punctual();
+        }
         let is_here = |it: &mut ReplayedService| {
             SLOTS.slot_of(it.data_info_id.ring_hash()).core(cores) == core
         };
