@@ -261,6 +261,10 @@ impl ClusterSnapshotBuilder {
     /// Encodes and saves the state. Each piece of a large one is a job of its own, so that the log is written in between.
     async fn save(&self) -> Result<Bytes, RaftFileError> {
         let (applied, size) = (self.applied.clone(), self.disk.snapshot_size().clone());
+        // The time allowed for the job follows the size, and the state may have grown manyfold since the previous snapshot.
+        let configs = applied.state.settings().configs();
+        let estimate = configs.bytes() + configs.len() * limits::CONFIG_OVERHEAD_BYTES;
+        size.set(size.get().max(estimate));
         let is_small = |data: &Bytes| data.len() <= limits::RAFT_SNAPSHOT_WRITE_BYTES;
         let encoded = self.disk.run_on_snapshot(move |file| {
             let data = Bytes::from(encode(&applied.state));
