@@ -44,7 +44,7 @@ class Driver(ConfigCommands):
 
     async def connect(self, command):
         config = ClientConfigBuilder().server_address(f"{command['host']}:{command['port']}")
-        config = config.namespace_id(command['instance'] or 'public').log_dir('log').cache_dir('cache').tls_config(tls())
+        config = config.namespace_id(command['instance'] or 'public').log_dir('log').cache_dir(os.environ['DRIVER_HOME']).tls_config(tls())
         if 'ACCESS_KEY' in os.environ:
             config = config.username(os.environ['ACCESS_KEY']).password(os.environ['SECRET_KEY'])
         self.naming = await NacosNamingService.create_naming_service(config.build())
