@@ -8,6 +8,7 @@ mod frame;
 mod handshake;
 mod hello;
 mod notice;
+mod protocols;
 mod refusal;
 mod secret;
 mod silence;
@@ -19,6 +20,7 @@ pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };
 pub use notice::LinkNotice;
+pub use protocols::PeerProtocols;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
 pub use secret::{InvalidSecretLength, Secret};
 pub use silence::{PeerSilence, SilenceTimer};

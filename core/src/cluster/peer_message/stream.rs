@@ -11,6 +11,7 @@ use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PeerMessage;
+use crate::cluster::link::ProtocolRange;
 use crate::encoding::delta::{ByteDelta, DELTA_BASE_BYTES_MAX, DeltaBase};
 use crate::limits;
 
@@ -18,8 +19,9 @@ use crate::limits;
 const KINDS: usize = 6;
 
 /// The encoder for the peer messages sent over one link.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct PeerEncoder {
+    protocol: u8,
     bases: [DeltaBase; KINDS],
     bytes: Vec<u8>,
 }
@@ -45,9 +47,34 @@ enum StreamItem<'a> {
     End,
 }
 
+impl Default for PeerEncoder {
+    fn default() -> Self {
+        Self::new(ProtocolRange::SUPPORTED.highest)
+    }
+}
+
 impl PeerEncoder {
-    /// Appends a message.
+    /// Creates the encoder for a link with this protocol version.
+    pub fn new(protocol: u8) -> Self {
+        Self {
+            protocol,
+            bases: Default::default(),
+            bytes: Vec::new(),
+        }
+    }
+
+    /// Appends a message. If the link's protocol lacks it, appends its older form or nothing.
     pub fn encode(&mut self, message: &PeerMessage, out: &mut Vec<u8>) {
+        if message.content.protocol() > self.protocol {
+            if let Some(content) = message.content.older_form() {
+                let older = PeerMessage {
+                    content,
+                    ..*message
+                };
+                self.encode(&older, out);
+            }
+            return;
+        }
         self.bytes.clear();
         write(message, &mut self.bytes);
         let kind = message.content.kind();
@@ -74,6 +101,11 @@ fn write(it: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 impl PeerDecoder {
+    /// Creates the decoder for a link with this protocol version.
+    pub fn new(_protocol: u8) -> Self {
+        Self::default()
+    }
+
     /// Passes each message of a frame to the callback, in order. The length of each string and list
     /// is checked against the input before memory is allocated.
     pub fn decode(
