@@ -223,6 +223,13 @@ impl<O: Observer> Engine<O> {
         }
     }
 
+    /// Records the protocol version of a link that this core has dialed. The driver calls it before
+    /// [`Self::on_linked`].
+    pub fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
+        self.data.set_peer_protocol(node, protocol);
+        self.session.set_peer_protocol(node, protocol);
+    }
+
     /// The link to a peer was established, so messages that were in flight before may be lost.
     pub fn on_linked(&mut self, node: NodeId) {
         self.settle();

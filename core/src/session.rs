@@ -25,6 +25,7 @@ mod service_side;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::cluster::link::PeerProtocols;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
 use crate::machine::{Instant, Machine, Now};
@@ -79,6 +80,7 @@ impl Session {
                 options,
                 meta: MetaState::default(),
                 is_isolated: false,
+                protocols: PeerProtocols::default(),
                 stats: Stats::default(),
             },
         }
@@ -97,6 +99,11 @@ impl Session {
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.context.identity.incarnation = incarnation.0;
         self.service_side.set_incarnation(incarnation.0);
+    }
+
+    /// Records the protocol version of the link to a peer.
+    pub(crate) fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
+        self.context.protocols.set(node, protocol);
     }
 
     /// Sets the nodes that this isolated node cannot reach, and with them the degraded slots.

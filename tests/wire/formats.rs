@@ -77,6 +77,36 @@ fn links() -> Json {
     layouts.with::<PeerPayload>().with::<PeerMessage>().listed()
 }
 
+/// The part of [`links`] that protocol 1 has: no appended variants, and no types that only they use.
+fn first_links() -> Json {
+    let mut layouts = links();
+    let variant_counts = [
+        ("Bound", 4),
+        ("Change", 2),
+        ("Content", 11),
+        ("Denial", 2),
+        ("ToData", 4),
+        ("ToReplica", 2),
+        ("ToSession", 4),
+    ];
+    for (name, count) in variant_counts {
+        let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
+        variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
+    }
+    loop {
+        let text = layouts.to_string();
+        let types = layouts.as_object_mut().unwrap();
+        let count = types.len();
+        types.retain(|name, _| {
+            let reference = json!({ "TYPENAME": name }).to_string();
+            ["Hello", "IpAddr", "Parcel"].contains(&name.as_str()) || text.contains(&reference)
+        });
+        if types.len() == count {
+            return layouts;
+        }
+    }
+}
+
 /// The layouts of the messages about leases.
 fn leases() -> Json {
     let layouts = Layouts::new().with::<IpAddr>().with::<SocketAddr>();
@@ -157,7 +187,9 @@ fn snapshot(last: Option<ClusterCommand>) -> String {
 /// The layouts that a protocol version added.
 fn added_in(protocol: u8) -> Json {
     match protocol {
-        1 => json!({ "links": links(), "commands": first_commands(), "snapshot": snapshot(None) }),
+        1 => {
+            json!({ "links": first_links(), "commands": first_commands(), "snapshot": snapshot(None) })
+        }
         2 => {
             let health = Layouts::new()
                 .with::<HealthReport>()
@@ -166,6 +198,7 @@ fn added_in(protocol: u8) -> Json {
         }
         3 => json!({ "links": leases() }),
         4 => json!({ "commands": commands(), "snapshot": snapshot(Some(config_write())) }),
+        5 => json!({ "links": links() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

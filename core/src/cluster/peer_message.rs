@@ -91,6 +91,29 @@ pub enum PeerPayload {
 }
 
 impl PeerPayload {
+    /// The lowest link protocol version that can carry this payload.
+    pub fn protocol(&self) -> u8 {
+        match self {
+            Self::ToData(_)
+            | Self::Resync(_)
+            | Self::Digests(_)
+            | Self::ToSession(_)
+            | Self::ResyncRequest
+            | Self::ToReplica(_)
+            | Self::ReplicaAck { .. }
+            | Self::ReplicaGap(_)
+            | Self::Sealed { .. }
+            | Self::RecoveryRequest { .. }
+            | Self::RecoveryResponse(_) => 1,
+        }
+    }
+
+    /// What a link with a version below [`Self::protocol`] carries instead. Without an older form,
+    /// the payload is lost on such a link.
+    fn older_form(&self) -> Option<Self> {
+        None
+    }
+
     /// Returns the class of similar payloads, for delta encoding.
     fn kind(&self) -> usize {
         match self {

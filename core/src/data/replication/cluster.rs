@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToSession;
+use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::Position;
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
@@ -44,6 +45,8 @@ impl ShardIdentity {
 pub(in crate::data) struct ShardCluster {
     pub(super) identity: ShardIdentity,
     pub(super) table: Arc<SlotTable>,
+    /// Which messages each peer understands.
+    pub(in crate::data) protocols: PeerProtocols,
     /// One entry for each slot of this core.
     roles: Vec<SlotRoles>,
     /// Slots with changes that were not sent to replicas yet.
@@ -91,6 +94,7 @@ impl ShardCluster {
         Self {
             identity,
             table,
+            protocols: PeerProtocols::default(),
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
             dirty: BTreeSet::new(),
             backlog: SnapshotBacklog::default(),
