@@ -1,32 +1,54 @@
-//! The node-wide memory budget for client registrations, from which each core reserves chunks.
+//! The memory budget of a node, which all cores share.
 //!
-//! A core uses its reserved chunks without synchronization, so the shared counters are rarely
-//! touched. Any one core may still use the whole budget.
+//! | Handle | For | If the budget is full |
+//! |---|---|---|
+//! | [`BudgetShare`] | what the node's own clients register | the registration is refused |
+//! | [`MemoryCharge`] | what the node must hold: stored and watched lists, history, link queues | it is counted anyway |
+//!
+//! Both update the shared counters only in steps, so the counters are rarely touched. Any one core
+//! may still use the whole budget.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use crate::limits;
 
-/// A node's memory budget for client registrations.
+/// A budget has at least this many chunks, so that the unused ones of all cores are a small part of it.
+const CHUNKS_MIN: usize = 1_024;
+/// A charge is counted again when it has changed by this part of a chunk.
+const STEPS_PER_CHUNK: usize = 16;
+
+/// A node's memory budget.
 #[derive(Debug)]
 pub struct MemoryBudget {
     limit: usize,
-    /// The bytes reserved by all cores.
+    /// The bytes reserved by all shares.
     reserved: AtomicUsize,
+    /// The sum of all charges.
+    charged: AtomicUsize,
     /// The size of the restored publishers that still await their clients. No core has reserved it.
     awaited: AtomicUsize,
     /// The initial size of the restored publishers, while any are awaited. All of them may return,
     /// even if the limit has been lowered since.
     replayed: AtomicUsize,
+    is_in_cluster: AtomicBool,
 }
 
-/// One core's part of the budget.
+/// One core's part of the budget, for memory that can be refused.
 #[derive(Debug)]
 pub struct BudgetShare {
     node: Arc<MemoryBudget>,
     reserved: usize,
     used: usize,
+    chunk_bytes: usize,
+}
+
+/// Memory that cannot be refused, but leaves less room for registrations. Dropping it releases it.
+#[derive(Debug)]
+pub struct MemoryCharge {
+    node: Arc<MemoryBudget>,
+    counted: usize,
+    step_bytes: usize,
 }
 
 impl MemoryBudget {
@@ -35,8 +57,10 @@ impl MemoryBudget {
         Arc::new(Self {
             limit,
             reserved: AtomicUsize::new(0),
+            charged: AtomicUsize::new(0),
             awaited: AtomicUsize::new(0),
             replayed: AtomicUsize::new(0),
+            is_in_cluster: AtomicBool::new(false),
         })
     }
 
@@ -51,7 +75,40 @@ impl MemoryBudget {
             node: Arc::clone(self),
             reserved: 0,
             used: 0,
+            chunk_bytes: self.chunk_bytes(),
         }
+    }
+
+    /// Creates an empty charge.
+    pub fn charge(self: &Arc<Self>) -> MemoryCharge {
+        MemoryCharge {
+            node: Arc::clone(self),
+            counted: 0,
+            step_bytes: self.chunk_bytes() / STEPS_PER_CHUNK,
+        }
+    }
+
+    /// Returns the sum of all charges.
+    pub fn charged_bytes(&self) -> usize {
+        self.charged.load(Relaxed)
+    }
+
+    /// Returns whether shares and charges together exceed the limit.
+    pub fn is_full(&self) -> bool {
+        !self.fits(0)
+    }
+
+    /// Returns whether `bytes` fit beside all shares and charges.
+    pub fn fits(&self, bytes: usize) -> bool {
+        self.reserved.load(Relaxed) + self.charged_bytes() + bytes <= self.limit
+    }
+
+    /// From here on, a share is refused only if the shares alone exceed the limit.
+    ///
+    /// A client that moves here from another node must keep its publishers, and only their owners
+    /// can tell them from new ones. So the owners refuse for a full cluster node.
+    pub(crate) fn enter_cluster(&self) {
+        self.is_in_cluster.store(true, Relaxed);
     }
 
     /// Records restored publishers of this size that await their clients.
@@ -76,10 +133,18 @@ impl MemoryBudget {
         awaited > 0 && self.reserved.load(Relaxed) + awaited > self.limit
     }
 
+    fn chunk_bytes(&self) -> usize {
+        (self.limit / CHUNKS_MIN).clamp(1, limits::BUDGET_CHUNK_BYTES)
+    }
+
     fn reserve(&self, bytes: usize) -> bool {
+        let mut limit = self.limit;
+        if !self.is_in_cluster.load(Relaxed) {
+            limit = limit.saturating_sub(self.charged_bytes());
+        }
         // Allow twice the restored size: their services use memory too, and some return with longer
         // names.
-        let limit = self.limit.max(2 * self.replayed.load(Relaxed));
+        let limit = limit.max(2 * self.replayed.load(Relaxed));
         let more = |reserved: usize| reserved.checked_add(bytes).filter(|&sum| sum <= limit);
         self.reserved.fetch_update(Relaxed, Relaxed, more).is_ok()
     }
@@ -102,6 +167,11 @@ impl BudgetShare {
         self.used
     }
 
+    /// Returns whether the node's shares and charges together exceed its limit.
+    pub fn is_node_full(&self) -> bool {
+        self.node.is_full()
+    }
+
     /// Returns whether `bytes` more may be used, reserving them from the node if necessary.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         let missing = (self.used + bytes).saturating_sub(self.reserved);
@@ -109,7 +179,7 @@ impl BudgetShare {
             return true;
         }
         // Other cores hold little unused memory. Near the limit, reserve only the bytes needed.
-        let chunks = missing.next_multiple_of(limits::BUDGET_CHUNK_BYTES);
+        let chunks = missing.next_multiple_of(self.chunk_bytes);
         let reserved = [chunks, missing]
             .into_iter()
             .find(|&bytes| self.node.reserve(bytes));
@@ -128,11 +198,36 @@ impl BudgetShare {
         }
         // Retain one chunk, so that small fluctuations do not touch the shared counter.
         let spare = self.reserved - self.used;
-        if spare >= 2 * limits::BUDGET_CHUNK_BYTES {
-            let returned = spare - limits::BUDGET_CHUNK_BYTES;
+        if spare / 2 >= self.chunk_bytes {
+            let returned = spare - self.chunk_bytes;
             self.node.reserved.fetch_sub(returned, Relaxed);
             self.reserved -= returned;
         }
+    }
+}
+
+impl Default for MemoryCharge {
+    fn default() -> Self {
+        MemoryBudget::new(usize::MAX).charge()
+    }
+}
+
+impl MemoryCharge {
+    /// Sets the size of the charge.
+    #[inline]
+    pub fn set(&mut self, bytes: usize) {
+        if bytes.abs_diff(self.counted) > self.step_bytes || bytes == 0 && self.counted > 0 {
+            // The addition wraps around, so it also subtracts.
+            let difference = bytes.wrapping_sub(self.counted);
+            self.node.charged.fetch_add(difference, Relaxed);
+            self.counted = bytes;
+        }
+    }
+}
+
+impl Drop for MemoryCharge {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -140,21 +235,47 @@ impl BudgetShare {
 mod tests {
     use super::*;
 
-    const CHUNK: usize = limits::BUDGET_CHUNK_BYTES;
+    const CHUNK: usize = 4_096;
+    const LIMIT: usize = CHUNKS_MIN * CHUNK;
 
     #[test]
     fn one_core_may_use_nearly_all_and_release_it_to_others() {
-        let node = MemoryBudget::new(10 * CHUNK);
+        let node = MemoryBudget::new(LIMIT);
         let (mut one, mut other) = (node.share(), node.share());
         assert!(other.has_room(1));
         other.replace(0, 1);
 
-        assert!(one.has_room(9 * CHUNK));
-        one.replace(0, 9 * CHUNK);
+        assert!(one.has_room(LIMIT - CHUNK));
+        one.replace(0, LIMIT - CHUNK);
         assert!(!one.has_room(1) && !other.has_room(CHUNK));
-        one.replace(9 * CHUNK, 0);
+        one.replace(LIMIT - CHUNK, 0);
 
-        assert!(other.has_room(8 * CHUNK));
+        assert!(other.has_room(LIMIT - 2 * CHUNK));
+    }
+
+    #[test]
+    fn a_charge_is_never_refused_and_takes_room_until_it_is_dropped() {
+        let node = MemoryBudget::new(LIMIT);
+        let (mut share, mut charge) = (node.share(), node.charge());
+
+        charge.set(3 * LIMIT);
+        assert!(node.is_full() && !share.has_room(1));
+        charge.set(LIMIT - 100);
+        assert!(!share.has_room(101) && share.has_room(100));
+        drop(charge);
+
+        assert_eq!(node.charged_bytes(), 0);
+    }
+
+    #[test]
+    fn a_full_cluster_node_admits_its_own_clients_up_to_the_limit() {
+        let node = MemoryBudget::new(LIMIT);
+        node.enter_cluster();
+        let (mut share, mut charge) = (node.share(), node.charge());
+        charge.set(2 * LIMIT);
+
+        assert!(share.is_node_full());
+        assert!(!share.has_room(LIMIT + 1) && share.has_room(LIMIT));
     }
 
     #[test]
