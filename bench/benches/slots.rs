@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use rollcall_core::cluster::link::Roles;
-use rollcall_core::cluster::slots::assigner::{assign, assign_initial};
+use rollcall_core::cluster::slots::assigner::{NodeZones, assign, assign_initial};
 use rollcall_core::cluster::slots::{
     NodeState, SlotCount, SlotRow, SlotTable, SlotTableNode, TableVersion,
 };
@@ -78,7 +78,7 @@ fn assignment(c: &mut Criterion) {
         });
         let balanced = table(nodes.clone());
         group.bench_function(format!("nothing_changed_{count}"), |b| {
-            b.iter(|| assign(black_box(&balanced), REPLICAS))
+            b.iter(|| assign(black_box(&balanced), &NodeZones::default(), REPLICAS))
         });
         let rows: Vec<SlotRow> = balanced.rows().map(|(_, row)| row.clone()).collect();
         let mut more = nodes.clone();
@@ -89,13 +89,13 @@ fn assignment(c: &mut Criterion) {
         });
         let joined = SlotTable::new(TableVersion::default(), more, Vec::new(), rows.clone());
         group.bench_function(format!("one_joins_{count}"), |b| {
-            b.iter(|| assign(black_box(&joined), REPLICAS))
+            b.iter(|| assign(black_box(&joined), &NodeZones::default(), REPLICAS))
         });
         let mut fewer = nodes;
         fewer[0].state = NodeState::Leaving;
         let left = SlotTable::new(TableVersion::default(), fewer, Vec::new(), rows);
         group.bench_function(format!("one_leaves_{count}"), |b| {
-            b.iter(|| assign(black_box(&left), REPLICAS))
+            b.iter(|| assign(black_box(&left), &NodeZones::default(), REPLICAS))
         });
     }
     group.finish();

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use crate::cluster::link::{Advertised, Roles};
+use crate::cluster::slots::assigner::NodeZones;
 use crate::cluster::slots::{self, NodeState, SlotCount, SlotTable, TableChange, TableVersion};
 use crate::limits;
 use crate::model::names::{Incarnation, Name, NodeId};
@@ -226,6 +227,11 @@ impl ClusterState {
     /// Iterates over the nodes in id order.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values()
+    }
+
+    /// Returns the zones of the nodes.
+    pub fn zones(&self) -> NodeZones {
+        NodeZones::new(self.nodes().map(|node| (node.id, &*node.zone)))
     }
 
     /// Returns the node with this id.

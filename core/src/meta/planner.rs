@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::slots::assigner::NodeZones;
 use crate::cluster::slots::plan::{self, Refill};
 use crate::cluster::slots::{SlotTable, TableChange, TableVersion};
 use crate::limits;
@@ -20,6 +21,7 @@ pub struct Planner {
     /// When that set last changed.
     same_since: Instant,
     lost: BTreeMap<NodeId, Instant>,
+    zones: NodeZones,
     last: Option<LastPlan>,
 }
 
@@ -52,6 +54,11 @@ impl Planner {
         }
     }
 
+    /// Sets the zones of the nodes in the last table.
+    pub fn set_zones(&mut self, zones: NodeZones) {
+        self.zones = zones;
+    }
+
     /// Returns the changes that the leader should propose for this replica count: once per table,
     /// and again if they had no effect. While rebalancing is paused, slots stay where they are.
     pub fn next(
@@ -76,7 +83,7 @@ impl Planner {
         if is_planned {
             return Vec::new();
         }
-        let mut changes = plan::next(table, replicas, refill);
+        let mut changes = plan::next(table, &self.zones, replicas, refill);
         if changes.is_empty() && is_stable {
             changes.extend(plan::settled(table));
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::Slot;
-use super::assigner::{self, TargetAssignment};
+use super::assigner::{self, NodeZones, TargetAssignment};
 use super::change::TableChange;
 use super::table::{NodeState, SlotRow, SlotTable};
 use crate::limits;
@@ -22,7 +22,8 @@ use crate::model::names::NodeId;
 pub enum Refill {
     /// All missing replicas.
     All,
-    /// Only those of slots with a single holder. A missing node may soon return with its data.
+    /// Only those of slots with a single holder, or with all holders in one of several zones. A
+    /// missing node may soon return with its data.
     Last,
     /// Only those of slots with a single holder, and nothing else changes: operators have paused
     /// rebalancing.
@@ -42,7 +43,12 @@ struct PlanBuilder {
 
 /// Returns the next changes toward the assigner's target for this replica count. Returns none if
 /// the target is reached or the transfer limits are.
-pub fn next(table: &SlotTable, replicas: usize, refill: Refill) -> Vec<TableChange> {
+pub fn next(
+    table: &SlotTable,
+    zones: &NodeZones,
+    replicas: usize,
+    refill: Refill,
+) -> Vec<TableChange> {
     let mut builder = PlanBuilder::default();
     for (_, row) in table.rows() {
         for node in transfer_targets(row) {
@@ -52,8 +58,8 @@ pub fn next(table: &SlotTable, replicas: usize, refill: Refill) -> Vec<TableChan
             *builder.handoffs.entry(row.owner).or_default() += 1;
         }
     }
-    for ((slot, row), target) in table.rows().zip(assigner::assign(table, replicas)) {
-        builder.plan(slot, row, &target, refill);
+    for ((slot, row), target) in table.rows().zip(assigner::assign(table, zones, replicas)) {
+        builder.plan(slot, row, &target, zones, refill);
     }
     let mut changes = activations(table);
     changes.extend(builder.changes());
@@ -94,14 +100,23 @@ fn activations(table: &SlotTable) -> Vec<TableChange> {
 }
 
 impl PlanBuilder {
-    fn plan(&mut self, slot: Slot, row: &SlotRow, target: &TargetAssignment, refill: Refill) {
+    fn plan(
+        &mut self,
+        slot: Slot,
+        row: &SlotRow,
+        target: &TargetAssignment,
+        zones: &NodeZones,
+        refill: Refill,
+    ) {
         let holders = row.holders().count();
         if refill == Refill::LastOnly && holders > 1 {
             return;
         }
         let is_full = holders > target.replicas.len();
+        let is_in_one_zone = || row.holders().all(|it| !zones.are_apart(row.owner, it));
+        let is_at_risk = || holders == 1 || target.spans_zones(zones) && is_in_one_zone();
         // Replacing an existing replica is not a refill.
-        let may_replicate = refill == Refill::All || is_full || holders == 1;
+        let may_replicate = refill == Refill::All || is_full || is_at_risk();
         if row.owner != target.owner {
             if may_replicate || row.has_replica_on(target.owner) {
                 self.move_to(target.owner, slot, row);
@@ -112,7 +127,15 @@ impl PlanBuilder {
         let mut missing = missing.filter(|node| !row.has_replica_on(*node)).peekable();
         let has_first_or_learner = row.first_replica.is_some() || row.learner().is_some();
         if missing.peek().is_none() {
-            self.settle(slot, row, target);
+            self.settle(slot, row, target, zones);
+        } else if !may_replicate && row.is_complete && row.learner().is_none() {
+            // While a replica is missing, one in another zone can still become the first.
+            let is_apart = |node: &NodeId| zones.are_apart(row.owner, *node);
+            if row.first_replica.is_some_and(|first| !is_apart(&first))
+                && let Some(node) = row.holders().find(is_apart)
+            {
+                self.add_learner(node, slot);
+            }
         } else if may_replicate && has_first_or_learner {
             for node in missing {
                 let started = self.follow.entry(node).or_default();
@@ -127,13 +150,13 @@ impl PlanBuilder {
 
     /// Handles a slot that has all its target replicas. It may have surplus ones, or the wrong
     /// first replica.
-    fn settle(&mut self, slot: Slot, row: &SlotRow, target: &TargetAssignment) {
+    fn settle(&mut self, slot: Slot, row: &SlotRow, target: &TargetAssignment, zones: &NodeZones) {
         if !row.is_complete || row.learner().is_some() {
             return;
         }
         let is_first_in_target = row
             .first_replica
-            .is_some_and(|it| target.replicas.contains(&it));
+            .is_some_and(|it| target.accepts_as_first(it, zones));
         match target.replicas.first() {
             Some(&first) if !is_first_in_target => self.add_learner(first, slot),
             _ => self.release_all_but(&target.replicas, slot, row),

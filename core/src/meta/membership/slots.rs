@@ -45,6 +45,7 @@ impl SlotDriver {
         };
         if table.version() > std::mem::replace(&mut self.seen, table.version()) {
             self.planner.on_table(turn.now, table);
+            self.planner.set_zones(turn.state().zones());
             self.reports.on_table(table, turn.me.id);
         }
         // The cores' first table must list this incarnation.

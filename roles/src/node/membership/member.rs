@@ -52,8 +52,8 @@ pub(crate) struct ClusterMember {
     pub(super) is_changing_roles: Cell<bool>,
     pub(super) state_server: StateServer,
     pub(super) clients: ClientCounts,
-    /// The cached slot statistics, with the version of their table.
-    pub(super) slot_stats: RefCell<(TableVersion, SlotFacts)>,
+    /// The cached slot statistics, with the version of their table and whether zones count.
+    pub(super) slot_stats: RefCell<((TableVersion, bool), SlotFacts)>,
     /// Wakes the task that runs the machine's timeouts.
     timer: Cell<Option<Waker>>,
     /// The tasks that wait for a change of the machine.

@@ -1,6 +1,6 @@
 //! The cluster status that the admin API and the metrics report.
 
-use rollcall_core::cluster::slots::assigner::assign;
+use rollcall_core::cluster::slots::assigner::{NodeZones, assign};
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::drained;
@@ -52,10 +52,18 @@ impl ClusterMember {
     /// Cached for each table, because commands that wait for a change poll often.
     fn slot_facts(&self, table: &SlotTable) -> SlotFacts {
         let mut counted = self.slot_stats.borrow_mut();
-        if counted.0 != table.version() || counted.1.replica_count != self.machine().copies() {
-            *counted = (table.version(), self.count_slots(table));
+        let key = (table.version(), self.has_zone_aware_leader());
+        if counted.0 != key || counted.1.replica_count != self.machine().copies() {
+            *counted = (key, self.count_slots(table));
         }
         counted.1.clone()
+    }
+
+    /// An older leader moves no replica for its zone, so nobody should wait for that.
+    fn has_zone_aware_leader(&self) -> bool {
+        self.leader().is_some_and(|leader| {
+            leader == self.me().id || self.links.protocol(leader) >= Some(NodeZones::PROTOCOL)
+        })
     }
 
     fn count_slots(&self, table: &SlotTable) -> SlotFacts {
@@ -63,7 +71,11 @@ impl ClusterMember {
         let data = || table.nodes().iter().filter(|node| node.roles.data);
         let leaving: Vec<_> = data().filter(is_leaving).map(|node| node.id).collect();
         let (data, replicas) = (data().count() - leaving.len(), self.machine().copies());
-        let target = assign(table, replicas);
+        let mut zones = NodeZones::default();
+        if self.has_zone_aware_leader() {
+            zones = self.state().zones();
+        }
+        let target = assign(table, &zones, replicas);
         let mut facts = SlotFacts {
             count: target.len(),
             replica_count: replicas,
@@ -71,7 +83,8 @@ impl ClusterMember {
             ..SlotFacts::default()
         };
         for ((_, row), target) in table.rows().zip(target) {
-            facts.moving += usize::from(row.handoff_from.is_some() || row.owner != target.owner);
+            let changes_owner = row.handoff_from.is_some() || row.owner != target.owner;
+            facts.moving += usize::from(changes_owner || target.is_better_spread_than(row, &zones));
             facts.incomplete += usize::from(!row.is_complete);
             facts.out_of_sync += usize::from(row.learner().is_some());
             facts.under_replicated += usize::from(row.holders().count() < replicas.min(data));

@@ -1,9 +1,10 @@
 //! Places each slot on a number of distinct nodes, by quota and then by the ring. A node retains
-//! its slots unless it is over quota.
+//! its slots unless it is over quota, or its zone has a copy that another zone lacks.
 
 use super::Candidate;
-use super::quotas::quotas;
+use super::quotas::{quotas, replica_quotas};
 use super::ring::HashRing;
+use super::zones::count_distinct;
 use crate::cluster::slots::Slot;
 
 /// The placement of all slots for one role: owner or replica.
@@ -16,6 +17,9 @@ pub(super) struct SlotPlacement<'a> {
     /// excluded.
     excluded: Vec<usize>,
     loads: Vec<AssignedLoad>,
+    /// How many copies of a slot may be in a zone that already has one. `None` if zones do not
+    /// matter.
+    repeats_max: Option<usize>,
 }
 
 /// The assignments of one node.
@@ -96,6 +100,7 @@ impl<'a> SlotPlacement<'a> {
             assigned,
             excluded,
             loads,
+            repeats_max: None,
         }
     }
 
@@ -103,14 +108,15 @@ impl<'a> SlotPlacement<'a> {
     /// preferred nodes if possible.
     pub(super) fn assign<'b>(&mut self, per_slot: usize, preferred: impl Fn(Slot) -> &'b [usize]) {
         let present: Vec<_> = self.loads.iter().map(|load| load.assigned).collect();
-        let mut capacity = vec![self.assigned.len(); self.nodes.len()];
-        self.excluded.iter().for_each(|&node| capacity[node] -= 1);
-        let quotas = quotas(
-            self.nodes,
-            &present,
-            &capacity,
-            per_slot * self.assigned.len(),
-        );
+        let quotas = if self.excluded.is_empty() {
+            let slots = self.assigned.len();
+            let capacity = vec![slots; self.nodes.len()];
+            quotas(self.nodes, &present, &capacity, per_slot * slots)
+        } else {
+            let zones = count_distinct(self.nodes.iter().map(|node| node.zone));
+            self.repeats_max = (zones > 1).then(|| (per_slot + 1).saturating_sub(zones));
+            replica_quotas(self.nodes, &present, &self.excluded, per_slot)
+        };
         for (load, quota) in self.loads.iter_mut().zip(quotas) {
             load.quota = quota;
         }
@@ -127,12 +133,19 @@ impl<'a> SlotPlacement<'a> {
         (0..self.nodes.len()).for_each(|node| self.fill_quota(node));
     }
 
-    /// Trims a slot to the given number of nodes. The node furthest over quota goes first, and the
-    /// last one on a tie.
+    /// Trims a slot to the given number of nodes, and until the missing zones fit. The node
+    /// furthest over quota goes first, and the last one on a tie.
     fn trim(&mut self, slot: Slot, per_slot: usize) {
-        while self.assigned[slot.index()].len() > per_slot {
+        loop {
             let assigned = &self.assigned[slot.index()];
-            let last = (0..assigned.len()).max_by_key(|&index| self.surplus(assigned[index]));
+            let is_spread = self.is_spread(slot, assigned.iter().copied());
+            if is_spread && assigned.len() <= per_slot {
+                return;
+            }
+            let may_go = |&index: &usize| is_spread || self.shares_zone(slot, assigned[index]);
+            let last = (0..assigned.len())
+                .filter(may_go)
+                .max_by_key(|&index| self.surplus(assigned[index]));
             let removed =
                 self.assigned[slot.index()].remove(last.expect("the slot has at least one node"));
             self.loads[removed].remove(slot);
@@ -141,15 +154,22 @@ impl<'a> SlotPlacement<'a> {
 
     /// Chooses the node for a vacancy.
     fn choose_node(&self, slot: Slot, preferred: &[usize]) -> usize {
-        let is_eligible = |&node: &usize| self.is_eligible(slot, node);
-        let has_room = |&node: &usize| is_eligible(&node) && self.loads[node].has_room();
+        let is_eligible = |&node: &usize| {
+            let assigned = self.assigned[slot.index()].iter().copied();
+            self.is_eligible(slot, node) && self.is_spread(slot, assigned.chain([node]))
+        };
+        let has_room = |&node: &usize| self.loads[node].has_room() && is_eligible(&node);
         let is_best = |&node: &usize| has_room(&node) && self.loads[node].core_has_room(slot);
-        let around = || self.ring.clockwise(slot);
+        let nearest = |fits: &dyn Fn(&usize) -> bool| {
+            // There are far fewer nodes than points on the ring.
+            (0..self.nodes.len()).find(fits)?;
+            self.ring.clockwise(slot).find(fits)
+        };
         let first_choice = preferred.iter().copied().find(has_room);
         first_choice
-            .or_else(|| around().find(is_best))
-            .or_else(|| around().find(has_room))
-            .or_else(|| around().find(is_eligible))
+            .or_else(|| nearest(&is_best))
+            .or_else(|| nearest(&has_room))
+            .or_else(|| nearest(&is_eligible))
             .expect("there are enough nodes for a slot's replicas")
     }
 
@@ -189,8 +209,10 @@ impl<'a> SlotPlacement<'a> {
         let assigned = &self.assigned[slot.index()];
         let offers = (0..assigned.len()).filter(|&index| {
             let load = &self.loads[assigned[index]];
+            let others = assigned.iter().copied().filter(|&it| it != assigned[index]);
             load.is_over_quota()
                 && (scope < BalanceScope::BothCores || load.is_core_over_quota(slot))
+                && self.is_spread(slot, others.chain([to]))
         });
         offers.max_by_key(|&index| self.surplus(assigned[index]))
     }
@@ -198,6 +220,22 @@ impl<'a> SlotPlacement<'a> {
     fn is_eligible(&self, slot: Slot, node: usize) -> bool {
         let is_barred = self.excluded.get(slot.index()) == Some(&node);
         !is_barred && !self.assigned[slot.index()].contains(&node)
+    }
+
+    /// Returns whether the owner and these replicas leave room for as many zones as possible.
+    fn is_spread(&self, slot: Slot, replicas: impl Iterator<Item = usize> + Clone) -> bool {
+        self.repeats_max.is_none_or(|repeats_max| {
+            let holders = replicas.chain([self.excluded[slot.index()]]);
+            let zones = holders.map(|node| self.nodes[node].zone);
+            zones.clone().count() - count_distinct(zones) <= repeats_max
+        })
+    }
+
+    /// Returns whether another copy of the slot is in this node's zone.
+    fn shares_zone(&self, slot: Slot, node: usize) -> bool {
+        let owner = self.excluded.get(slot.index());
+        let mut holders = self.assigned[slot.index()].iter().chain(owner);
+        holders.any(|&other| other != node && self.nodes[other].zone == self.nodes[node].zone)
     }
 
     fn surplus(&self, node: usize) -> usize {

@@ -1,8 +1,68 @@
-//! Divides a number of assignments among nodes by weight, to within one.
+//! Divides a number of assignments among nodes by weight, to within one, as far as their zones
+//! allow.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::Candidate;
+
+/// Returns each node's quota of replicas, if every slot has `per_slot` of them in as many zones as
+/// possible. `owners` has the owner of each slot.
+pub(super) fn replica_quotas(
+    nodes: &[Candidate],
+    current: &[usize],
+    owners: &[usize],
+    per_slot: usize,
+) -> Vec<usize> {
+    let mut capacity = vec![owners.len(); nodes.len()];
+    owners.iter().for_each(|&node| capacity[node] -= 1);
+    let mut zones = BTreeMap::<usize, Vec<usize>>::new();
+    for (index, node) in nodes.iter().enumerate() {
+        zones.entry(node.zone).or_default().push(index);
+    }
+    // Divides a number among some of the nodes, and returns the quotas of all.
+    let divide = |members: &[usize], current: &[usize], assignments| {
+        let select = |all: &[usize]| Vec::from_iter(members.iter().map(|&node| all[node]));
+        let some = Vec::from_iter(members.iter().map(|&node| nodes[node]));
+        let parts = quotas(&some, &select(current), &select(&capacity), assignments);
+        let mut all = vec![0; nodes.len()];
+        for (&node, part) in members.iter().zip(parts) {
+            all[node] = part;
+        }
+        all
+    };
+    // A zone can have one replica of each slot that it does not own. That is the most if there are
+    // enough zones for all copies, and the least otherwise.
+    let has_enough_zones = zones.len() > per_slot;
+    let bound = |zone: &[usize]| {
+        let owned = zone.iter().map(|&node| owners.len() - capacity[node]);
+        owners.len() - owned.sum::<usize>()
+    };
+    let (mut open, mut totals) = (Vec::from_iter(zones.into_values()), Vec::new());
+    let mut left = per_slot * owners.len();
+    loop {
+        // The totals ignore the current assignment, so that applying them does not change them.
+        let even = divide(&open.concat(), &vec![0; nodes.len()], left);
+        let total = |zone: &[usize]| zone.iter().map(|&node| even[node]).sum::<usize>();
+        let is_beyond_bound = |zone: &Vec<usize>| {
+            let (total, bound) = (total(zone), bound(zone));
+            total != bound && (total > bound) == has_enough_zones
+        };
+        let Some(index) = open.iter().position(is_beyond_bound) else {
+            totals.extend(open.into_iter().map(|zone| (total(&zone), zone)));
+            break;
+        };
+        let zone = open.remove(index);
+        left -= bound(&zone);
+        totals.push((bound(&zone), zone));
+    }
+    let mut all = vec![0; nodes.len()];
+    for (total, zone) in totals {
+        let parts = divide(&zone, current, total);
+        zone.iter().for_each(|&node| all[node] = parts[node]);
+    }
+    all
+}
 
 /// Returns each node's quota, up to its capacity. Remainders go to nodes that already have one, so
 /// recomputing an applied division gives the same result.
@@ -55,6 +115,7 @@ mod tests {
         let nodes = weights.iter().zip(1..).map(|(&weight, id)| Candidate {
             id: NodeId(id),
             weight,
+            zone: 0,
         });
         nodes.collect()
     }

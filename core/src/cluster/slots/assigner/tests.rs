@@ -39,6 +39,10 @@ fn with_nodes(table: &SlotTable, nodes: Vec<SlotTableNode>) -> SlotTable {
     SlotTable::new(TableVersion::default(), nodes, Vec::new(), rows.collect())
 }
 
+fn assign_in_one_zone(table: &SlotTable, replicas: usize) -> Vec<TargetAssignment> {
+    assign(table, &NodeZones::default(), replicas)
+}
+
 fn initial_table(weights: &[u16], count: SlotCount) -> SlotTable {
     let nodes = nodes(weights);
     let target = assign_initial(&nodes, count, REPLICAS);
@@ -167,7 +171,7 @@ fn a_node_that_joins_moves_its_own_part_and_no_more() {
         });
         let before = with_nodes(&before, more);
 
-        let target = assign(&before, REPLICAS);
+        let target = assign_in_one_zone(&before, REPLICAS);
 
         let (owned, replicated) = shares(&target)[&NodeId(100)];
         let (owners_moved, transfers) = moved(&before, &target);
@@ -200,7 +204,7 @@ fn a_node_that_leaves_moves_only_what_it_had() {
         };
         let before = with_nodes(&before, nodes);
 
-        let target = assign(&before, REPLICAS);
+        let target = assign_in_one_zone(&before, REPLICAS);
 
         assert!(!shares(&target).contains_key(&NodeId(1)), "it gets nothing");
         assert_on_distinct_nodes(&target, REPLICAS.min(weights.len() - 1));
@@ -223,9 +227,13 @@ fn an_applied_target_is_stable() {
         for count in [8, 1 << 10] {
             let mut table = initial_table(&weights(seed), SlotCount::new(count));
             for change in 0..4 {
-                let target = assign(&table, REPLICAS);
+                let target = assign_in_one_zone(&table, REPLICAS);
                 table = SlotTable::from_targets(table.nodes().to_vec(), Vec::new(), &target);
-                assert_eq!(assign(&table, REPLICAS), target, "{seed}, change {change}");
+                assert_eq!(
+                    assign_in_one_zone(&table, REPLICAS),
+                    target,
+                    "{seed}, change {change}"
+                );
 
                 let mut nodes = table.nodes().to_vec();
                 match change % 2 {
@@ -244,7 +252,7 @@ fn a_join_chooses_first_replicas_that_have_the_slot() {
     let mut nodes = before.nodes().to_vec();
     nodes.push(node(5, 2));
 
-    let target = assign(&with_nodes(&before, nodes), REPLICAS);
+    let target = assign_in_one_zone(&with_nodes(&before, nodes), REPLICAS);
 
     for ((slot, row), target) in before.rows().zip(&target) {
         let first = target.replicas[0];
@@ -274,7 +282,7 @@ fn a_leaving_owner_is_succeeded_by_a_replica() {
     nodes[2].state = NodeState::Leaving;
     let before = with_nodes(&before, nodes);
 
-    let target = assign(&before, REPLICAS);
+    let target = assign_in_one_zone(&before, REPLICAS);
 
     let rows = before
         .rows()
@@ -303,7 +311,7 @@ fn nothing_moves_without_an_eligible_node() {
     );
 
     let as_is: Vec<_> = rows.iter().map(TargetAssignment::from_row).collect();
-    assert_eq!(assign(&table, REPLICAS), as_is);
+    assert_eq!(assign_in_one_zone(&table, REPLICAS), as_is);
     assert_eq!(before.row(Slot(0)), &rows[0]);
 }
 

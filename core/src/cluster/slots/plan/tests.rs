@@ -8,6 +8,8 @@ use super::*;
 use crate::cluster::link::Roles;
 use crate::model::names::{Incarnation, mix};
 
+mod zones;
+
 const REPLICAS: usize = 3;
 const SLOTS: SlotCount = SlotCount::new(256);
 
@@ -69,8 +71,12 @@ fn most_transfers(table: &SlotTable) -> usize {
 
 /// Applies plans until there is nothing left to plan.
 fn run_plans(table: &mut SlotTable, refill: Refill) {
+    run_plans_in(table, &NodeZones::default(), refill);
+}
+
+fn run_plans_in(table: &mut SlotTable, zones: &NodeZones, refill: Refill) {
     for _ in 0..2_000 {
-        let changes = next(table, REPLICAS, refill);
+        let changes = next(table, zones, REPLICAS, refill);
         // A follower becomes a learner without a plan when the first replica is lost.
         let bound = limits::SLOT_TRANSFERS_MAX.max(most_transfers(table));
         let before: Vec<BTreeSet<_>> = table
@@ -95,7 +101,11 @@ fn run_plans(table: &mut SlotTable, refill: Refill) {
 }
 
 fn assert_at_target(table: &SlotTable) {
-    for ((slot, row), target) in table.rows().zip(assigner::assign(table, REPLICAS)) {
+    for ((slot, row), target) in
+        table
+            .rows()
+            .zip(assigner::assign(table, &NodeZones::default(), REPLICAS))
+    {
         let TargetAssignment { owner, replicas } = target;
         assert_eq!(row.owner, owner, "{slot:?}");
         let has: BTreeSet<_> = row.holders().skip(1).collect();
@@ -109,7 +119,7 @@ fn assert_at_target(table: &SlotTable) {
 fn while_paused_only_slots_with_one_holder_are_replicated() {
     let mut table = cluster(2);
     join(&mut table, node(3, 3));
-    assert!(next(&table, REPLICAS, Refill::LastOnly).is_empty());
+    assert!(next(&table, &NodeZones::default(), REPLICAS, Refill::LastOnly).is_empty());
 
     table.mark_down(NodeId(2), Incarnation(2), table.version().next());
     run_plans(&mut table, Refill::LastOnly);
@@ -218,7 +228,7 @@ fn plans_converge_despite_joins_and_failures() {
                     join(&mut table, node(id, number));
                 }
             }
-            for change in next(&table, REPLICAS, Refill::All) {
+            for change in next(&table, &NodeZones::default(), REPLICAS, Refill::All) {
                 apply(&mut table, &change);
             }
             let [complete, in_sync] = reports(&table);
