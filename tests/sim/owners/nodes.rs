@@ -325,7 +325,8 @@ impl ClusterWorld {
             .settings()
             .replicas()
             .unwrap_or(self.scenario.copies);
-        let planned = plan::next(&table, usize::from(copies), Refill::All);
+        let zones = self.meta.state().zones();
+        let planned = plan::next(&table, &zones, usize::from(copies), Refill::All);
         if !planned.is_empty() {
             return Err(format!("{planned:?} is left to be done"));
         }
