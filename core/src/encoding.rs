@@ -2,3 +2,5 @@
 
 pub(crate) mod delta;
 pub mod hessian;
+pub mod pem;
+pub mod saved_text;

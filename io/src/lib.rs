@@ -39,6 +39,7 @@ pub mod mesh;
 pub mod net;
 mod peer_socket;
 pub mod probe;
+pub mod process_group;
 pub mod raft_runtime;
 mod runtime;
 pub mod signal;

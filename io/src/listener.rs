@@ -131,6 +131,11 @@ pub fn bind_all(address: SocketAddr, cores: usize) -> Result<BoundPort, ListenEr
     })
 }
 
+/// Returns the error that [`bind_all`] would, without listening or waiting.
+pub fn check(address: SocketAddr) -> Result<(), ListenError> {
+    probe(address).map_err(|error| ListenError::new(address, error))
+}
+
 /// Binds one UDP socket per core, over which the kernel spreads the datagrams. Fails if the port is
 /// in use.
 pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket>, ListenError> {

@@ -16,12 +16,14 @@ use std::time::SystemTime;
 use futures_rustls::TlsAcceptor;
 use peer::PeerTlsConfigs;
 use revoked_names::{RevokedNames, RevokingVerifier};
+use rollcall_core::encoding::pem;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig, version};
 
 pub use client::{BlockingTlsStream, TlsClientFiles};
@@ -149,8 +151,7 @@ impl LoadedTls {
         let provider = provider();
         let chain = certificates(&files.certificate)?;
         let expires_ms = expiry_of(&files.certificate, &chain[0])?;
-        let key = PrivateKeyDer::from_pem_file(&files.key);
-        let key = key.map_err(|error| file_error(&files.key, error))?;
+        let key = private_key(&files.key, &files.certificate, &chain)?;
         let verifier = match &files.clients {
             Some(clients) => verifier(&clients.authority, clients.allows_anonymous, &provider)?,
             None => WebPkiClientVerifier::no_client_auth(),
@@ -198,10 +199,41 @@ fn provider() -> Arc<CryptoProvider> {
     })
 }
 
+fn read(file: &Path) -> Result<Vec<u8>, TlsFileError> {
+    std::fs::read(file).map_err(|error| file_error(file, format!("cannot be read: {error}")))
+}
+
+/// All sections of one kind in a PEM file.
+fn sections<T: PemObject>(file: &Path) -> Result<Vec<T>, TlsFileError> {
+    let text = pem::normalize(&read(file)?).map_err(|why| file_error(file, why))?;
+    let found: Result<_, _> = T::pem_slice_iter(text.as_bytes()).collect();
+    found.map_err(|error| file_error(file, error))
+}
+
+/// Reads the private key of `chain`, which is the content of the file `certificate`.
+fn private_key(
+    file: &Path,
+    certificate: &Path,
+    chain: &[CertificateDer<'static>],
+) -> Result<PrivateKeyDer<'static>, TlsFileError> {
+    let text = pem::normalize_key(&read(file)?).map_err(|why| file_error(file, why))?;
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
+    let key = key.map_err(|error| file_error(file, error))?;
+    match CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider()) {
+        Ok(_) => Ok(key),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            let why = format!(
+                "is not the key of the first certificate in {}",
+                certificate.display()
+            );
+            Err(file_error(file, why))
+        }
+        Err(error) => Err(file_error(file, error)),
+    }
+}
+
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
-    let found = CertificateDer::pem_file_iter(file).map_err(|error| file_error(file, error))?;
-    let found: Result<Vec<_>, _> = found.collect();
-    let found = found.map_err(|error| file_error(file, error))?;
+    let found = sections(file)?;
     if found.is_empty() {
         Err(file_error(file, "holds no certificate"))
     } else {
@@ -221,10 +253,7 @@ fn authorities(file: &Path) -> Result<Authorities, TlsFileError> {
         let added = roots.add(certificate);
         added.map_err(|error| file_error(file, error))?;
     }
-    let revoked = CertificateRevocationListDer::pem_file_iter(file);
-    let revoked: Result<_, _> = revoked.map_err(|error| file_error(file, error))?.collect();
-    let revoked = revoked.map_err(|error| file_error(file, error))?;
-    Ok((Arc::new(roots), revoked))
+    Ok((Arc::new(roots), sections(file)?))
 }
 
 fn verifier(

@@ -10,6 +10,7 @@ pub mod log;
 pub(crate) mod memory_shares;
 pub(crate) mod messages;
 pub(crate) mod node_guard;
+pub(crate) mod port_hint;
 pub(crate) mod printable;
 pub mod systemd;
 pub(crate) mod tls;

@@ -15,11 +15,15 @@ fn warnings(node: &Rollcall, line: &str) -> String {
 }
 
 #[test]
-fn a_command_warns_exactly_when_it_widens_access() {
+fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
     let node = Rollcall::start(1);
 
     for (line, expected) in [
         ("add-key orders --publish orders.*", ""),
+        (
+            "add-key orders --publish orders.a",
+            "key orders had the permission to publish orders.*",
+        ),
         ("add-key orders --publish orders.a", ""),
         (
             "add-key orders --publish orders.*",
@@ -104,5 +108,8 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
     );
     assert_eq!(restore(&node), "");
     // These keys close a registry that was open.
-    assert_eq!(restore(&fresh), "");
+    assert!(restore(&fresh).contains("clients now need one"));
+    warnings(&node, "remove-key orders");
+    warnings(&node, "add-key orders --publish orders");
+    assert!(restore(&node).contains("the secret of key orders has changed"));
 }

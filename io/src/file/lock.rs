@@ -83,6 +83,13 @@ impl DataDirectory {
         })
     }
 
+    /// Whether a process has locked the directory.
+    pub fn is_locked(path: &Path) -> bool {
+        let path = path.join(LOCK);
+        let file = check_regular_file(&path).and_then(|()| File::open(&path));
+        file.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path

@@ -5,11 +5,10 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::{TlsFileError, certificates, file_error, provider};
+use super::{TlsFileError, certificates, file_error, private_key, provider};
 
 /// How a client verifies nodes, and the certificate that it presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,10 +48,10 @@ impl TlsClientFiles {
         let Some((certificate, key)) = &self.identity else {
             return Ok(builder.with_no_client_auth());
         };
-        let read = PrivateKeyDer::from_pem_file(key);
-        let read = read.map_err(|error| file_error(key, error))?;
+        let chain = certificates(certificate)?;
+        let read = private_key(key, certificate, &chain)?;
         builder
-            .with_client_auth_cert(certificates(certificate)?, read)
+            .with_client_auth_cert(chain, read)
             .map_err(|error| file_error(key, error))
     }
 }

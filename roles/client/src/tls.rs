@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rollcall_core::encoding::pem;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -61,7 +62,9 @@ impl Tls {
         let Some((certificate, key)) = &self.shown else {
             return Ok(builder.with_no_client_auth());
         };
-        let held = PrivateKeyDer::from_pem_file(key).map_err(|error| file_error(key, error))?;
+        let text = pem::normalize_key(&read(key)?).map_err(|why| file_error(key, why))?;
+        let held = PrivateKeyDer::from_pem_slice(text.as_bytes());
+        let held = held.map_err(|error| file_error(key, error))?;
         let config = builder.with_client_auth_cert(certificates(certificate)?, held);
         config.map_err(|error| file_error(key, error))
     }
@@ -91,9 +94,13 @@ impl Tls {
     }
 }
 
+fn read(file: &Path) -> Result<Vec<u8>, Error> {
+    std::fs::read(file).map_err(|error| file_error(file, error))
+}
+
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found = CertificateDer::pem_file_iter(file).map_err(|error| file_error(file, error))?;
-    let found = found.collect::<Result<Vec<_>, _>>();
+    let text = pem::normalize(&read(file)?).map_err(|why| file_error(file, why))?;
+    let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| file_error(file, error))?;
     if found.is_empty() {
         Err(file_error(file, "contains no certificate"))

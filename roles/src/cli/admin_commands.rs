@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cli::args::{KeyPermissions, TimeScale};
 use crate::cli::error::Error;
@@ -16,6 +16,9 @@ use crate::runtime::admin_client::AdminClient;
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const READINESS_PATH: &str = "/readyz";
+/// What is left to do after a change of the meta nodes.
+const UPDATE_META: &str = "update [cluster] meta on every node before its next start";
 
 /// The response to a change.
 #[derive(Deserialize)]
@@ -100,23 +103,64 @@ impl AdminClient {
     }
 
     /// Lets a drained node hold slots again.
-    pub fn undrain(&self, node: &str) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/cluster/undrain?node={}", escaped(node)))
+    pub fn undrain(&self, node: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/cluster/undrain?node={}", escaped(node)))?;
+        Ok(Output::line(format!(
+            "{node} is not drained and can hold slots"
+        )))
     }
 
     /// Sets how many nodes store each service.
-    pub fn set_replica_count(&self, count: u8) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/cluster/copies?count={count}"))
+    pub fn set_replica_count(&self, count: u8) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/cluster/copies?count={count}"))?;
+        if count == 1 {
+            warn(
+                "with one replica, a node that fails loses its lists until their publishers are registered again",
+            );
+        }
+        Ok(Output::line(format!(
+            "Set the number of replicas to {count}"
+        )))
     }
 
     /// Pauses or resumes rebalancing.
-    pub fn pause_moves(&self, pause: bool) -> Result<(), StatusError> {
-        let word = if pause { "pause" } else { "resume" };
-        self.post_change(&format!("/api/cluster/moves/{word}"))
+    pub fn pause_moves(&self, pause: bool) -> Result<Output, StatusError> {
+        let (word, confirmation) = match pause {
+            true => ("pause", "Paused rebalancing until `rollcall moves resume`"),
+            false => ("resume", "Resumed rebalancing"),
+        };
+        self.post_change(&format!("/api/cluster/moves/{word}"))?;
+        Ok(Output::line(confirmation))
+    }
+
+    /// Confirms that the node is ready for clients. Otherwise the error has the reason.
+    pub fn ready(&self, as_json: bool) -> Result<Output, StatusError> {
+        let response = self.send("GET", READINESS_PATH, "")?;
+        if response.status == 503 {
+            let reason = response.message().unwrap_or_else(|| response.excerpt());
+            return Err(StatusError::Unavailable(format!(
+                "{} is not ready: {reason}",
+                self.address
+            )));
+        }
+        let text = response.accept(self, READINESS_PATH)?;
+        let degraded = text.trim().strip_prefix("degraded: ");
+        Ok(match degraded {
+            None if text.trim() != "ok" => return Err(self.unexpected("not a readiness check")),
+            _ if as_json => {
+                Output::json(&json!({ "ready": true, "degraded": degraded }).to_string())
+            }
+            Some(reason) => Output::line(format!("ready, but degraded: {reason}")),
+            None => Output::line("ready"),
+        })
     }
 
     /// Sets the scale of `lastRefTime` and confirms it, or without `wanted` names the current one.
-    pub fn last_ref_time(&self, wanted: Option<TimeScale>) -> Result<Output, StatusError> {
+    pub fn last_ref_time(
+        &self,
+        wanted: Option<TimeScale>,
+        as_json: bool,
+    ) -> Result<Output, StatusError> {
         let name = |scale| match scale {
             TimeScale::Milliseconds => "milliseconds",
             TimeScale::Legacy => "legacy",
@@ -127,8 +171,9 @@ impl AdminClient {
             None => self.request_json("GET", path, "")?,
         };
         Ok(Output::line(match wanted {
-            None => name(scale),
             Some(it) if it != scale => return Err(self.unexpected("the change was not confirmed")),
+            _ if as_json => return Ok(Output::json(&json!({ "scale": name(scale) }).to_string())),
+            None => name(scale),
             Some(TimeScale::Milliseconds) => {
                 "lastRefTime is now a time in milliseconds. Restart running Nacos clients: they ignore lists with lower values."
             }
@@ -138,14 +183,20 @@ impl AdminClient {
 
     /// Adds a remote data center with these servers. Subscribers with global scope see its
     /// services.
-    pub fn add_center(&self, name: &str, servers: &str) -> Result<(), StatusError> {
-        let (name, servers) = (escaped(name), escaped(servers));
-        self.post_change(&format!("/api/centers/add?name={name}&servers={servers}"))
+    pub fn add_center(&self, name: &str, servers: &str) -> Result<Output, StatusError> {
+        let query = format!("name={}&servers={}", escaped(name), escaped(servers));
+        self.post_change(&format!("/api/centers/add?{query}"))?;
+        Ok(Output::line(format!(
+            "Set the addresses of data center {name} to {servers}"
+        )))
     }
 
     /// Removes a remote data center.
-    pub fn remove_center(&self, name: &str) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/centers/remove?name={}", escaped(name)))
+    pub fn remove_center(&self, name: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/centers/remove?name={}", escaped(name)))?;
+        Ok(Output::line(format!(
+            "Removed data center {name}; subscribers no longer receive its providers"
+        )))
     }
 
     /// Adds an access key with these permissions, and returns the text that shows its secret.
@@ -183,8 +234,9 @@ impl AdminClient {
     }
 
     /// Revokes an access key.
-    pub fn remove_key(&self, name: &str) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/access/remove?name={}", escaped(name)))
+    pub fn remove_key(&self, name: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/access/remove?name={}", escaped(name)))?;
+        Ok(Output::line(format!("Removed access key {name}")))
     }
 
     /// All access keys, as JSON.
@@ -199,18 +251,24 @@ impl AdminClient {
     }
 
     /// Starts the meta role on a node.
-    pub fn add_meta(&self, node: &str) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/cluster/meta/add?node={}", escaped(node)))
+    pub fn add_meta(&self, node: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/cluster/meta/add?node={}", escaped(node)))?;
+        Ok(Output::line(format!(
+            "Added {node} to the meta nodes; {UPDATE_META}"
+        )))
     }
 
     /// Stops the meta role on a node.
-    pub fn remove_meta(&self, node: &str) -> Result<(), StatusError> {
-        self.post_change(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
+    pub fn remove_meta(&self, node: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/cluster/meta/remove?node={}", escaped(node)))?;
+        Ok(Output::line(format!(
+            "Removed {node} from the meta nodes; {UPDATE_META}"
+        )))
     }
 
     /// Adds the meta node `new`, then removes the meta node `old`. The node refuses the first step
     /// if the second cannot follow.
-    pub fn replace_meta(&self, old: &str, new: &str) -> Result<(), StatusError> {
+    pub fn replace_meta(&self, old: &str, new: &str) -> Result<Output, StatusError> {
         let (node, replacing) = (escaped(new), escaped(old));
         self.post_change(&format!(
             "/api/cluster/meta/add?node={node}&replacing={replacing}"
@@ -219,7 +277,10 @@ impl AdminClient {
             error.with_consequence(&format!(
                 "{new} was added, but removing {old} failed; finish with `rollcall meta remove {old}`"
             ))
-        })
+        })?;
+        Ok(Output::line(format!(
+            "Replaced meta node {old} with {new}; {UPDATE_META}"
+        )))
     }
 
     /// Recovers the cluster from this node's state, and returns a report for the operator.

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rollcall_core::auth::AccessKey;
+use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::admin::configs::import::ImportAction;
 use crate::cli::args::OnConflict;
 use crate::cli::configs::upload;
 use crate::cli::output::{Output, warn};
-use crate::cli::saved_text;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::AdminClient;
 use file::{BackupFile, OMITTED, VALUES};
@@ -55,11 +56,20 @@ pub fn restore(
         count => format!("Restored {count} settings"),
     };
     if with_configs && !file.configs.is_empty() {
-        upload::store(client, &file.configs, OnConflict::Overwrite).map_err(|error| {
+        let stored = upload::store(client, &file.configs, OnConflict::Overwrite).map_err(|error| {
             error.with_consequence(
                 "the settings were restored, but not all configuration entries; for a node whose release has none, use --without-configs",
             )
         })?;
+        let replaced = stored
+            .actions
+            .iter()
+            .filter(|it| **it == ImportAction::Overwrite);
+        if let count @ 1.. = replaced.count() {
+            warn(&format!(
+                "existing configuration entries were replaced, and their listeners notified: {count}"
+            ));
+        }
         report += &match file.configs.len() {
             1 => " and 1 configuration entry".to_owned(),
             count => format!(" and {count} configuration entries"),

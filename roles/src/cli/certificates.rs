@@ -17,6 +17,7 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
+use rollcall_core::encoding::pem;
 use rollcall_io::clock::Clock;
 use rollcall_io::tls::{IssuedCertificate, organization};
 use time::{Duration, OffsetDateTime};
@@ -322,7 +323,13 @@ impl CertificateFolder {
 
     fn read(&self, name: &str, extension: &str) -> Result<String, CertificateError> {
         let file = self.file(name, extension);
-        fs::read_to_string(&file).map_err(|error| CertificateError::File(file, error))
+        let normalize = if extension == "key" {
+            pem::normalize_key
+        } else {
+            pem::normalize
+        };
+        let text = fs::read(&file).and_then(|bytes| normalize(&bytes).map_err(io::Error::other));
+        text.map_err(|error| CertificateError::File(file, error))
     }
 
     /// Writes the key first, so that a reader of the new certificate finds the matching key.

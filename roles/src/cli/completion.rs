@@ -21,9 +21,10 @@ use serde_json::Value;
 
 use crate::admin::configs::record::DEFAULT_GROUP;
 use crate::cli::args::{ServiceName, help};
+use crate::cli::connect::{self, Listener};
 use crate::cli::status::{self, StatusError};
 use crate::cli::{configs, instance};
-use crate::config::Config;
+use crate::config::{Config, HTTP_VARIABLE};
 use crate::runtime::admin_client::AdminClient;
 
 /// The environment variable that names the shell requesting a completion.
@@ -148,7 +149,7 @@ fn command_with_completers(
     let config = value_of(words, "--config").map(PathBuf::from);
     let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
     let query = NameQuery {
-        http: value_of(words, "--http"),
+        http: value_of(words, "--http").or_else(|| std::env::var(HTTP_VARIABLE).ok()),
         namespace: value_of(words, "--namespace"),
         service: ServiceName {
             service: instance_service(words).unwrap_or_default(),
@@ -162,26 +163,18 @@ fn command_with_completers(
 
 fn add_completers(command: Command, parent: &str, query: &NameQuery) -> Command {
     let name = command.get_name().to_owned();
-    let default_address = default_http(&command);
+    let sends_requests = command.get_arguments().any(|it| it.get_id() == "http");
     let command = command.mut_args(|argument| {
         let names = NameKind::of(parent, &name, argument.get_id().as_str());
-        let Some((names, default_address)) = names.zip(default_address.clone()) else {
+        let Some(names) = names.filter(|_| sends_requests) else {
             return argument;
         };
         let query = query.clone();
         argument.add(ArgValueCompleter::new(move |prefix: &OsStr| {
-            query.candidates(names, &default_address, &prefix.to_string_lossy())
+            query.candidates(names, &prefix.to_string_lossy())
         }))
     });
     command.mut_subcommands(|it| add_completers(it, &name, query))
-}
-
-/// A command's default for `--http`.
-fn default_http(command: &Command) -> Option<String> {
-    let mut arguments = command.get_arguments();
-    let http = arguments.find(|it| it.get_id() == "http")?;
-    let default_address = http.get_default_values().first()?;
-    Some(default_address.to_string_lossy().into_owned())
 }
 
 /// The value of a flag in a possibly incomplete command line.
@@ -223,16 +216,10 @@ struct NameQuery {
 
 impl NameQuery {
     /// The names that start with `prefix`, or none if the node does not respond in time.
-    fn candidates(
-        &self,
-        names: NameKind,
-        default_address: &str,
-        prefix: &str,
-    ) -> Vec<CompletionCandidate> {
+    fn candidates(&self, names: NameKind, prefix: &str) -> Vec<CompletionCandidate> {
         let (sender, receiver) = mpsc::sync_channel(1);
-        let (query, default_address, of) =
-            (self.clone(), default_address.to_owned(), prefix.to_owned());
-        thread::spawn(move || sender.send(query.names(names, default_address, &of)));
+        let (query, of) = (self.clone(), prefix.to_owned());
+        thread::spawn(move || sender.send(query.names(names, &of)));
         let found = receiver
             .recv_timeout(QUERY_TIMEOUT)
             .ok()
@@ -244,16 +231,13 @@ impl NameQuery {
         matching.map(CompletionCandidate::new).collect()
     }
 
-    fn names(
-        &self,
-        names: NameKind,
-        default_address: String,
-        prefix: &str,
-    ) -> Option<BTreeSet<String>> {
-        let client = AdminClient::from_config(
-            self.http.clone().unwrap_or(default_address),
-            (self.config)()?,
-        );
+    fn names(&self, names: NameKind, prefix: &str) -> Option<BTreeSet<String>> {
+        let listener = match names {
+            NameKind::Services | NameKind::Instances | NameKind::Clients => Listener::Session,
+            _ => Listener::Meta,
+        };
+        let nodes = connect::clients(self.http.as_slice(), &(self.config)()?, listener);
+        let client = nodes.into_iter().next()?;
         let names = match names {
             NameKind::Services => client
                 .services(&self.service.group)

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
+use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
 use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::clock::Clock;
@@ -20,7 +21,6 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ConfigsCommand, EntryArgs, ListArgs, SetArgs};
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
-use crate::cli::saved_text::{self, BYTE_ORDER_MARK};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 use crate::runtime::admin_client::AdminClient;
@@ -60,8 +60,8 @@ struct ParsedEntry {
 }
 
 impl ConfigsCommand {
-    /// The address of the node to contact.
-    pub fn http(&self) -> &str {
+    /// The addresses of the nodes to contact.
+    pub fn http(&self) -> &[String] {
         match self {
             Self::Get { entry, .. } | Self::Delete { entry } => &entry.admin.http,
             Self::Set(args) => &args.entry.admin.http,

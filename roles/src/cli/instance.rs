@@ -66,16 +66,15 @@ struct Routes {
 }
 
 impl InstanceCommand {
-    /// The address of the node to contact.
-    pub fn http(&self) -> &str {
+    /// The addresses of the nodes to contact.
+    pub fn http(&self) -> &[String] {
         match self {
-            Self::List { node, .. } => &node.http,
+            Self::List { node, .. } | Self::Overrides { node, .. } => &node.http,
             Self::Offline(target)
             | Self::Online(target)
             | Self::Weight { target, .. }
             | Self::Metadata { target, .. } => &target.instance.node.http,
             Self::Lift(instance) => &instance.node.http,
-            Self::Overrides { http, .. } => http,
         }
     }
 

@@ -9,10 +9,36 @@ use rollcall_core::cluster::link::Secret;
 use rollcall_io::file::replace;
 use rollcall_io::host::random_bytes;
 
-use crate::config::ClusterConfig;
+use crate::config::{ClusterConfig, Config};
 
 /// The file in which a standalone node keeps the root secret.
 const FILE: &str = "access.root";
+/// Marks the data directory of a node that ignores the byte order mark in its secret file.
+const DECODED_MARKER: &str = "secret.decoded";
+
+/// Earlier releases took a byte order mark for a part of the cluster secret. A node that joined its
+/// cluster that way keeps that secret, or it would lose its peers and its access keys.
+pub(crate) fn keep_undecoded_secret(
+    config: &mut Config,
+    data: &Path,
+    is_member: bool,
+) -> io::Result<()> {
+    let marker = data.join(DECODED_MARKER);
+    let undecoded = config.cluster.undecoded_secret.take();
+    if undecoded.is_none() || !config.cluster.is_enabled() || marker.exists() {
+        return Ok(());
+    }
+    if !is_member {
+        return replace(&marker, b"").map_err(io::Error::other);
+    }
+    config.cluster.secret = undecoded;
+    let warning = "[cluster] secret_file has a byte order mark, which is part of this node's secret; a node with an empty data \
+                   directory ignores the mark and cannot join: save the file as UTF-8 without it and restart all nodes together, \
+                   which changes the secrets of all access keys";
+    tracing::warn!(target: "rollcall", "{warning}");
+    config.input_warnings.push(warning.to_owned());
+    Ok(())
+}
 
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
 /// standalone node generates its own, and fsyncs it before use.
@@ -67,6 +93,29 @@ mod tests {
         assert_eq!(mode & 0o777, 0o600);
         load_or_create(&file).expect("written");
         assert_eq!(fs::read(&file).expect("written"), saved);
+    }
+
+    #[test]
+    fn only_a_node_that_joined_with_a_byte_order_mark_in_its_secret_keeps_it() {
+        let [upgraded, fresh] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder"));
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let (plain, marked) = ("correct-horse-battery", "\u{feff}correct-horse-battery");
+        fs::write(&file, marked).expect("a file of ours");
+        let starts_with = |data: &Path, is_member, secret: &str| {
+            let variables = [
+                ("META", "127.0.0.1".into()),
+                ("SECRET_FILE", file.path().display().to_string()),
+            ];
+            let variables =
+                variables.map(|(key, value)| (format!("ROLLCALL__CLUSTER__{key}"), value));
+            let mut config = Config::load(None, variables, []).expect("valid");
+            keep_undecoded_secret(&mut config, data, is_member).expect("a folder of ours");
+            config.cluster.secret == Secret::new(secret.as_bytes()).ok()
+        };
+
+        assert!(starts_with(upgraded.path(), true, marked));
+        assert!(starts_with(fresh.path(), false, plain));
+        assert!(starts_with(fresh.path(), true, plain));
     }
 
     #[test]

@@ -21,6 +21,7 @@ use rollcall_io::http::{
 
 use crate::admin::is_nacos_admin_path;
 use crate::admin::reply;
+use crate::runtime::port_hint::PortHint;
 
 use super::gateway::{Gateway, HttpError};
 use super::http::{self, HttpApi, V1Call, is_v1_path};
@@ -247,6 +248,7 @@ impl HttpService for HttpPort {
             // The server leaves the body out.
             request.head.method = Method::GET;
         }
+        let is_nacos = matches!(destination, Destination::Nacos(_));
         let result = match destination {
             Destination::V1(call) => self.http.handle(&call, &request).await,
             Destination::Nacos(path) => self.call_nacos(&path, &request).await,
@@ -254,6 +256,12 @@ impl HttpService for HttpPort {
             Destination::Console => Ok(self.redirect_to_console(&request)),
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
+        if is_nacos
+            && response.status() == StatusCode::NOT_FOUND
+            && !request.head.uri.path().starts_with(context_path::STANDARD)
+        {
+            PortHint::add(&mut response, self.admin_port);
+        }
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             // A load balancer can then send the retry to another node.
             let close = HeaderValue::from_static("close");

@@ -48,9 +48,10 @@ fn every_key_refuses_an_odd_value_or_prints_it_so_that_it_loads_again() {
             let variable = (environment_variable(section, key), value.to_owned());
             match Config::load(None, [variable], []) {
                 Err(errors) => assert_eq!(errors.to_string().lines().count(), errors.0.len()),
-                // The token is printed masked.
-                Ok(config) if config.admin.token.is_some() => (),
-                Ok(config) => {
+                // Secrets are printed masked.
+                Ok(config) if config.admin.token.is_some() || config.cluster.secret.is_some() => (),
+                Ok(mut config) => {
+                    config.input_warnings.clear();
                     let again = parse("printed", &config.to_string());
                     assert_eq!(again, Ok(config), "[{section}] {key} = {value:?}");
                 }
@@ -68,7 +69,7 @@ fn a_file_that_is_huge_not_utf8_or_deeply_nested_is_refused() {
 
     for (bytes, problem) in [
         (vec![b'#'; (1 << 20) + 1], "larger than 1048576 bytes"),
-        (b"\xff\xfe[\0n\0".to_vec(), "not UTF-8"),
+        (b"[node]\n# \xb7\xfe".to_vec(), "not UTF-8 (line 2)"),
         (nested.into_bytes(), "line 2"),
         (dotted.into_bytes(), "line 1"),
         (long_key.into_bytes(), "[node] aaaa"),

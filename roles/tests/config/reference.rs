@@ -26,7 +26,18 @@ A node needs no configuration. Set a key in any of three ways. Flags override va
 | Flag, for the keys that have one | `--drain-ms 10000` |
 
 In variables and flags, write a list with commas and without quotes or brackets: `--open bolt,nacos`. Keys that end in
-`_ms` are in milliseconds, and keys that end in `_s` are in seconds.
+`_ms` are in milliseconds, keys that end in `_s` are in seconds, and keys with `bytes` are in bytes. All of them also
+accept a value with a unit:
+
+| Kind | Units | Examples |
+|---|---|---|
+| Duration | `ms`, `s`, `m`, `h`, `d` | `drain_ms = "5s"`, `--drain-ms 1m30s` |
+| Size | `B`; `KiB`, `MiB`, `GiB`, `TiB` (or `Ki`, `Mi`, `Gi`, `Ti`); `kB`, `MB`, `GB`, `TB` | `published_bytes_max = "4GiB"` |
+
+Text files may have a byte order mark and Windows line breaks, and may be UTF-16. Whitespace around the value of a variable
+is ignored. So are quotes, with a warning; only the name of the cluster keeps them. A variable that resembles a setting, such
+as `ROLLCALL_NODE_ZONE`, has no effect and causes a warning. A relative path in the file starts from the working directory.
+A certificate, key, secret or token that is not found there is looked for next to the configuration file.
 
 To validate a configuration and print the effective values, run:
 
@@ -34,8 +45,10 @@ To validate a configuration and print the effective values, run:
 rollcall check-config --config rollcall.toml
 ```
 
-The output is a valid configuration file, except that the admin token is masked. An unknown key or an invalid value is an
-error: the command, like the node, prints one line for each error and exits with code 64.
+The output is a valid configuration file, except that secrets are masked. An unknown key or an invalid value is an
+error: the command, like the node, prints one line for each error and exits with code 64. The command also
+reads the TLS files and the data directory as a start does, and exits with 69 if the node would refuse them. What depends on
+the host or the user, such as a port in use, is a warning; with `--strict` it is an error too.
 
 On SIGHUP a node reloads `[log] filter`, `[log] follow_one_in` and the TLS files. Other changes need a restart.
 

@@ -116,7 +116,8 @@ fn every_manual_page_that_another_refers_to_is_written() {
 
     let (code, printed, stderr) = output(rollcall(&["man", "--out-dir"]).arg(&directory));
 
-    assert_eq!((code, printed.as_str(), stderr.as_str()), (Some(0), "", ""));
+    assert_eq!((code, printed.as_str()), (Some(0), ""));
+    assert!(stderr.contains("wrote the manual pages"), "{stderr}");
     let read = |name: &str| std::fs::read_to_string(directory.join(format!("{name}.1")));
     assert_eq!(
         read("rollcall").expect("the main page"),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::auth::AccessKey;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster_settings::is_record;
@@ -200,13 +201,59 @@ pub(in crate::admin) async fn restore(
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
     // The entries come last, after the keys that protect them.
     let mut commands = commands(node, backup)?;
+    let effects = side_effects(&node.meta(), &commands, access.requires_keys);
     let puts = ConfigCommand::put_all(entries, true);
     commands.extend(puts.into_iter().map(MetaCommand::Config));
-    let response = openness::apply(node, access, commands, None).await?;
+    let response = openness::apply_with_effects(node, access, commands, None, effects).await?;
     Ok(match detail {
         Some(detail) => with_detail(response, detail),
         None => response,
     })
+}
+
+/// What restoring does to settings and clients that exist. Changes of single keys are reported separately.
+fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<String> {
+    let (mut effects, mut has_keys) = (Vec::new(), false);
+    let switches = Switch::ALL.map(Switch::data_info_id);
+    for command in commands {
+        match command {
+            MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id) => {
+                has_keys = true
+            }
+            MetaCommand::Put {
+                data_info_id,
+                value,
+                ..
+            } if switches.contains(data_info_id) => {
+                effects.push(format!(
+                    "the switch {} is now {value}",
+                    data_info_id.data_id()
+                ));
+            }
+            MetaCommand::Put { data_info_id, .. }
+                if state
+                    .provided(data_info_id)
+                    .is_some_and(|it| it.value.is_some()) =>
+            {
+                effects.push(format!("the existing value of {data_info_id} was replaced"));
+            }
+            MetaCommand::AppsOff(clients) => {
+                effects.push(format!(
+                    "clients that were enabled are now disabled: {}",
+                    clients.len()
+                ));
+            }
+            _ => {}
+        }
+    }
+    if has_keys && !requires_keys && !AccessKey::any_exists(state) {
+        effects.push(
+            "the registry had no access keys, and clients now need one unless the key anonymous admits them; the keys \
+             have their previous secrets only if the cluster's name and secret, or access.root, are the same"
+                .to_owned(),
+        );
+    }
+    effects
 }
 
 /// The commands that bring the node's settings in line with `backup`.

@@ -1,4 +1,5 @@
-//! Finds out whether a change of the settings leaves the registry more open, and says how.
+//! Finds out whether a change of the settings leaves the registry more open or locks clients out,
+//! and says how.
 //!
 //! It compares the state before and after, so the result does not depend on the route that made the
 //! change.
@@ -82,6 +83,34 @@ impl Restrictions {
         }
         warnings
     }
+
+    /// What the holders of keys that still exist could do `before`, and can no longer.
+    fn losses(&self, before: &Self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (name, key) in &self.keys {
+            let Some(earlier) = before.keys.get(name) else {
+                continue;
+            };
+            if earlier.born_ms != key.born_ms && &**name != ANONYMOUS {
+                warnings.push(format!(
+                    "the secret of key {name} has changed, so clients with the previous secret are refused"
+                ));
+            }
+            let losses = gains(earlier, Some(key), false).into_iter();
+            warnings.extend(losses.map(|loss| match loss {
+                Gain::Services(what) => {
+                    format!("access is narrowed: key {name} had the permission to {what}")
+                }
+                Gain::Role(role) => {
+                    format!(
+                        "access is narrowed: key {name} lost the admin role {}",
+                        role.as_str()
+                    )
+                }
+            }));
+        }
+        warnings
+    }
 }
 
 /// Something that a key may do and could not before.
@@ -158,12 +187,23 @@ struct ChangeResponse<'a> {
 }
 
 /// Commits the commands in order, up to the first refusal. The response has `data`, and warns about
-/// each way in which the registry has become more open.
+/// each way in which access has changed.
 pub(super) async fn apply(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: Vec<MetaCommand>,
     data: Option<Value>,
+) -> Result<HttpResponse, ApiError> {
+    apply_with_effects(node, access, commands, data, Vec::new()).await
+}
+
+/// Like [`apply`]. If all commands succeed, the response also warns about their other `effects`.
+pub(super) async fn apply_with_effects(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: Vec<MetaCommand>,
+    data: Option<Value>,
+    effects: Vec<String>,
 ) -> Result<HttpResponse, ApiError> {
     let before = commands.iter().any(changes_restrictions);
     let before = before.then(|| Restrictions::of(&node.meta()));
@@ -174,7 +214,12 @@ pub(super) async fn apply(
         outcome = proposed.map(|applied| applied.map(|it| affected + it.affected));
     }
     let mut warnings = before.map_or_else(Vec::new, |before| {
-        Restrictions::of(&node.meta()).warnings(&before, access.requires_keys)
+        let now = Restrictions::of(&node.meta());
+        [
+            now.warnings(&before, access.requires_keys),
+            now.losses(&before),
+        ]
+        .concat()
     });
     // The commands before a failed one have taken effect.
     let with_warnings = |why: String| {
@@ -187,10 +232,11 @@ pub(super) async fn apply(
         Err(error) if warnings.is_empty() => return Err(error),
         Err(error) => return Ok(reply::refused(&with_warnings(error.to_string()))),
     };
+    warnings.splice(..0, effects);
     if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
         warnings.truncate(WARNINGS_MAX);
         warnings.push(format!(
-            "access is widened in {more} more ways; see `rollcall access list`"
+            "the change has {more} more side effects; see `rollcall access list`"
         ));
     }
     let mut response = reply::json(&ChangeResponse {
@@ -266,6 +312,23 @@ mod tests {
 
             assert_eq!(!warnings.is_empty(), is_wider, "{before} to {now}");
         }
+    }
+
+    #[test]
+    fn another_secret_and_lost_permissions_are_named() {
+        let mut before = keys(&[]);
+        let key = AccessKey::new(vec!["x".into(), "y".into()], Vec::new(), AdminRole::Read, 2);
+        before.keys.insert("a".into(), key);
+
+        assert_eq!(
+            keys(&[("a", "x"), ("b", "z")]).losses(&before),
+            [
+                "the secret of key a has changed, so clients with the previous secret are refused",
+                "access is narrowed: key a had the permission to publish y",
+                "access is narrowed: key a lost the admin role read",
+            ]
+        );
+        assert!(before.losses(&before).is_empty());
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 use rollcall_io::tls::{IssuedCertificate, RevokedName};
 
 use super::{CertificateError, replace};
@@ -132,11 +133,14 @@ fn records(file: &Path) -> Result<Vec<(Vec<u8>, String)>, CertificateError> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(|error| CertificateError::File(file.to_owned(), error))?,
     };
-    let records = text.lines().filter_map(|line| {
-        let (serial, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let serial = decode_hex(serial).filter(|serial| !serial.is_empty())?;
-        Some((serial, rest.to_owned()))
-    });
+    let records = text
+        .trim_start_matches(BYTE_ORDER_MARK)
+        .lines()
+        .filter_map(|line| {
+            let (serial, rest) = line.split_once(' ').unwrap_or((line, ""));
+            let serial = decode_hex(serial).filter(|serial| !serial.is_empty())?;
+            Some((serial, rest.to_owned()))
+        });
     Ok(records.collect())
 }
 

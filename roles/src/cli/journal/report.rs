@@ -5,6 +5,8 @@ use std::fmt;
 
 use rollcall_core::data::journal::segment::Tail;
 
+use serde_json::json;
+
 use super::{JournalFault, JournalReport, SegmentEnd, SegmentReport, ShardReport};
 
 const SEGMENTS: [&str; 6] = ["core", "segment", "bytes", "records", "damaged", "state"];
@@ -51,6 +53,37 @@ impl fmt::Display for JournalReport {
         self.faults
             .iter()
             .try_for_each(|fault| writeln!(f, "  {fault}"))
+    }
+}
+
+impl JournalReport {
+    /// The report as JSON.
+    pub fn json(&self) -> String {
+        let cores = self.shards.iter().map(|shard| {
+            let segments = shard.segments.iter().map(|it| {
+                json!({
+                    "number": it.number, "bytes": it.bytes, "records": it.records,
+                    "damaged": it.damaged, "state": it.end.to_string(),
+                })
+            });
+            json!({
+                "core": shard.core, "bytes": shard.bytes(), "liveBytes": shard.live_bytes,
+                "publishers": shard.publishers, "services": shard.services,
+                "versionLimit": shard.version_limit.map(|it| it.number().to_string()),
+                "segments": segments.collect::<Vec<_>>(),
+            })
+        });
+        let damage = self.faults.iter().map(
+            |it| json!({ "path": it.path.to_string_lossy(), "range": it.range, "reason": it.why }),
+        );
+        let report = json!({
+            "path": self.path.to_string_lossy(),
+            "generation": self.current.generation,
+            "clusterId": self.cluster.map(|it| format!("{it:016x}")),
+            "cores": cores.collect::<Vec<_>>(),
+            "damage": damage.collect::<Vec<_>>(),
+        });
+        report.to_string()
     }
 }
 

@@ -9,9 +9,7 @@ const QUOTED_CHARS_MAX: usize = 500;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No response came from this address.
-    #[error(
-        "cannot reach {0}: {1}; check that the node is running and that --http names its HTTP port"
-    )]
+    #[error("cannot reach {0}: {1}; {advice}", advice = advice(.1))]
     Unreached(String, io::Error),
     /// The peer at this address is not a node, or runs an incompatible version.
     #[error(
@@ -48,6 +46,25 @@ impl Error {
             Self::Explained(lines) => lines.clone(),
             _ => vec![self.to_string()],
         }
+    }
+}
+
+/// What to check after this failure of a connection.
+fn advice(error: &io::Error) -> &'static str {
+    let text = error.to_string();
+    match error.kind() {
+        io::ErrorKind::NotFound => "check the name in --http or ROLLCALL_HTTP",
+        // These come from TLS.
+        io::ErrorKind::InvalidData if text.contains("invalid peer certificate") => {
+            "check [tls] authority, and that the node's certificate is valid for the host in --http"
+        }
+        io::ErrorKind::InvalidData if text.contains("fatal alert") => {
+            "the node refused the TLS connection: check the client certificate in [tls] certificate and key"
+        }
+        io::ErrorKind::InvalidData => {
+            "the port does not seem to use TLS: try --http without https://"
+        }
+        _ => "check that the node is running and that --http names its HTTP port",
     }
 }
 

@@ -11,10 +11,13 @@ use serde_json::Value;
 
 use super::AdminClient;
 use super::error::{Error, quoted};
+use crate::runtime::port_hint::PortHint;
 
 /// The longest response that is read: room for a backup of the largest settings and
 /// configuration entries, in which a byte may take six.
 const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
+/// The first bytes of a TLS alert.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
@@ -24,6 +27,10 @@ pub(crate) struct AdminResponse {
     /// The HTTP status code.
     pub(crate) status: u16,
     body: String,
+    /// Where the node serves the paths that this port does not.
+    pub(super) hint: Option<PortHint>,
+    /// The port in `hint`, if the node could not be reached there.
+    pub(super) unreached_port: Option<u16>,
 }
 
 /// The fields in which a node reports a failure. They may have any type, so that a malformed failure is still a failure.
@@ -57,6 +64,11 @@ impl AdminResponse {
             let why = format!("{at}: incomplete response; retry, or check the node's log");
             Error::Unavailable(why)
         };
+        if bytes.starts_with(&TLS_ALERT) {
+            return Err(not_a_node(
+                "the port requires TLS, so its address must start with https://",
+            ));
+        }
         if !bytes.starts_with(b"HTTP/") {
             return Err(not_a_node("the response is not HTTP"));
         }
@@ -71,6 +83,7 @@ impl AdminResponse {
         };
         // A backup can take hundreds of megabytes, so the body is not copied.
         let (start, length) = (bytes.len() - response.body.len(), body.map(<[u8]>::len));
+        let hint = PortHint::find(&bytes[..start]);
         bytes.drain(..start);
         bytes.truncate(length.ok_or_else(incomplete)?);
         let body = match String::from_utf8(bytes) {
@@ -78,7 +91,12 @@ impl AdminResponse {
             Err(_) if status == 200 => return Err(not_a_node("the response is not UTF-8")),
             Err(_) => String::new(),
         };
-        Ok(Self { status, body })
+        Ok(Self {
+            status,
+            body,
+            hint,
+            unreached_port: None,
+        })
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
@@ -86,6 +104,12 @@ impl AdminResponse {
         let success = self.failure_fields().success;
         if self.status == 200 && success.is_none_or(|it| it == true) {
             return Ok(self.body);
+        }
+        if let Some(port) = self.unreached_port {
+            return Err(Error::Refused(format!(
+                "{} does not serve this command, and the node's session HTTP port, {port}, cannot be reached at that host; use --http to name it",
+                client.address
+            )));
         }
         Err(refusal(client, path, self.status, self.message()))
     }
@@ -97,6 +121,11 @@ impl AdminResponse {
             .as_str()
             .filter(|it| !it.trim().is_empty())
             .map(quoted)
+    }
+
+    /// The start of the body, for an error.
+    pub(crate) fn excerpt(&self) -> String {
+        quoted(self.body.trim())
     }
 
     fn failure_fields(&self) -> FailureFields {
@@ -129,7 +158,9 @@ fn refusal(client: &AdminClient, path: &str, status: u16, message: Option<String
         }
         (401, false, _) => format!("authentication required: {credentials} ({detail})"),
         (401, true, _) => {
-            format!("authentication failed: check {TOKEN_VARIABLE} or [admin] token ({detail})")
+            format!(
+                "authentication failed: check {TOKEN_VARIABLE}, [admin] token or the token file ({detail})"
+            )
         }
         (403, false, _) => format!("permission denied: {credentials} ({detail})"),
         (403, true, _) => format!(

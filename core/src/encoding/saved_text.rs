@@ -1,12 +1,12 @@
-//! Decodes a text file as editors and shells save it.
+//! Decodes text files and values as editors and shells save them.
 //!
 //! Notepad adds a byte order mark, and `>` in Windows PowerShell writes UTF-16.
 
 /// The byte order mark, as a character.
-pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The text without its byte order mark. The error is a reason such as "is not UTF-8 (line 3)".
-pub(super) fn decode(bytes: Vec<u8>) -> Result<String, String> {
+pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     let mut text = match *bytes {
         [0xff, 0xfe, ..] => utf16(&bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] => utf16(&bytes, u16::from_be_bytes)?,
@@ -19,7 +19,7 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, String> {
 }
 
 /// The text byte for byte, which must be UTF-8. The error is a reason, as for [`decode`].
-pub(super) fn exact_utf8(bytes: Vec<u8>) -> Result<String, String> {
+pub fn exact_utf8(bytes: Vec<u8>) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|error| match error.as_bytes() {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16, not UTF-8".to_owned(),
         bytes => {
@@ -28,6 +28,17 @@ pub(super) fn exact_utf8(bytes: Vec<u8>) -> Result<String, String> {
             format!("is not UTF-8 (line {line})")
         }
     })
+}
+
+/// A value without the byte order mark and the whitespace around it, such as the line break of a file.
+pub fn trim(value: &str) -> &str {
+    value.trim_start_matches(BYTE_ORDER_MARK).trim()
+}
+
+/// A value without one pair of quotes around it. A shell removes them, but `docker --env-file` does not.
+pub fn unquote(value: &str) -> &str {
+    let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+    inside('"').or_else(|| inside('\'')).unwrap_or(value)
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
@@ -53,6 +64,14 @@ mod tests {
         ] {
             assert_eq!(decode(bytes).as_deref(), Ok("a: 服务 🙂\r\n"));
         }
+    }
+
+    #[test]
+    fn only_a_matching_pair_of_quotes_is_removed() {
+        for (value, plain) in [("\"a\"", "a"), ("'a'", "a"), ("\"a'", "\"a'"), ("\"", "\"")] {
+            assert_eq!(unquote(value), plain);
+        }
+        assert_eq!(trim("\u{feff} a b\r\n"), "a b");
     }
 
     #[test]
