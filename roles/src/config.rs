@@ -22,11 +22,15 @@ mod listen;
 mod log;
 mod masked;
 mod meta;
+mod misspelled;
 mod nacos;
 mod node;
+mod peer_list;
+mod secret;
 mod session;
 mod settings;
 mod tls;
+pub mod units;
 
 pub use access::{AccessConfig, Port};
 pub use admin::{AdminConfig, SofaFormat};
@@ -42,6 +46,7 @@ pub use listen::{Listen, ListenOrOff};
 pub use log::{LogConfig, LogFilter, LogFormat};
 pub use masked::MaskedString;
 pub use meta::MetaConfig;
+pub use misspelled::HTTP_VARIABLE;
 pub use nacos::NacosConfig;
 pub use node::{Cores, NodeConfig, RuntimeSetting, TransportSetting};
 pub use session::{CLIENT_PORT, SessionConfig};
@@ -78,6 +83,9 @@ pub struct Config {
     /// The keys of listeners that are off because a configured listener uses their default port.
     #[serde(skip)]
     pub displaced: Vec<String>,
+    /// Warnings about how the settings were given, such as a misspelled variable.
+    #[serde(skip)]
+    pub input_warnings: Vec<String>,
 }
 
 impl Config {
@@ -93,18 +101,28 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = FlagValue>,
     ) -> Result<Self, ConfigErrors> {
-        let mut settings = RawSettings::default();
-        if let Some(file) = file {
-            settings.add_file(file);
-        }
-        settings.add_environment(environment);
-        settings.add_flags(flags);
-        Self::read(settings)
+        Self::read(RawSettings::merge(file, environment, flags))
+    }
+
+    /// Like [`Self::load`], for a command that contacts a node. It checks each value, but not
+    /// whether a node could run with them, and does not read the cluster secret.
+    pub fn load_for_command(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+        flags: impl IntoIterator<Item = FlagValue>,
+    ) -> Result<Self, ConfigErrors> {
+        let mut settings = RawSettings::merge(file, environment, flags);
+        settings.is_for_command = true;
+        let mut config = Self::read_sections(&mut settings);
+        config.derive_from_peer_list(&mut settings);
+        config.input_warnings = settings.finish()?;
+        Ok(config)
     }
 
     /// Validates the settings, and returns the configuration or all errors.
     pub fn read(mut settings: RawSettings) -> Result<Self, ConfigErrors> {
         let mut config = Self::read_sections(&mut settings);
+        config.derive_from_peer_list(&mut settings);
         config.imply_open_bolt(&settings);
         config.yield_default_ports(&settings);
         let links_authorized =
@@ -114,7 +132,8 @@ impl Config {
             .check(&config.node, links_authorized, &mut settings);
         config.check_access_policy(&mut settings);
         config.check_address_conflicts(&mut settings);
-        settings.finish().map(|()| config)
+        config.input_warnings = settings.finish()?;
+        Ok(config)
     }
 
     /// Every configuration key, as section and key.
@@ -140,6 +159,7 @@ impl Config {
             admin: AdminConfig::read(settings),
             log: LogConfig::read(settings),
             displaced: Vec::new(),
+            input_warnings: Vec::new(),
         }
     }
 
@@ -164,6 +184,7 @@ impl Config {
         .into_iter()
         .flatten()
         .chain(self.compatibility_warnings())
+        .chain(self.input_warnings.iter().cloned())
         .collect()
     }
 
@@ -206,10 +227,7 @@ impl Config {
 
     /// Warns of cluster settings on a standalone node.
     fn unused_cluster_warning(&self) -> Option<String> {
-        let ClusterConfig {
-            name, secret_file, ..
-        } = &self.cluster;
-        let has_cluster_settings = name.is_some() || secret_file.is_some();
+        let has_cluster_settings = self.cluster.name.is_some() || self.cluster.has_secret();
         (has_cluster_settings && !self.cluster.is_enabled()).then(|| {
             "[cluster] name and secret_file have no effect without [cluster] meta (--meta): this node is standalone".to_owned()
         })
@@ -306,7 +324,8 @@ impl Config {
         ports.map(line).chain([keys.to_owned()]).collect()
     }
 
-    fn listeners(&self) -> [(&'static str, Listen); 4] {
+    /// The listeners that every node has, with their keys.
+    pub(crate) fn listeners(&self) -> [(&'static str, Listen); 4] {
         [
             ("[session] listen", self.session.listen),
             ("[session] http", self.session.http),

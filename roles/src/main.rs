@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use rollcall::cli::args::{
     AccessCommand, AdminArgs, CenterCommand, ClientCommand, Command, CommandLine, Flags,
-    MetaSubcommand, MovesAction, ServiceArgs, TlsCommand, manual,
+    MetaSubcommand, MovesAction, SessionArgs, TlsCommand, manual,
 };
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
+use rollcall::cli::connect::{self, Listener, load};
 use rollcall::cli::error::Error;
-use rollcall::cli::output::{Output, report, warn};
-use rollcall::cli::{backup, completion, demo, journal, sofaregistry, status, top};
-use rollcall::config::Config;
+use rollcall::cli::output::{Output, report};
+use rollcall::cli::shell::{self, Nodes};
+use rollcall::cli::{backup, check_config, completion, demo, journal, sofaregistry, status, top};
 use rollcall::node;
 use rollcall::runtime::admin_client::AdminClient;
 use rollcall::runtime::exit::Exit;
@@ -50,7 +51,7 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Error> {
     let shell = std::env::var(completion::VARIABLE).ok();
     if let Some(shell) = shell.and_then(|name| name.parse().ok()) {
-        let load = |file| load(Flags::from_file(file)).ok();
+        let load = |file| connect::load_for_command(Flags::from_file(file)).ok();
         let candidates = completion::answer(shell, std::env::args_os(), load);
         return print(Output::local_text(&candidates.map_err(Error::Output)?));
     }
@@ -64,94 +65,99 @@ fn run() -> Result<(), Error> {
 }
 
 fn run_command(args: CommandLine) -> Result<(), Error> {
+    let flags = args.flags;
     match args.command.unwrap_or_default() {
-        Command::Serve => serve(args.flags),
-        Command::CheckConfig => check_config(args.flags),
-        Command::Journal { directory, verify } => inspect_journal(&directory, verify),
-        Command::Status { admin, json, wait } => show_status(
-            &open(args.flags, admin)?,
+        Command::Serve => serve(flags),
+        Command::CheckConfig { json, strict } => {
+            print(check_config::run(&load(flags)?, json, strict)?)
+        }
+        Command::Journal {
+            directory,
+            verify,
             json,
-            wait.map(Duration::from_secs),
-        ),
-        Command::Top { once, admin } => top::show(open(args.flags, admin)?, once),
+        } => inspect_journal(&directory, verify, json),
+        Command::Status { admin, json, wait } => show_status(&open(flags, admin)?, json, wait),
+        Command::Ready { json, node } => print(open_session(flags, node)?.ready(json)?),
+        Command::Top { once, admin } => top::show(open(flags, admin)?, once),
         Command::Instance { subcommand } => {
-            let client = AdminClient::from_config(subcommand.http().to_owned(), load(args.flags)?);
+            let client = connect::open(flags, subcommand.http(), Listener::Session)?;
             print(subcommand.run(&client)?)
         }
         Command::Config { subcommand } => {
-            let client = AdminClient::from_config(subcommand.http().to_owned(), load(args.flags)?);
+            let client = connect::open(flags, subcommand.http(), Listener::Meta)?;
             print(subcommand.run(&client)?)
         }
         Command::Drain {
             node,
             cancel,
             admin,
-        } => drain(&open(args.flags, admin)?, &node, cancel),
-        Command::Copies { count, admin } => Ok(open(args.flags, admin)?.set_replica_count(count)?),
-        Command::Meta { subcommand } => change_meta(args.flags, subcommand),
-        Command::Center { subcommand } => change_centers(args.flags, subcommand),
+        } => drain(&open(flags, admin)?, &node, cancel),
+        Command::Copies { count, admin } => print(open(flags, admin)?.set_replica_count(count)?),
+        Command::Meta { subcommand } => print(change_meta(flags, subcommand)?),
+        Command::Center { subcommand } => print(change_centers(flags, subcommand)?),
         Command::Moves { wish, admin } => {
-            Ok(open(args.flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
+            print(open(flags, admin)?.pause_moves(wish == MovesAction::Pause)?)
         }
-        Command::LastRefTime { scale, admin } => {
-            print(open(args.flags, admin)?.last_ref_time(scale)?)
+        Command::LastRefTime { scale, json, admin } => {
+            print(open(flags, admin)?.last_ref_time(scale, json)?)
         }
         Command::Backup {
             without_configs,
             admin,
-        } => print(backup::back_up(
-            &open(args.flags, admin)?,
-            !without_configs,
-        )?),
+            ..
+        } => print(backup::back_up(&open(flags, admin)?, !without_configs)?),
         Command::Restore {
             file,
             without_configs,
             admin,
-        } => print(backup::restore(
-            &open(args.flags, admin)?,
-            &file,
-            !without_configs,
-        )?),
-        Command::ExportSofaregistry { servers, ids } => {
+        } => {
+            let client = open(flags, admin)?;
+            print(backup::restore(&client, &file, !without_configs)?)
+        }
+        Command::ExportSofaregistry { servers, ids, .. } => {
             print(sofaregistry::export(&servers, &ids)?)
         }
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
-        Command::Access { subcommand } => print(change_access(args.flags, subcommand)?),
-        Command::Client(subcommand) => run_client_command(args.flags, subcommand),
-        Command::Demo { nodes } => demo::run(load(args.flags)?.node.bind, nodes),
+        Command::Access { subcommand } => print(change_access(flags, subcommand)?),
+        Command::Client(subcommand) => run_client_command(flags, subcommand),
+        Command::Demo { nodes } => demo::run(load(flags)?.node.bind, nodes),
         Command::Completions { shell } => print(Output::local_text(
             &completion::script(shell).map_err(Error::Output)?,
         )),
-        Command::Man { out_dir: None } => print(Output::local_text(&manual::main_page()?)),
-        Command::Man {
-            out_dir: Some(directory),
-        } => manual::write_pages(&directory),
+        Command::Man { out_dir } => write_manual(out_dir.as_deref()),
     }
+}
+
+fn write_manual(directory: Option<&Path>) -> Result<(), Error> {
+    let Some(directory) = directory else {
+        return print(Output::local_text(&manual::main_page()?));
+    };
+    manual::write_pages(directory)?;
+    report(&format!(
+        "wrote the manual pages to {}",
+        directory.display()
+    ));
+    Ok(())
 }
 
 fn drain(admin: &AdminClient, node: &str, cancel: bool) -> Result<(), Error> {
     if cancel {
-        Ok(admin.undrain(node)?)
+        print(admin.undrain(node)?)
     } else {
         admin.drain(node)
     }
 }
 
-fn inspect_journal(directory: &Path, verify: bool) -> Result<(), Error> {
+fn inspect_journal(directory: &Path, verify: bool, json: bool) -> Result<(), Error> {
     let report = journal::inspect(directory)?;
-    Output::local_text(&report.to_string()).print()?;
+    print(match json {
+        true => Output::json(&report.json()),
+        false => Output::local_text(&report.to_string()),
+    })?;
     match report.damages() {
         regions if verify && regions > 0 => Err(Error::Damaged(regions)),
         _ => Ok(()),
     }
-}
-
-fn check_config(flags: Flags) -> Result<(), Error> {
-    let config = load(flags)?;
-    for warning in config.warnings() {
-        warn(&warning);
-    }
-    print(Output::local_text(&config.to_string()))
 }
 
 fn show_status(admin: &AdminClient, json: bool, timeout: Option<Duration>) -> Result<(), Error> {
@@ -178,52 +184,24 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
             service,
             provider,
             command,
-        } => {
-            let admin = AdminClient::from_config(service.http.clone(), load(flags)?);
-            let status = admin.provide(&service, &provider, command.as_deref())?;
-            match status.map(|status| status.code()) {
-                None | Some(Some(0)) => Ok(()),
-                // As in a shell, 128 stands for a command that a signal ended.
-                Some(code) => std::process::exit(code.unwrap_or(128)),
-            }
-        }
-        ClientCommand::Subscribe { service, once } => {
-            let admin = AdminClient::from_config(service.http.clone(), load(flags)?);
-            watch(&admin, &service, once)
-        }
-        ClientCommand::Show { service, node } => {
-            print(AdminClient::from_config(node.http, load(flags)?).show(&service)?)
-        }
-        ClientCommand::Clients { node } => {
-            print(AdminClient::from_config(node.http, load(flags)?).clients()?)
-        }
-        ClientCommand::Who { address, node } => {
-            print(AdminClient::from_config(node.http, load(flags)?).who(&address)?)
-        }
-        ClientCommand::List { group, http } => {
-            let names = AdminClient::from_config(http, load(flags)?).services(&group)?;
-            print(Output::lines(names))
+            node,
+        } => match shell::publish(open_all(flags, node)?, &service, &provider, command)? {
+            0 => Ok(()),
+            code => std::process::exit(code),
+        },
+        ClientCommand::Subscribe {
+            service,
+            once,
+            json,
+            node,
+        } => shell::subscribe(open_all(flags, node)?, &service, once, json),
+        ClientCommand::Show { service, node } => print(open_session(flags, node)?.show(&service)?),
+        ClientCommand::Clients { node } => print(open_session(flags, node)?.clients()?),
+        ClientCommand::Who { address, node } => print(open_session(flags, node)?.who(&address)?),
+        ClientCommand::List { group, node } => {
+            print(Output::lines(open_session(flags, node)?.services(&group)?))
         }
     }
-}
-
-fn watch(admin: &AdminClient, service: &ServiceArgs, once: bool) -> Result<(), Error> {
-    let mut list = admin.providers(service)?;
-    let mut previous = list.values();
-    if once {
-        return print(Output::lines(previous));
-    }
-    let mut lines: Vec<_> = previous.iter().map(|it| format!("+ {it}")).collect();
-    while Output::lines(&lines).print_to_reader()? {
-        list = admin.next_providers(service, &list)?;
-        let now = list.values();
-        let gone = previous.difference(&now).map(|it| format!("- {it}"));
-        lines = gone
-            .chain(now.difference(&previous).map(|it| format!("+ {it}")))
-            .collect();
-        previous = now;
-    }
-    Ok(())
 }
 
 fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Error> {
@@ -234,43 +212,56 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
             anyway,
             admin,
         } => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
-        AccessCommand::RemoveKey { name, admin } => {
-            open(flags, admin)?.remove_key(&name)?;
-            Output::default()
-        }
-        AccessCommand::List { admin } => open(flags, admin)?.keys()?,
+        AccessCommand::RemoveKey { name, admin } => open(flags, admin)?.remove_key(&name)?,
+        AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
     })
 }
 
-fn change_centers(flags: Flags, subcommand: CenterCommand) -> Result<(), Error> {
-    match subcommand {
+fn change_centers(flags: Flags, subcommand: CenterCommand) -> Result<Output, Error> {
+    Ok(match subcommand {
         CenterCommand::Add {
             name,
             servers,
             admin,
-        } => Ok(open(flags, admin)?.add_center(&name, &servers)?),
-        CenterCommand::Remove { name, admin } => Ok(open(flags, admin)?.remove_center(&name)?),
-    }
+        } => open(flags, admin)?.add_center(&name, &servers)?,
+        CenterCommand::Remove { name, admin } => open(flags, admin)?.remove_center(&name)?,
+    })
 }
 
-fn change_meta(flags: Flags, subcommand: MetaSubcommand) -> Result<(), Error> {
-    match subcommand {
-        MetaSubcommand::Add { node, admin } => Ok(open(flags, admin)?.add_meta(&node)?),
-        MetaSubcommand::Remove { node, admin } => Ok(open(flags, admin)?.remove_meta(&node)?),
+fn change_meta(flags: Flags, subcommand: MetaSubcommand) -> Result<Output, Error> {
+    Ok(match subcommand {
+        MetaSubcommand::Add { node, admin } => open(flags, admin)?.add_meta(&node)?,
+        MetaSubcommand::Remove { node, admin } => open(flags, admin)?.remove_meta(&node)?,
         MetaSubcommand::Replace { old, new, admin } => {
-            Ok(open(flags, admin)?.replace_meta(&old, &new)?)
+            open(flags, admin)?.replace_meta(&old, &new)?
         }
-        MetaSubcommand::Recover { yes: false, admin } => {
-            let status = status::fetch(&open(flags, admin)?)?;
-            print(status.recovery_preview()?)
+        MetaSubcommand::Recover { yes, json, admin } => {
+            // The result depends on the node, so no other may stand in for it.
+            let nodes = connect::open_all(flags, &admin.http, Listener::Meta)?;
+            let [node] = &nodes[..] else {
+                let why = "a recovery starts from one node: name it with --http";
+                return Err(Error::Input(vec![why.to_owned()]));
+            };
+            if yes {
+                return Ok(node.recover()?);
+            }
+            let status = status::fetch(node)?;
+            let preview = status.recovery_preview()?;
+            if json { status.json() } else { preview }
         }
-        MetaSubcommand::Recover { yes: true, admin } => print(open(flags, admin)?.recover()?),
-    }
+    })
 }
 
-/// A client for the node, with the credentials from the configuration.
 fn open(flags: Flags, admin: AdminArgs) -> Result<AdminClient, Error> {
-    Ok(AdminClient::from_config(admin.http, load(flags)?))
+    connect::open(flags, &admin.http, Listener::Meta)
+}
+
+fn open_session(flags: Flags, node: SessionArgs) -> Result<AdminClient, Error> {
+    connect::open(flags, &node.http, Listener::Session)
+}
+
+fn open_all(flags: Flags, node: SessionArgs) -> Result<Nodes, Error> {
+    connect::open_all(flags, &node.http, Listener::Session).map(Nodes::new)
 }
 
 fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {
@@ -298,20 +289,8 @@ fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {
     })
 }
 
-fn load(flags: Flags) -> Result<Config, Error> {
-    let environment = std::env::vars_os();
-    let environment = environment.map(|(name, value)| {
-        (
-            name.to_string_lossy().into(),
-            value.to_string_lossy().into(),
-        )
-    });
-    let file = flags.config.clone();
-    Ok(Config::load(file.as_deref(), environment, flags.values())?)
-}
-
 fn serve(flags: Flags) -> Result<(), Error> {
-    let mut config = load(flags.clone())?;
+    let mut config = connect::load_for_start(&flags)?;
     let source = move || match load(flags.clone()) {
         Ok(config) => Ok(config.log),
         Err(error) => Err(error.to_string()),

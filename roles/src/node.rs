@@ -7,6 +7,7 @@ mod core_client;
 mod cores;
 pub(crate) mod membership;
 pub(crate) mod ports;
+pub(crate) mod preflight;
 pub(crate) mod time_scale;
 mod worker;
 
@@ -93,13 +94,16 @@ impl StartError {
 }
 
 /// Runs a node until it is stopped.
-pub fn run(config: Config) -> Result<(), StartError> {
+pub fn run(mut config: Config) -> Result<(), StartError> {
     executor::prepare_process();
     let control = WakeHandle::new().map_err(StartError::unavailable)?;
     let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
     let assignments = assign_cores(&config)?;
     // Held until the process ends.
     let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
+    let is_member = directory.path().join(membership::node_id::FILE).exists();
+    keys::keep_undecoded_secret(&mut config, directory.path(), is_member)
+        .map_err(StartError::unavailable)?;
     let (store, admin_state) = open_settings(&config, &directory)?;
     let settings_lost = store.is_new() && directory.was_used();
     log_directory_problems(&directory, settings_lost);
@@ -245,9 +249,10 @@ fn open_settings(
     Ok((store, Arc::new(admin_state)))
 }
 
-fn find_journals(
+/// Finds the journals without changing them.
+fn inspect_journals(
     config: &Config,
-    directory: &DataDirectory,
+    directory: &Path,
     cores: usize,
 ) -> Result<Journals, StartError> {
     let durability = match config.data.journal {
@@ -256,8 +261,15 @@ fn find_journals(
         JournalMode::Off => Durability::Off,
     };
     let cores = u16::try_from(cores).expect("the core count fits in u16");
-    let journals = Journals::find(directory.path(), cores, durability);
-    let journals = journals.map_err(StartError::unavailable)?;
+    Journals::find(directory, cores, durability).map_err(StartError::unavailable)
+}
+
+fn find_journals(
+    config: &Config,
+    directory: &DataDirectory,
+    cores: usize,
+) -> Result<Journals, StartError> {
+    let journals = inspect_journals(config, directory.path(), cores)?;
     journals
         .clear_migration_target()
         .map_err(StartError::unavailable)?;

@@ -2,7 +2,7 @@
 
 mod sign_in;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::{fmt, io};
@@ -31,6 +31,7 @@ use super::params::Params;
 use super::reply::{self, ApiError};
 use super::routes::{self, RouteMatch};
 use super::{Role, auth, gather};
+use crate::runtime::port_hint::PortHint;
 
 /// The state shared by all admin ports of a node.
 pub struct AdminServer {
@@ -41,6 +42,7 @@ pub struct AdminServer {
     history: Rc<RefCell<RecentHistory>>,
     warnings: Rc<api::discovery::DiscoveryWarnings>,
     responses: RefCell<ResponseCounts>,
+    session_port: Cell<u16>,
 }
 
 impl AdminServer {
@@ -54,6 +56,7 @@ impl AdminServer {
             history: Rc::default(),
             warnings: Rc::default(),
             responses: RefCell::default(),
+            session_port: Cell::default(),
         })
     }
 
@@ -66,6 +69,9 @@ impl AdminServer {
         to_clients: Option<HandoffChannel>,
         is_client_path: fn(&str) -> bool,
     ) -> io::Result<HttpServer> {
+        if let (Role::Session, Some(listener)) = (role, listeners.first()) {
+            self.session_port.set(listener.local_addr().port());
+        }
         let port = AdminPort {
             admin: Rc::clone(self),
             role,
@@ -198,6 +204,11 @@ impl AdminServer {
         }
     }
 
+    fn with_port_hint(&self, mut response: HttpResponse) -> HttpResponse {
+        PortHint::add(&mut response, self.session_port.get());
+        response
+    }
+
     fn count(&self, role: Role, response: &HttpResponse) {
         let key = (role, response.status().as_u16());
         *self.responses.borrow_mut().entry(key).or_default() += 1;
@@ -213,7 +224,7 @@ impl AdminServer {
         let node = &self.node;
         match endpoint {
             Endpoint::Health(role) => Ok(api::health::check(role, &node.facts())),
-            Endpoint::Alive => Ok(api::health::alive()),
+            Endpoint::Alive => Ok(self.with_port_hint(api::health::alive())),
             Endpoint::Ready(role) => Ok(api::health::ready(role, &node.facts())),
             Endpoint::Version => Ok(api::health::version()),
             Endpoint::Metrics => self.metrics().await,
@@ -467,6 +478,11 @@ impl HttpService for AdminPort {
                 error.into_options()
             } else if console::is_console_path(head.uri.path()) {
                 console::rejection(&error, head)
+            } else if matches!(
+                error,
+                ApiError::NotFound { .. } | ApiError::MethodNotAllowed { .. }
+            ) {
+                admin.with_port_hint(error.into_response())
             } else {
                 error.into_response()
             };

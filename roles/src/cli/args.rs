@@ -11,6 +11,7 @@ mod topics;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -20,10 +21,11 @@ use serde::Deserialize;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
+use crate::config::{HTTP_VARIABLE, units};
 
 pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
 pub use flags::Flags;
-pub use instance::{InstanceArgs, InstanceCommand, InstanceNodeArgs, OverrideArgs};
+pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -70,7 +72,14 @@ pub enum Command {
     #[default]
     Serve,
     /// Validate the configuration and print the effective settings as TOML
-    CheckConfig,
+    CheckConfig {
+        /// Print the settings as JSON
+        #[arg(long)]
+        json: bool,
+        /// Also fail if this host or user could not run the node
+        #[arg(long)]
+        strict: bool,
+    },
     /// Inspect or verify the journal in a data directory
     Journal {
         /// Data directory of a node
@@ -79,18 +88,30 @@ pub enum Command {
         /// Exit with 1 if the journal is damaged
         #[arg(long)]
         verify: bool,
+        /// Print the report as JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Show the nodes and the health of the cluster
     Status {
         /// Print the status as JSON
         #[arg(long)]
         json: bool,
-        /// Wait up to SECONDS until the cluster is healthy and fully replicated
-        #[arg(long, value_name = "SECONDS")]
-        wait: Option<u64>,
+        /// Wait up to DURATION, such as 90 (seconds) or 5m, until the cluster is healthy and fully replicated
+        #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
+        wait: Option<Duration>,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
+    },
+    /// Check whether one node is ready for clients
+    Ready {
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
+        /// The node to contact
+        #[command(flatten)]
+        node: SessionArgs,
     },
     /// Show live load, push latency and the busiest services
     Top {
@@ -153,6 +174,9 @@ pub enum Command {
         /// The scale to set; without it, the current one is printed
         #[arg(value_name = "SCALE")]
         scale: Option<TimeScale>,
+        /// Print the scale as JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -168,6 +192,9 @@ pub enum Command {
         /// Omit the configuration entries
         #[arg(long)]
         without_configs: bool,
+        /// Accepted for consistency; the output is always JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -192,6 +219,9 @@ pub enum Command {
         /// Also export this value: a data id, or DATA_ID#@#INSTANCE_ID#@#GROUP; repeatable
         #[arg(long = "id", value_name = "ID")]
         ids: Vec<String>,
+        /// Accepted for consistency; the output is always JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Manage access keys and their permissions
     Access {
@@ -234,22 +264,31 @@ pub enum ClientCommand {
     Publish {
         /// The service
         #[command(flatten)]
-        service: ServiceArgs,
+        service: ServiceName,
         /// Address that subscribers receive, such as 10.0.0.7:12200
         #[arg(value_name = "PROVIDER")]
         provider: String,
         /// Run COMMAND with `sh -c`, and deregister when it exits
         #[arg(long = "while", value_name = "COMMAND")]
         command: Option<String>,
+        /// The node to contact
+        #[command(flatten)]
+        node: SessionArgs,
     },
     /// Print the providers of a service, then each one added (+) or removed (-)
     Subscribe {
         /// The service
         #[command(flatten)]
-        service: ServiceArgs,
+        service: ServiceName,
         /// Print the current providers, one per line, and exit
         #[arg(long)]
         once: bool,
+        /// Print each version of the whole list as one line of JSON
+        #[arg(long)]
+        json: bool,
+        /// The node to contact
+        #[command(flatten)]
+        node: SessionArgs,
     },
     /// Show the publishers and subscribers of a service on all nodes
     Show {
@@ -280,9 +319,9 @@ pub enum ClientCommand {
         /// Service group [default: DEFAULT_GROUP]
         #[arg(long, default_value = "", hide_default_value = true)]
         group: String,
-        /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
-        #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
-        http: String,
+        /// The node to contact
+        #[command(flatten)]
+        node: SessionArgs,
     },
 }
 
@@ -313,6 +352,9 @@ pub enum AccessCommand {
     },
     /// Print all access keys and their permissions as JSON
     List {
+        /// Accepted for consistency; the output is always JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -439,14 +481,14 @@ pub enum MetaSubcommand {
         /// Carry out the recovery; without this flag nothing is changed
         #[arg(long)]
         yes: bool,
+        /// Print the node's status as JSON, with its log indexes under `raft`
+        #[arg(long, conflicts_with = "yes")]
+        json: bool,
         /// The node to recover from, which should have the highest log index
         #[command(flatten)]
         admin: AdminArgs,
     },
 }
-
-/// The default address of the session HTTP port, which serves discovery and the client API.
-const SESSION_HTTP_DEFAULT: &str = "127.0.0.1:9603";
 
 /// The arguments that identify a service.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -462,31 +504,22 @@ pub struct ServiceName {
     pub instance_id: String,
 }
 
-/// The session node to query.
+/// The node for a command that by default uses the session HTTP port.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SessionArgs {
-    /// Session HTTP port of the node; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
-    pub http: String,
-}
-
-/// A service, and the node through which to reach it.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct ServiceArgs {
-    /// The service
-    #[command(flatten)]
-    pub name: ServiceName,
-    /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
-    pub http: String,
+    /// Nodes to try in turn, separated by commas; any HTTP port works (9603 if omitted); prefix with https:// for TLS
+    /// [default: the configured node, or 127.0.0.1:9603]
+    #[arg(long, value_name = "ADDR", env = HTTP_VARIABLE, hide_env_values = true)]
+    pub http: Vec<String>,
 }
 
 /// The node that receives an admin command.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct AdminArgs {
-    /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9615")]
-    pub http: String,
+    /// Nodes to try in turn, separated by commas; any HTTP port works (9603 if omitted); prefix with https:// for TLS
+    /// [default: the configured node, or 127.0.0.1:9615]
+    #[arg(long, value_name = "ADDR", env = HTTP_VARIABLE, hide_env_values = true)]
+    pub http: Vec<String>,
 }
 
 /// The argument of `rollcall moves`.

@@ -1,6 +1,7 @@
 //! `[admin]`: access to the admin API.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::Serialize;
@@ -8,6 +9,7 @@ use serde::Serialize;
 use super::advertise::is_host_name;
 use super::items;
 use super::masked::MaskedString;
+use super::secret::read_token;
 use super::settings::RawSettings;
 
 /// The keys of `[admin]`.
@@ -16,6 +18,9 @@ pub struct AdminConfig {
     /// The bearer token for admin changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<MaskedString>,
+    /// The file from which the token was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
     /// Deprecated. If true, admin changes from any host and under any host name need no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_unauthenticated_admin: Option<bool>,
@@ -56,7 +61,7 @@ impl AdminConfig {
     pub(super) fn read(settings: &mut RawSettings) -> Self {
         let section = "admin";
         let addresses = "must be addresses without ports, such as [\"10.0.0.7\", \"2001:db8::7\"]";
-        let token = read_token(settings);
+        let (token, token_file) = read_token(settings);
         let names = "must be host names without ports, such as [\"registry.example\"]";
         Self {
             trust_loopback: settings.parsed(
@@ -66,6 +71,7 @@ impl AdminConfig {
                 "must be true or false",
             ),
             token,
+            token_file,
             allow_unauthenticated_admin: settings.parsed_if_set(
                 section,
                 "allow_unauthenticated_admin",
@@ -90,18 +96,6 @@ impl AdminConfig {
             ),
         }
     }
-}
-
-/// The minimum token length: 16 random characters cannot be guessed over a network.
-const TOKEN_BYTES_MIN: usize = 16;
-
-fn read_token(settings: &mut RawSettings) -> Option<MaskedString> {
-    let (origin, token) = settings.secret("admin", "token")?;
-    if token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Some(MaskedString::new(token));
-    }
-    settings.reject_secret(origin, "must be 16 or more visible ASCII characters");
-    None
 }
 
 struct CancelAddresses(Vec<IpAddr>);

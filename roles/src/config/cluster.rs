@@ -1,11 +1,9 @@
 //! `[cluster]`: cluster membership, replication and authentication between nodes.
 
 use std::fmt;
-use std::fs;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use rollcall_core::cluster::link::Secret;
@@ -15,7 +13,9 @@ use serde::{Serialize, Serializer};
 use super::advertise::Advertise;
 use super::centers::DataCenters;
 use super::listen::Listen;
+use super::masked::MaskedString;
 use super::node::{NodeConfig, WireName};
+use super::secret::read_cluster_secret;
 use super::settings::RawSettings;
 use super::{ADDRESS, items};
 
@@ -25,10 +25,8 @@ pub const LINK_PORT: u16 = 9614;
 pub const COPIES: RangeInclusive<u8> = 1..=7;
 /// The error text for `data_centers`.
 const CENTERS: &str = "must be a list of name=server entries for at most 64 data centers, such as [\"west=http://10.1.0.1\", \"west=http://10.1.0.2\"]";
-/// The name of an unnamed cluster, which is allowed only on a single host.
+/// The name of an unnamed cluster, which is allowed on a single host or with a secret.
 const UNNAMED: &str = "default";
-/// The permission bits that a secret file must not have: group write, and any for others.
-const TOO_OPEN: u32 = 0o027;
 
 /// The keys of `[cluster]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -39,9 +37,15 @@ pub struct ClusterConfig {
     /// The file that contains the secret shared by all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
-    /// The content of that file.
+    /// The secret, if it is given as a value.
+    #[serde(rename = "secret", skip_serializing_if = "Option::is_none")]
+    pub secret_value: Option<MaskedString>,
+    /// The secret from either source.
     #[serde(skip)]
     pub secret: Option<Secret>,
+    /// The secret as earlier releases read it, if its file has a byte order mark.
+    #[serde(skip)]
+    pub undecoded_secret: Option<Secret>,
     /// The nodes that run the meta role; empty for a standalone node.
     pub meta: Vec<MetaNode>,
     /// The address for connections from other nodes.
@@ -60,14 +64,16 @@ impl ClusterConfig {
         let section = "cluster";
         let must = "must be a name of 1 to 1024 bytes without whitespace";
         let name: Option<WireName> = settings.parsed_if_set(section, "name", must);
-        let (secret_file, secret) = read_secret(settings).unzip();
+        let secret = read_cluster_secret(settings);
         let reachable = "must be a host or address that other nodes can reach, with or without a port, such as 10.0.0.5";
         let list = "must be addresses or host names, with or without ports, such as [\"10.0.0.1\", \"10.0.0.2\", \"10.0.0.3\"]";
         let listen = Listen::default_at(node.bind, LINK_PORT);
         Self {
             name: name.map(|name| name.0),
-            secret_file,
-            secret: secret.flatten(),
+            secret_file: secret.file,
+            secret_value: secret.value,
+            secret: secret.secret,
+            undecoded_secret: secret.undecoded,
             meta: settings
                 .parsed(section, "meta", MetaNodes(Vec::new()), list)
                 .0,
@@ -81,6 +87,11 @@ impl ClusterConfig {
     /// Whether this node is part of a cluster.
     pub fn is_enabled(&self) -> bool {
         !self.meta.is_empty()
+    }
+
+    /// Whether a secret is configured, valid or not.
+    pub(super) fn has_secret(&self) -> bool {
+        self.secret_file.is_some() || self.secret_value.is_some()
     }
 
     /// The cluster's name.
@@ -165,15 +176,16 @@ impl ClusterConfig {
             }
             return;
         }
+        let is_resolved = !settings.has_unresolved();
         let faults = [
             self.too_many(),
             self.named_twice(),
             self.no_port(),
-            self.wildcard_without_advertise(),
+            self.wildcard_without_advertise().filter(|_| is_resolved),
             self.loopback_with_remote_meta(),
             self.no_name(),
             self.no_secret(links_authorized),
-            self.not_in_the_list(node),
+            self.not_in_the_list(node).filter(|_| is_resolved),
         ];
         faults
             .into_iter()
@@ -217,13 +229,13 @@ impl ClusterConfig {
     }
 
     fn no_name(&self) -> Option<String> {
-        (self.leaves_this_host() && self.name.is_none()).then(|| {
+        (self.leaves_this_host() && self.name.is_none() && !self.has_secret()).then(|| {
             "a cluster with non-loopback addresses needs a name: set [cluster] name (--cluster) to the same value on all nodes".to_owned()
         })
     }
 
     fn no_secret(&self, links_authorized: bool) -> Option<String> {
-        let is_authenticated = self.secret_file.is_some() || links_authorized;
+        let is_authenticated = self.has_secret() || links_authorized;
         (self.leaves_this_host() && !is_authenticated).then(|| {
             "a cluster with non-loopback addresses needs authentication: set [cluster] secret_file (--cluster-secret-file) with the same secret \
              on all nodes, or [tls] links = \"require\"; to let any peer join instead, add \"links\" to [access] open"
@@ -232,6 +244,14 @@ impl ClusterConfig {
     }
 
     fn not_in_the_list(&self, node: &NodeConfig) -> Option<String> {
+        if node.roles.meta && self.wildcard_without_advertise().is_some() {
+            return Some(format!(
+                "[cluster] meta = {} has no single entry with this node's name ({}) or one of its addresses: add it, \
+                 or set [node] name (--node-name) to the name in its entry",
+                list(&self.meta),
+                node.name()
+            ));
+        }
         let me = self.meta.iter().find(|entry| self.is_this_node(entry));
         let reached = self.advertised();
         match (me, node.roles.meta) {
@@ -256,6 +276,7 @@ impl ClusterConfig {
         let others: Vec<_> = self.others().collect();
         let secret = match &self.secret_file {
             Some(file) => format!("shared secret in {}", file.to_string_lossy().escape_debug()),
+            None if self.has_secret() => "shared secret".to_owned(),
             None => "no shared secret".to_owned(),
         };
         format!(
@@ -279,45 +300,12 @@ fn list(meta: &[MetaNode]) -> String {
     entries.join(",")
 }
 
-/// The path of the secret file, and the secret if the file is valid.
-fn read_secret(settings: &mut RawSettings) -> Option<(PathBuf, Option<Secret>)> {
-    let (origin, path) = settings.text("cluster", "secret_file")?;
-    let secret = secret_in(Path::new(&path));
-    let secret = secret.map_err(|problem| settings.reject_text(origin, path.clone(), &problem));
-    Some((PathBuf::from(path), secret.ok()))
-}
-
-fn secret_in(path: &Path) -> Result<Secret, String> {
-    let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
-    let metadata = fs::metadata(path).map_err(unreadable)?;
-    if !metadata.is_file() {
-        return Err("is not a regular file".to_owned());
-    }
-    let mode = metadata.mode() & 0o777;
-    if mode & TOO_OPEN != 0 {
-        return Err(format!(
-            "is accessible to other users (mode {mode:o}): run chmod 600 on it"
-        ));
-    }
-    if metadata.len() > 2 * limits::LINK_SECRET_BYTES_MAX as u64 {
-        return Err(format!(
-            "has {} bytes: the limit is {}",
-            metadata.len(),
-            limits::LINK_SECRET_BYTES_MAX
-        ));
-    }
-    let text = fs::read(path).map_err(unreadable)?;
-    let (low, high) = (limits::LINK_SECRET_BYTES_MIN, limits::LINK_SECRET_BYTES_MAX);
-    Secret::new(&text)
-        .map_err(|unfit| format!("has {} bytes: must have {low} to {high}", unfit.bytes))
-}
-
 /// An entry of `[cluster] meta`.
 #[derive(Clone, Debug)]
-pub struct MetaNode(Advertise);
+pub struct MetaNode(pub(super) Advertise);
 
 impl MetaNode {
-    fn port(&self) -> u16 {
+    pub(super) fn port(&self) -> u16 {
         self.0.port().unwrap_or(LINK_PORT)
     }
 

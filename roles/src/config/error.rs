@@ -70,6 +70,9 @@ pub enum ConfigError {
     /// Values that conflict with each other.
     #[error("config: {0}")]
     Conflict(String),
+    /// Host names that the configuration depends on do not resolve, which may be temporary.
+    #[error("config: {0}")]
+    Unresolved(String),
 }
 
 /// The origin of a setting.
@@ -97,6 +100,15 @@ impl SettingOrigin {
             file: file.to_owned(),
             section: section.to_owned(),
             key: key.to_owned(),
+        }
+    }
+
+    /// The precedence of this source. A higher one overrides a lower one.
+    pub(super) fn rank(&self) -> u8 {
+        match self {
+            Self::File { .. } => 0,
+            Self::Environment(_) => 1,
+            Self::Flag(_) => 2,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use rollcall_core::encoding::saved_text::unquote;
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
@@ -21,8 +22,10 @@ impl MaskedString {
     }
 
     /// Whether `candidate` is the secret. The time taken does not depend on where they differ.
+    ///
+    /// Quotes around either do not count: from one file of variables, a shell removes them and Docker does not.
     pub fn matches(&self, candidate: &str) -> bool {
-        let (secret, candidate) = (self.0.as_bytes(), candidate.as_bytes());
+        let (secret, candidate) = (unquote(&self.0).as_bytes(), unquote(candidate).as_bytes());
         let differing = secret
             .iter()
             .zip(candidate)

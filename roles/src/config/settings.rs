@@ -9,11 +9,14 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::error::{ConfigError, ConfigErrors, SettingOrigin};
+use rollcall_core::encoding::saved_text;
+
+use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
+use super::{misspelled, units};
 
 /// The prefix of environment variables that are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
@@ -43,6 +46,13 @@ pub struct RawSettings {
     /// The keys that were read and had a value.
     set: BTreeSet<(&'static str, &'static str)>,
     errors: Vec<ConfigError>,
+    warnings: Vec<String>,
+    /// The variables that may be misspelled settings, with the result of [`misspelled::suspect`].
+    suspects: BTreeMap<String, String>,
+    /// The directory of the configuration file.
+    directory: Option<PathBuf>,
+    /// Whether the settings are for a command that contacts a node, and not for the node itself.
+    pub(super) is_for_command: bool,
 }
 
 #[derive(Debug)]
@@ -52,8 +62,28 @@ struct RawSetting {
 }
 
 impl RawSettings {
+    /// Merges all three sources.
+    pub(super) fn merge(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+        flags: impl IntoIterator<Item = FlagValue>,
+    ) -> Self {
+        let mut settings = Self::default();
+        if let Some(file) = file {
+            settings.add_file(file);
+        }
+        settings.add_environment(environment);
+        settings.add_flags(flags);
+        settings
+    }
+
     /// Adds the keys of a TOML file.
     pub fn add_file(&mut self, path: &Path) {
+        let plain = path.to_str().filter(|_| !path.exists());
+        let path = plain.map_or(path, |it| {
+            Path::new(saved_text::unquote(saved_text::trim(it)))
+        });
+        self.directory = path.parent().map(Path::to_owned);
         match read_text(path) {
             Ok(text) => self.add_text(&path.display().to_string(), &text),
             Err(error) => {
@@ -88,6 +118,8 @@ impl RawSettings {
     pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
         for (variable, value) in variables {
             let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
+                let suspect = misspelled::suspect(&variable, &value);
+                self.suspects.extend(suspect.map(|name| (variable, name)));
                 continue;
             };
             let name = name.to_ascii_lowercase();
@@ -154,16 +186,41 @@ impl RawSettings {
         must: &str,
     ) -> Option<T> {
         let setting = self.take(section, key)?;
-        match setting.value.parse() {
-            Ok(value) => Some(value),
-            Err(_) => {
-                self.reject(setting, must);
-                None
-            }
+        let text = &setting.value;
+        let as_list = || toml_list(text)?.parse().ok();
+        let in_lower_case = || text.to_ascii_lowercase().parse().ok();
+        let value = text.parse().ok().or_else(as_list).or_else(in_lower_case);
+        if value.is_none() {
+            self.reject(setting, must);
         }
+        value
     }
 
-    /// A whole number within `range`, or `default`.
+    /// The path of a file to read. If the configuration file names a relative path that the working
+    /// directory lacks, the file is looked for next to the configuration file.
+    pub(super) fn path(
+        &mut self,
+        section: &'static str,
+        key: &'static str,
+    ) -> Option<(SettingOrigin, PathBuf)> {
+        let (origin, path) = self.text(section, key)?;
+        let path = PathBuf::from(path);
+        let is_in_file = matches!(origin, SettingOrigin::File { .. });
+        let is_missing = path.is_relative() && !path.exists();
+        let Some(directory) = self.directory.as_ref().filter(|_| is_in_file && is_missing) else {
+            return Some((origin, path));
+        };
+        // `rollcall tls init` writes `tls/operator.toml`, which names `tls/operator.pem`.
+        let by_name = path.file_name().filter(|_| self.is_for_command);
+        let candidates = [path.as_os_str()].into_iter().chain(by_name);
+        let found = candidates
+            .map(|it| directory.join(it))
+            .find(|it| it.is_file());
+        Some((origin, found.unwrap_or(path)))
+    }
+
+    /// A whole number within `range`, or `default`. If the name of the key has a unit, the value
+    /// may be in another one.
     pub fn number<T>(
         &mut self,
         section: &'static str,
@@ -178,7 +235,14 @@ impl RawSettings {
             return default;
         };
         let (low, high) = (*range.start(), *range.end());
-        match setting.value.parse::<T>() {
+        let number = match units::in_unit_of(key, &setting.value) {
+            Ok(number) => number,
+            Err(problem) => {
+                self.reject(setting, &problem);
+                return default;
+            }
+        };
+        match number.parse::<T>() {
             Ok(value) if value < low => self.reject(setting, &format!("must be {low} or more")),
             Ok(value) if value > high => self.reject(setting, &format!("must be {high} or less")),
             Ok(value) => return value,
@@ -217,16 +281,6 @@ impl RawSettings {
         self.reject(RawSetting { origin, value }, problem);
     }
 
-    /// Like [`Self::text`], for a secret. Report its errors with [`Self::reject_secret`], which
-    /// masks the value.
-    pub fn secret(
-        &mut self,
-        section: &'static str,
-        key: &'static str,
-    ) -> Option<(SettingOrigin, String)> {
-        self.text(section, key)
-    }
-
     /// Records that a secret is invalid, without including it.
     pub fn reject_secret(&mut self, origin: SettingOrigin, problem: &str) {
         self.errors.push(ConfigError::Value {
@@ -241,12 +295,29 @@ impl RawSettings {
         self.errors.push(ConfigError::Conflict(problem));
     }
 
-    /// Returns all errors, including unknown keys and sections.
-    pub fn finish(mut self) -> Result<(), ConfigErrors> {
+    /// Records that host names do not resolve.
+    pub(super) fn unresolved(&mut self, problem: String) {
+        self.errors.push(ConfigError::Unresolved(problem));
+    }
+
+    pub(super) fn has_unresolved(&self) -> bool {
+        self.errors
+            .iter()
+            .any(|it| matches!(it, ConfigError::Unresolved(_)))
+    }
+
+    /// Records a setting that is accepted, but may not be what was meant.
+    pub(super) fn warn(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
+    /// Returns the warnings, or all errors, including unknown keys and sections.
+    pub fn finish(mut self) -> Result<Vec<String>, ConfigErrors> {
+        self.warn_of_misspelled_variables();
         self.reject_unknown_sections();
         self.reject_unknown_keys();
         if self.errors.is_empty() {
-            Ok(())
+            Ok(self.warnings)
         } else {
             Err(ConfigErrors(self.errors))
         }
@@ -264,9 +335,59 @@ impl RawSettings {
 
     fn take(&mut self, section: &'static str, key: &'static str) -> Option<RawSetting> {
         self.keys.insert((section, key));
-        let setting = self.values.remove(&(section.to_owned(), key.to_owned()))?;
+        let mut setting = self.values.remove(&(section.to_owned(), key.to_owned()))?;
         self.set.insert((section, key));
+        if let SettingOrigin::Environment(variable) = &setting.origin {
+            let plain = self.plain_value(variable, &setting.value, (section, key));
+            setting.value = plain.unwrap_or(setting.value);
+        }
         Some(setting)
+    }
+
+    /// The value of a variable without the whitespace and quotes that a file of variables leaves
+    /// around it, if it has any.
+    fn plain_value(&mut self, variable: &str, value: &str, key: (&str, &str)) -> Option<String> {
+        let trimmed = saved_text::trim(value);
+        let unquoted = saved_text::unquote(trimmed);
+        // An existing path is meant exactly as it is written.
+        if unquoted == value || Path::new(value).exists() {
+            return None;
+        }
+        let (plain, effect) = match key {
+            _ if unquoted == trimmed => return Some(trimmed.to_owned()),
+            // A token is sent as it is, and a node ignores its quotes. An access key has a colon.
+            ("admin", "token") if !(self.is_for_command && trimmed.contains(':')) => {
+                return Some(trimmed.to_owned());
+            }
+            // Another name would be another cluster, with other secrets for its access keys.
+            ("cluster", "name") => (
+                trimmed,
+                "part of the name; all nodes must have them, or none",
+            ),
+            _ => (unquoted, "ignored; remove them"),
+        };
+        self.warn(format!(
+            "the quotes around the value of {variable} are {effect}"
+        ));
+        Some(plain.to_owned())
+    }
+
+    fn warn_of_misspelled_variables(&mut self) {
+        for (variable, name) in std::mem::take(&mut self.suspects) {
+            // A script may pass its own variable on to the right one.
+            let is_set = |it: &String| {
+                self.set
+                    .iter()
+                    .any(|key| environment_variable(key.0, key.1) == *it)
+            };
+            if let Some(intended) =
+                misspelled::intended(&name, self.keys()).filter(|it| !is_set(it))
+            {
+                self.warn(format!(
+                    "the variable {variable} is ignored; did you mean {intended}?"
+                ));
+            }
+        }
     }
 
     fn reject(&mut self, setting: RawSetting, problem: &str) {
@@ -313,7 +434,7 @@ impl RawSettings {
     }
 }
 
-fn read_text(path: &Path) -> io::Result<String> {
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     let mut file = File::open(path)?.take(FILE_BYTES_MAX + 1);
     file.read_to_end(&mut bytes)?;
@@ -321,12 +442,18 @@ fn read_text(path: &Path) -> io::Result<String> {
         let problem = format!("the file is larger than {FILE_BYTES_MAX} bytes");
         return Err(io::Error::other(problem));
     }
-    String::from_utf8(bytes)
-        .map_err(|_| io::Error::other("the file is not UTF-8; save it as UTF-8"))
+    let text = saved_text::decode(bytes);
+    text.map_err(|why| io::Error::other(format!("the file {why}; save it as UTF-8")))
+}
+
+/// A list in the syntax of the configuration file, as a flag or variable takes it.
+fn toml_list(text: &str) -> Option<String> {
+    let table: toml::Table = format!("list = {text}").parse().ok()?;
+    table.get("list").filter(|it| it.is_array()).map(value_text)
 }
 
 /// The edit distance between a valid name and the start of a given one, which can be of any length.
-fn distance(valid: &str, given: &str) -> usize {
+pub(super) fn distance(valid: &str, given: &str) -> usize {
     let start: String = given.chars().take(64).collect();
     strsim::damerau_levenshtein(valid, &start)
 }

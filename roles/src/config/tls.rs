@@ -9,7 +9,6 @@ use serde::{Serialize, Serializer};
 
 use super::settings::RawSettings;
 
-const FILE: &str = "must be the path of a file";
 const MODE: &str = "must be \"off\", \"accept\" or \"require\"";
 
 /// The keys of `[tls]`.
@@ -53,8 +52,9 @@ pub enum TlsMode {
 impl TlsConfig {
     pub(super) fn read(settings: &mut RawSettings) -> Self {
         let section = "tls";
-        let certificate: Option<PathBuf> = settings.parsed_if_set(section, "certificate", FILE);
-        let authority: Option<PathBuf> = settings.parsed_if_set(section, "authority", FILE);
+        let files = ["certificate", "key", "authority", "client_authority"];
+        let [certificate, key, authority, client_authority] =
+            files.map(|key| settings.path(section, key).map(|(_, path)| path));
         let usual = |has_all| {
             if has_all {
                 TlsMode::Accept
@@ -69,9 +69,9 @@ impl TlsConfig {
         let links = mode("links", has_authority);
         let tls = Self {
             certificate,
-            key: settings.parsed_if_set(section, "key", FILE),
+            key,
             authority,
-            client_authority: settings.parsed_if_set(section, "client_authority", FILE),
+            client_authority,
             lets_strangers_in: settings.parsed(
                 section,
                 "lets_strangers_in",

@@ -10,7 +10,7 @@ mod local_node;
 mod member;
 mod messages;
 mod meta_links;
-mod node_id;
+pub(super) mod node_id;
 mod node_requests;
 mod notices;
 mod recent;

@@ -88,6 +88,10 @@ pub struct Flags {
     /// [default: none] [env: ROLLCALL__ACCESS__OPEN]
     #[arg(long, global = true, value_name = "PORT,…")]
     open: Option<String>,
+    /// File with the admin token
+    /// [default: none] [env: ROLLCALL__ADMIN__TOKEN_FILE]
+    #[arg(long, global = true, value_name = "FILE")]
+    token_file: Option<String>,
     /// Roles of this node in a cluster
     /// [default: session,data,meta] [env: ROLLCALL__NODE__ROLES]
     #[arg(long, global = true, value_name = "ROLE,…")]
@@ -104,7 +108,7 @@ pub struct Flags {
     /// [default: rollcall.data] [env: ROLLCALL__NODE__DATA_DIR]
     #[arg(long, global = true, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Milliseconds over which a stopping node disconnects its clients
+    /// Time over which a stopping node disconnects its clients, in milliseconds or with a unit
     /// [default: 5000] [env: ROLLCALL__SESSION__DRAIN_MS]
     #[arg(long, global = true, value_name = "MS")]
     drain_ms: Option<String>,
@@ -157,6 +161,7 @@ impl Flags {
             ("--copies", "cluster", "copies", self.copies),
             ("--node-name", "node", "name", self.node_name),
             ("--open", "access", "open", self.open),
+            ("--token-file", "admin", "token_file", self.token_file),
             ("--roles", "node", "roles", self.roles),
             ("--data-center", "node", "data_center", self.data_center),
             ("--zone", "node", "zone", self.zone),
@@ -246,7 +251,7 @@ mod tests {
             "bind" => "127.0.0.2",
             "roles" => "meta,session",
             "open" => "bolt",
-            "secret_file" => secret,
+            "secret_file" | "token_file" => secret,
             "meta" => "127.0.0.2",
             "transport" => "plain",
             "runtime" => "epoll",

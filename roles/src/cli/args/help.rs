@@ -123,8 +123,13 @@ fn with_flags(command: Command, flags: &[Arg]) -> Command {
             .help_heading(None::<&str>)
             .next_line_help(false),
         (_, "config") if sends_requests => flag
-            .help("Configuration file with credentials: [admin] token or [tls]")
+            .help("Configuration file of the node, or one with only [admin] token or [tls]")
             .display_order(100),
+        (_, "token_file") if sends_requests => flag
+            .help("File with the admin token, or with NAME:SECRET of an access key [default: none] [env: ROLLCALL__ADMIN__TOKEN_FILE]")
+            .help_heading(None::<&str>)
+            .next_line_help(false)
+            .display_order(101),
         _ => flag.hide(true),
     });
     // A missing subcommand is then the same error with and without flags.

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
-use super::{SESSION_HTTP_DEFAULT, ServiceName};
+use super::{ServiceName, SessionArgs};
 
 /// The subcommands of `rollcall instance`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -18,7 +18,7 @@ pub enum InstanceCommand {
         json: bool,
         /// The node to contact
         #[command(flatten)]
-        node: InstanceNodeArgs,
+        node: SessionArgs,
     },
     /// Take an instance out of the lists of all consumers
     Offline(OverrideArgs),
@@ -52,9 +52,9 @@ pub enum InstanceCommand {
         /// Print the overrides as JSON
         #[arg(long)]
         json: bool,
-        /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
-        #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
-        http: String,
+        /// The node to contact
+        #[command(flatten)]
+        node: SessionArgs,
     },
 }
 
@@ -80,15 +80,7 @@ pub struct InstanceArgs {
     pub address: InstanceAddress,
     /// The node to contact
     #[command(flatten)]
-    pub node: InstanceNodeArgs,
-}
-
-/// The node that receives an instance command.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct InstanceNodeArgs {
-    /// Session or Nacos HTTP port of any node, or for operators any admin port; prefix with https:// for TLS
-    #[arg(long, value_name = "ADDR", default_value = SESSION_HTTP_DEFAULT)]
-    pub http: String,
+    pub node: SessionArgs,
 }
 
 fn weight(text: &str) -> Result<serde_json::Number, &'static str> {

@@ -10,8 +10,9 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall",
         details: "Without a command, rollcall runs a node. Settings come from the configuration file, then from\n\
                   `ROLLCALL__SECTION__KEY` environment variables, then from flags; a later source overrides an earlier one.\n\n\
-                  Commands that contact a node read their credentials from the same settings. Set `ROLLCALL__ADMIN__TOKEN`\n\
-                  to the admin token or to `NAME:SECRET` of an access key, or name a file with `--config`.",
+                  Commands contact the nodes in `--http` or `ROLLCALL_HTTP`, or else the node that the same settings describe.\n\
+                  For credentials, set `ROLLCALL__ADMIN__TOKEN` to the admin token or to `NAME:SECRET` of an access key, or\n\
+                  name a file with `--token-file` or `--config`.",
         examples: &[
             "rollcall",
             "rollcall publish com.example.Echo 10.0.0.7:12200",
@@ -30,7 +31,9 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall check-config",
         details: "Accepts all options of `rollcall serve`, and masks secrets in the output. Warnings go to standard error.\n\
-                  Exits with 64 if the configuration is invalid.",
+                  Exits with 64 if the configuration is invalid, and with 69 if a node would refuse a TLS file or the content\n\
+                  of the data directory. What depends on this host or user is a warning, or with `--strict` an error: ports,\n\
+                  addresses, limits, io_uring and access to the data directory. It changes nothing and is safe while a node runs.",
         examples: &["rollcall check-config --config /etc/rollcall/rollcall.toml"],
     },
     HelpTopic {
@@ -48,6 +51,12 @@ pub(super) const TOPICS: &[HelpTopic] = &[
             "rollcall status",
             "rollcall status --http 10.0.0.1:9615 --wait 300",
         ],
+    },
+    HelpTopic {
+        path: "rollcall ready",
+        details: "Requests `/readyz`, which needs no credentials, and exits with 1 unless the node is ready. Use it as the\n\
+                  health check of a container. For the health of the cluster, see `rollcall status`.",
+        examples: &["rollcall ready"],
     },
     HelpTopic {
         path: "rollcall top",
@@ -242,7 +251,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall restore",
         details: "Settings and entries that are not in the backup stay unchanged. It is safe to repeat an interrupted restore.\n\
-                  The command prints a warning if it gives a key or a client more access.\n\n\
+                  The command prints a warning if it changes the secret or the permissions of a key, or replaces a value.\n\n\
                   The file may instead hold one or more responses of SOFARegistry to `GET /persistentData/query`.",
         examples: &["rollcall restore operators.json"],
     },
@@ -262,8 +271,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall access add-key",
         details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, and an ENTRY is a dataId or `dataId#@#namespace#@#group`.\n\
-                  In both, `*` matches any text. An existing key keeps its secret. The first key locks out clients without a\n\
-                  key, unless a key named `anonymous` admits them.\n\n\
+                  In both, `*` matches any text. An existing key keeps its secret, and loses the permissions that you omit.\n\
+                  The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
                   clients and rebalancing, and `administer` changes keys, nodes and data centers. Only `administer` includes\n\
                   the content of configuration entries. Over HTTP, send the key as\n\
@@ -312,19 +321,22 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall publish",
-        details: "The registration has a lease of 10 seconds and is renewed every 3 seconds. A failed renewal is reported on\n\
-                  standard error and retried. SIGTERM or SIGINT deregisters the provider; with `--while`, it first sends\n\
-                  SIGTERM to the shell that runs COMMAND, and waits for it.\n\n\
-                  Exits with the exit code of COMMAND if that failed (128 if a signal ended it), and otherwise with 1 if the\n\
-                  node refused a request.",
+        details: "The registration has a lease of 10 seconds and is renewed every 3 seconds. If a node fails, the next one\n\
+                  takes over. Failed renewals and an expired lease are reported on standard error, and the command keeps trying.\n\
+                  SIGTERM or SIGINT deregisters the provider.\n\n\
+                  With `--while`, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 go to all processes of COMMAND instead,\n\
+                  and the provider is deregistered when COMMAND exits. Exits with the exit code of COMMAND if that failed (128\n\
+                  plus the signal's number if a signal ended it), and otherwise with 1 if a node refused a request.",
         examples: &[
             "rollcall publish com.example.Echo 10.0.0.7:12200",
-            "rollcall publish web 10.0.0.7:8000 --while 'exec python3 -m http.server 8000'",
+            "rollcall publish com.example.Echo 10.0.0.7:12200 --http 10.0.0.1,10.0.0.2,10.0.0.3",
+            "rollcall publish web 10.0.0.7:8000 --while 'python3 -m http.server 8000'",
         ],
     },
     HelpTopic {
         path: "rollcall subscribe",
-        details: "After the first list, it retries while the node is down or unavailable. It exits with 1 on a refusal.",
+        details: "If a node fails, the next one takes over. While none is available, the command reports that it is not\n\
+                  subscribed, and retries. It exits with 1 on a refusal, or if it cannot get the first list.",
         examples: &[
             "rollcall subscribe com.example.Echo",
             "rollcall subscribe com.example.Echo --once",

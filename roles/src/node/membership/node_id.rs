@@ -10,7 +10,7 @@ use rollcall_io::host::random_bytes;
 use crate::meta::raft::RaftFile;
 
 /// The file with the id and its checksum, in hexadecimal.
-const FILE: &str = "node";
+pub(in crate::node) const FILE: &str = "node";
 
 /// Why the node id cannot be read or saved.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +23,10 @@ pub(crate) struct NodeIdError {
 /// Reads the id from `directory`. If there is none, generates one and fsyncs it before use.
 ///
 /// A meta node without any Raft state also gets a new id. With its old one, it could vote again after it has lost its vote and its log.
-pub(super) fn load_or_create(directory: &Path, runs_meta: bool) -> Result<NodeId, NodeIdError> {
+pub(in crate::node) fn load_or_create(
+    directory: &Path,
+    runs_meta: bool,
+) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError {
         file: file.clone(),
