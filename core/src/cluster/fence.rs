@@ -50,6 +50,7 @@ impl Fence<'_> {
             PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
                 self.check_at_session(row, from, message)
             }
+            PeerPayload::MemoryStatus { .. } => self.check_member(from, message),
             PeerPayload::ToReplica(_) => self.check_at_replica(row, from, message),
             PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
                 self.check_from_replica(row, from, message)
@@ -83,6 +84,14 @@ impl Fence<'_> {
             FenceVerdict::Accepted
         } else {
             FenceVerdict::Dropped
+        }
+    }
+
+    /// A message about its sender needs no epoch.
+    fn check_member(&self, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        match self.table.node(from) {
+            Some(node) if node.incarnation == message.incarnation => FenceVerdict::Accepted,
+            _ => FenceVerdict::Dropped,
         }
     }
 

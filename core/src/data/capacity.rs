@@ -38,6 +38,16 @@ impl ShardCapacity {
         }
     }
 
+    /// The node's memory budget.
+    pub(super) fn memory(&self) -> &Arc<MemoryBudget> {
+        &self.memory
+    }
+
+    /// The memory of the publishers that await their clients.
+    pub(super) fn awaited_bytes(&self) -> usize {
+        self.awaited_bytes
+    }
+
     pub(super) fn reserve_in_list(&mut self, service: DataInfoId, bytes: usize) {
         match bytes {
             0 => self.reserved_in_lists.remove(&service),

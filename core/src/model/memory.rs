@@ -27,25 +27,57 @@ pub(crate) const WATCHED_BYTES: usize = 2_000;
 pub(crate) struct PublisherTotals {
     pub(crate) count: usize,
     text_bytes: usize,
+    /// The size of their ids, zones and applications, if it is counted.
+    name_bytes: Option<usize>,
+}
+
+/// What the session of a core holds of the services whose home is that core.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SessionMemory {
+    /// The records of the publishers of this node's clients.
+    pub(crate) record_bytes: usize,
+    /// The publishers in the lists that subscribers watch.
+    pub(crate) viewed: PublisherTotals,
+    /// The encoded lists that are cached.
+    pub(crate) body_bytes: usize,
 }
 
 impl PublisherTotals {
+    /// Creates totals that also count names. Adding or subtracting a list then visits its
+    /// publishers.
+    pub(crate) fn with_names() -> Self {
+        Self {
+            name_bytes: Some(0),
+            ..Self::default()
+        }
+    }
+
     /// Accounts for one publisher replacing another. Either may be absent.
     pub(crate) fn replace(&mut self, old: Option<&Publisher>, new: Option<&Publisher>) {
         self.count += usize::from(new.is_some());
         self.count -= usize::from(old.is_some());
         self.text_bytes += new.map_or(0, Publisher::pushed_bytes);
         self.text_bytes -= old.map_or(0, Publisher::pushed_bytes);
+        if let Some(bytes) = &mut self.name_bytes {
+            *bytes += new.map_or(0, Publisher::name_bytes);
+            *bytes -= old.map_or(0, Publisher::name_bytes);
+        }
     }
 
     pub(crate) fn add(&mut self, list: &Publishers) {
         self.count += list.len();
         self.text_bytes += list.pushed_bytes();
+        if let Some(bytes) = &mut self.name_bytes {
+            *bytes += list.iter().map(|it| it.name_bytes()).sum::<usize>();
+        }
     }
 
     pub(crate) fn subtract(&mut self, list: &Publishers) {
         self.count -= list.len();
         self.text_bytes -= list.pushed_bytes();
+        if let Some(bytes) = &mut self.name_bytes {
+            *bytes -= list.iter().map(|it| it.name_bytes()).sum::<usize>();
+        }
     }
 
     /// Returns the memory of the publishers' list entries.
@@ -55,6 +87,6 @@ impl PublisherTotals {
 
     /// Returns the memory of the publisher records.
     pub(crate) fn record_bytes(self) -> usize {
-        self.count * RECORD_BYTES + self.text_bytes
+        self.count * RECORD_BYTES + self.text_bytes + self.name_bytes.unwrap_or(0)
     }
 }

@@ -202,8 +202,12 @@ impl Publisher {
     /// Returns the publisher's memory use. The zone and application count even though they may be
     /// shared, because a client can invent new ones for each publisher.
     pub fn weight(&self) -> usize {
-        let names = self.register_id.text_bytes() + self.zone.len() + self.app.len();
-        OVERHEAD_BYTES + names + self.pushed_bytes()
+        OVERHEAD_BYTES + self.name_bytes() + self.pushed_bytes()
+    }
+
+    /// Returns the size of the registration id, zone and application.
+    pub(crate) fn name_bytes(&self) -> usize {
+        self.register_id.text_bytes() + self.zone.len() + self.app.len()
     }
 
     /// Returns whether the two publishers look identical to a subscriber.

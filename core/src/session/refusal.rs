@@ -64,9 +64,9 @@ pub enum RefusalReason {
         limits::SERVICES_PER_CORE_MAX
     )]
     TooManyServices,
-    /// The registrations on this node have reached their memory limit.
+    /// This node, the owner of the service or one of its replicas has reached its memory limit.
     #[error(
-        "registrations on this node would exceed the memory limit of {limit} bytes; see [session] published_bytes_max"
+        "registrations would exceed the memory limit of {limit} bytes on this node or on one that stores the service; see [session] published_bytes_max"
     )]
     TooManyBytes {
         /// The limit in bytes.

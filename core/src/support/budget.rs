@@ -16,7 +16,7 @@ use crate::limits;
 /// A budget has at least this many chunks, so that the unused ones of all cores are a small part of it.
 const CHUNKS_MIN: usize = 1_024;
 /// A charge is counted again when it has changed by this part of a chunk.
-const STEPS_PER_CHUNK: usize = 16;
+const STEPS_PER_CHUNK: usize = 64;
 
 /// A node's memory budget.
 #[derive(Debug)]
@@ -216,7 +216,7 @@ impl MemoryCharge {
     /// Sets the size of the charge.
     #[inline]
     pub fn set(&mut self, bytes: usize) {
-        if bytes.abs_diff(self.counted) > self.step_bytes || bytes == 0 && self.counted > 0 {
+        if bytes.abs_diff(self.counted) > self.step_bytes || (bytes == 0) != (self.counted == 0) {
             // The addition wraps around, so it also subtracts.
             let difference = bytes.wrapping_sub(self.counted);
             self.node.charged.fetch_add(difference, Relaxed);

@@ -8,7 +8,7 @@ use crate::config::Config;
 /// The limit for each use, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryShares {
-    /// The registrations of clients, for all cores together.
+    /// The node's memory budget, for all cores together.
     pub(crate) registered: usize,
     /// The unsent output of one core's connections.
     pub(crate) unsent: usize,
@@ -19,23 +19,19 @@ pub(crate) struct MemoryShares {
 }
 
 impl MemoryShares {
-    /// `memory` is the host's memory, if it is known. Registrations get a quarter unless the
-    /// configuration sets their limit. Pushes and data that clients are replacing take as much
-    /// again.
+    /// `memory` is the host's memory, if it is known. Unless the configuration sets the budget, a
+    /// single node's is a quarter of it. A cluster node's is half, because it also covers lists:
+    /// owned, replicated, watched and encoded.
     pub(crate) fn new(config: &Config, memory: Option<u64>, cores: usize) -> Self {
         let memory = usize::try_from(memory.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
         let of_core = |part: usize| memory / part / cores;
-        // Nodes replicate each other's publishers, so on average a node stores this multiple of its
-        // own.
-        let replication_factor = if config.cluster.is_enabled() {
-            1 + usize::from(config.cluster.copies)
-        } else {
-            1
-        };
+        let quarters = if config.cluster.is_enabled() { 2 } else { 1 };
         let registered = match config.session.published_bytes_max {
-            0 => memory / 4 / replication_factor,
+            0 => memory / 4 * quarters,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
+        // With the default budget, this is a sixteenth of the memory too.
+        let bodies = of_core(16).min(registered / (4 * quarters) / cores);
         // A client that keeps reading can receive a list of any allowed size, even above a core's
         // share. The cores share the list's memory.
         let one_list = config.session.list_bytes_max as usize + limits::SEND_QUEUE_CLOSE_BYTES;
@@ -48,7 +44,7 @@ impl MemoryShares {
                 2 * limits::FRAME_BYTES_MAX,
                 limits::PARTIAL_BYTES_PER_CORE_MAX,
             ),
-            bodies: of_core(16).min(limits::BODY_CACHE_BYTES_MAX),
+            bodies: bodies.min(limits::BODY_CACHE_BYTES_MAX),
         }
     }
 }
@@ -78,14 +74,19 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_node_leaves_room_for_replicas() {
+    fn a_cluster_node_has_half_of_the_memory_and_caches_little_of_a_small_budget() {
         let mut config = Config::default();
-        let alone = MemoryShares::new(&config, Some(16 * GIB), 1).registered;
         config.cluster.meta = vec!["10.0.0.1".parse().expect("an address")];
+        let by_default = MemoryShares::new(&config, Some(GIB), 2);
+        config.session.published_bytes_max = 16 << 20;
 
-        let among_others = MemoryShares::new(&config, Some(16 * GIB), 1).registered;
+        let small = MemoryShares::new(&config, Some(GIB), 2);
 
-        assert_eq!(among_others, alone / 4);
+        assert_eq!(
+            (by_default.registered, by_default.bodies),
+            (512 * MIB, 32 * MIB)
+        );
+        assert_eq!((small.registered, small.bodies), (16 * MIB, MIB));
     }
 
     #[test]

@@ -23,6 +23,12 @@ pub(in crate::data) struct EmptyDatums {
 }
 
 impl EmptyDatums {
+    /// The number of empty datums, and the size of their ids.
+    pub(in crate::data) fn totals(&self) -> (usize, usize) {
+        let count = self.by_time.len();
+        (count, self.bytes - count * OVERHEAD_BYTES)
+    }
+
     /// Restarts the datum's expiry if it is empty and was ever published, and cancels it otherwise.
     pub(in crate::data) fn schedule(
         &mut self,

@@ -21,7 +21,7 @@ use crate::model::version::DatumVersion;
 use crate::session::request::ClientRequest;
 use crate::session::response::ClientResponse;
 use crate::session::tests::node::{ZONE, read, registration_info, request_event, service};
-use crate::session::{ClosedBy, Event, Session, SessionIdentity};
+use crate::session::{ClosedBy, Event, Session, SessionIdentity, SessionOptions};
 use crate::stats::Stats;
 use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
@@ -76,6 +76,14 @@ impl TestCluster {
     }
 
     pub(super) fn with_list_limit(row: SlotRow, list_bytes_max: usize) -> Self {
+        Self::with_limits(row, list_bytes_max, |_| MemoryBudget::new(usize::MAX))
+    }
+
+    pub(super) fn with_limits(
+        row: SlotRow,
+        list_bytes_max: usize,
+        budget_of: impl Fn(NodeId) -> Arc<MemoryBudget>,
+    ) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
@@ -83,9 +91,14 @@ impl TestCluster {
         let engine = |node| {
             let core = CoreId(0);
             let (me, cores, seed) = (NodeCore { node, core }, 1, Seed(1));
-            let session = Session::new(SessionIdentity::new(me, 7, cores), seed);
+            let memory = budget_of(node);
+            let options = SessionOptions {
+                memory: Arc::clone(&memory),
+                ..SessionOptions::default()
+            };
+            let session = Session::with_options(SessionIdentity::new(me, 7, cores), seed, options);
             let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-            let data = data.with_limits(list_bytes_max, MemoryBudget::new(usize::MAX));
+            let data = data.with_limits(list_bytes_max, memory);
             let options = EngineOptions { me, cores, seed };
             (node, Engine::new(options, now, session, data, NoObserver))
         };
@@ -248,7 +261,13 @@ impl TestCluster {
         }
     }
 
-    fn register(&mut self, client: Client, id: &str, version: i64, boxes: Option<Boxes>) {
+    pub(super) fn register(
+        &mut self,
+        client: Client,
+        id: &str,
+        version: i64,
+        boxes: Option<Boxes>,
+    ) {
         let info = registration_info(SERVICE, id, version, ZONE);
         let request = ClientRequest::Publisher { info, boxes };
         self.send(client.0, request_event(client.1, request));

@@ -1,0 +1,202 @@
+//! The memory budget in a cluster: charges what this core stores and watches, and decides whether
+//! the nodes that would hold a new publisher have room for it.
+//!
+//! Only an owner refuses, because only it can tell a new publisher from one that moves or changes.
+//! A full node therefore reports its state to all owners. Replicas, resyncs, takeovers and journal
+//! replays are never refused, so a node can exceed its limit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::slots::{Slot, SlotRow, SlotTable};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::memory::SessionMemory;
+use crate::model::names::{Incarnation, NodeId};
+use crate::model::publisher::Publisher;
+use crate::support::budget::{MemoryBudget, MemoryCharge};
+
+use super::cluster::ShardIdentity;
+
+/// One core's view of the memory of its node and of its peers.
+#[derive(Debug)]
+pub(in crate::data) struct ClusterMemory {
+    budget: Arc<MemoryBudget>,
+    charge: MemoryCharge,
+    table: Arc<SlotTable>,
+    /// The number of this core's slots, and of those that the node owns.
+    local_slots: usize,
+    owned_slots: usize,
+    /// The stored bytes that the session has already reserved for the same records.
+    shared_bytes: usize,
+    /// The memory of the session's lists.
+    watched_bytes: usize,
+    /// When to report again, if the last report said that this node is full.
+    reports_at: Option<Instant>,
+    /// Bounded by the members: only they pass the fence, and entries expire.
+    full_peers: BTreeMap<NodeId, FullPeer>,
+}
+
+/// The report of another node that it is full.
+#[derive(Clone, Copy, Debug)]
+struct FullPeer {
+    incarnation: Incarnation,
+    limit: usize,
+    expires_at: Instant,
+}
+
+impl ClusterMemory {
+    pub(super) fn new(
+        budget: &Arc<MemoryBudget>,
+        identity: ShardIdentity,
+        table: &Arc<SlotTable>,
+    ) -> Self {
+        budget.enter_cluster();
+        let rows = || local_rows(table, identity);
+        let owned = rows().filter(|(_, row)| row.owner == identity.me.node);
+        Self {
+            budget: Arc::clone(budget),
+            charge: budget.charge(),
+            table: Arc::clone(table),
+            local_slots: rows().count(),
+            owned_slots: owned.count(),
+            shared_bytes: 0,
+            watched_bytes: 0,
+            reports_at: None,
+            full_peers: BTreeMap::new(),
+        }
+    }
+
+    /// Follows a newer table.
+    pub(super) fn on_table(&mut self, identity: ShardIdentity, table: &Arc<SlotTable>) {
+        let previous = std::mem::replace(&mut self.table, Arc::clone(table));
+        let changed = table.changed_since(&previous);
+        for slot in changed.filter(|&slot| identity.core_of(slot) == identity.me.core) {
+            self.owned_slots += usize::from(table.row(slot).owner == identity.me.node);
+            self.owned_slots -= usize::from(previous.row(slot).owner == identity.me.node);
+        }
+        let is_up = |node, incarnation| {
+            table
+                .node(node)
+                .is_some_and(|it| it.incarnation == incarnation)
+        };
+        self.full_peers
+            .retain(|&node, peer| is_up(node, peer.incarnation));
+    }
+
+    /// Charges the memory of the shard and of the session.
+    ///
+    /// Both use one record for a publisher of a service that this node owns. The share of such
+    /// records is estimated from the slots.
+    pub(in crate::data) fn update(&mut self, stored_bytes: usize, session: SessionMemory) {
+        let owned = |bytes: usize| bytes * self.owned_slots / self.local_slots.max(1);
+        let viewed = session.viewed.record_bytes();
+        self.shared_bytes = owned(session.record_bytes);
+        self.watched_bytes =
+            viewed - owned(viewed) + session.viewed.list_entry_bytes() + session.body_bytes;
+        self.set_stored(stored_bytes);
+    }
+
+    fn set_stored(&mut self, bytes: usize) {
+        let unshared = bytes.saturating_sub(self.shared_bytes);
+        self.charge.set(unshared + self.watched_bytes);
+    }
+
+    /// Returns the limit of a node that has no room for this publisher: the owner, a replica, or
+    /// the node of its client.
+    pub(super) fn exceeded_limit(
+        &mut self,
+        slot: Slot,
+        publisher: &Publisher,
+        stored_bytes: usize,
+    ) -> Option<usize> {
+        self.set_stored(stored_bytes);
+        if !self.budget.fits(publisher.pushed_bytes()) {
+            return Some(self.budget.limit());
+        }
+        if self.full_peers.is_empty() {
+            return None;
+        }
+        let holders = self.table.row(slot).holders();
+        let mut nodes = holders.chain([publisher.holder.node]);
+        nodes.find_map(|node| Some(self.full_peers.get(&node)?.limit))
+    }
+
+    /// Records whether a peer is full.
+    pub(super) fn on_status(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        incarnation: Incarnation,
+        exceeded_limit: Option<usize>,
+    ) {
+        let peer = exceeded_limit.map(|limit| FullPeer {
+            incarnation,
+            limit,
+            expires_at: now + limits::MEMORY_STATUS_TTL,
+        });
+        match peer {
+            Some(peer) => self.full_peers.insert(node, peer),
+            None => self.full_peers.remove(&node),
+        };
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.reports_at
+    }
+
+    /// Forgets the peers that have stopped reporting. Reports at once when this node is full, then
+    /// at intervals, and a last time when it has room.
+    pub(super) fn exchange_status(
+        &mut self,
+        now: Instant,
+        identity: ShardIdentity,
+        out: &mut Vec<(NodeId, Box<PeerMessage>)>,
+    ) {
+        if !self.full_peers.is_empty() {
+            self.full_peers.retain(|_, peer| peer.expires_at > now);
+        }
+        let is_full = self.budget.is_full();
+        if self.reports_at.map_or(is_full, |at| at <= now) {
+            self.reports_at = is_full.then(|| now + limits::MEMORY_STATUS_INTERVAL);
+            self.report(identity, is_full.then(|| self.budget.limit()), out);
+        }
+    }
+
+    /// Sends the status to every core of another node that owns a slot of this core.
+    fn report(
+        &self,
+        identity: ShardIdentity,
+        exceeded_limit: Option<usize>,
+        out: &mut Vec<(NodeId, Box<PeerMessage>)>,
+    ) {
+        let mut cores = BTreeMap::new();
+        for (slot, row) in local_rows(&self.table, identity) {
+            if let Some(owner) = self.table.node(row.owner)
+                && owner.id != identity.me.node
+            {
+                let core = slot.core(owner.weight.max(1));
+                cores.entry((owner.id, core)).or_insert((slot, row.epoch));
+            }
+        }
+        out.extend(cores.into_iter().map(|((node, _), (slot, epoch))| {
+            let message = PeerMessage {
+                incarnation: identity.incarnation,
+                table_version: self.table.version(),
+                epoch,
+                slot,
+                content: PeerPayload::MemoryStatus { exceeded_limit },
+            };
+            (node, Box::new(message))
+        }));
+    }
+}
+
+fn local_rows(
+    table: &SlotTable,
+    identity: ShardIdentity,
+) -> impl Iterator<Item = (Slot, &SlotRow)> {
+    let rows = table.rows().skip(identity.me.core.index());
+    rows.step_by(usize::from(identity.cores))
+}
