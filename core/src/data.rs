@@ -18,6 +18,7 @@ pub mod datum;
 mod event;
 mod interests;
 pub mod journal;
+mod memory;
 mod outbox;
 mod previous_processes;
 mod queries;
@@ -172,8 +173,13 @@ impl Data {
         out: &mut Vec<Effect>,
     ) {
         self.state.datums.index_by_slot(table.count());
+        self.state.count_names();
         self.state.retention.enter_cluster();
-        let cluster = Box::new(ShardCluster::new(identity, table));
+        let cluster = Box::new(ShardCluster::new(
+            identity,
+            table,
+            self.state.capacity.memory(),
+        ));
         Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
     }
 
@@ -390,6 +396,13 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         publisher: Arc<Publisher>,
         check_capacity: bool,
     ) -> Option<Denial> {
+        if T::IS_CLUSTER
+            && check_capacity
+            && let Err(bound) =
+                memory::check_room(self.state, self.topology, &data_info_id, &publisher)
+        {
+            return Some(Denial::NoRoom(bound));
+        }
         let register_id = &publisher.register_id;
         self.topology.mark_dirty(&data_info_id, Some(register_id));
         let tombstone = self.state.tombstones.find(&data_info_id, register_id);
@@ -464,6 +477,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 self.restart().count_if_awaited(id, &new);
                 self.topology.mark_dirty(id, Some(&new.register_id));
                 self.state.journal.count_unlogged(id, &new, Some(&old));
+                if T::IS_CLUSTER {
+                    self.state.stored.replace(Some(&old), Some(&new));
+                }
                 Some(old)
             }
             ListChange::Put { old, new } => {

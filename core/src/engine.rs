@@ -102,6 +102,12 @@ impl<O: Observer> Engine<O> {
     /// queued.
     pub fn set_time(&mut self, now: Now) {
         self.now = now;
+        if self.incarnation.is_some() {
+            // Another core may have filled the node. The owners hear of it before this turn's
+            // registrations.
+            self.data
+                .exchange_memory_status(now.monotonic, &mut self.output.peers);
+        }
     }
 
     /// The node and core that the engine runs on.
@@ -302,6 +308,11 @@ impl<O: Observer> Engine<O> {
             }
             worked = true;
             self.handle_timeouts();
+        }
+        if self.incarnation.is_some() {
+            self.data.charge_memory(self.session.memory());
+            self.data
+                .exchange_memory_status(self.now.monotonic, &mut self.output.peers);
         }
         worked
     }

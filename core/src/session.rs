@@ -31,6 +31,7 @@ use crate::data::Data;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
 use crate::model::clients::ClientSelector;
+use crate::model::memory::SessionMemory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, Scope};
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
@@ -240,8 +241,14 @@ impl Session {
         if is_first_core {
             // All cores share one limit, and the gauges of a node are summed over its cores.
             stats.published_bytes_max = options.memory.limit() as u64;
+            stats.published_bytes += options.memory.charged_bytes() as u64;
         }
         stats
+    }
+
+    /// What this core holds of the services whose home it is.
+    pub(crate) fn memory(&self) -> SessionMemory {
+        self.service_side.memory()
     }
 
     /// Borrows the service side for one event.

@@ -88,6 +88,12 @@ pub enum PeerPayload {
     /// again.
     #[serde(rename = "Kept")]
     RecoveryResponse(Vec<VisibleList>),
+    /// Any node to an owner: whether its memory budget is full. It is repeated while that is so,
+    /// and expires otherwise.
+    MemoryStatus {
+        /// The node's limit in bytes, if it is exceeded.
+        exceeded_limit: Option<usize>,
+    },
 }
 
 impl PeerPayload {
@@ -105,6 +111,7 @@ impl PeerPayload {
             | Self::Sealed { .. }
             | Self::RecoveryRequest { .. }
             | Self::RecoveryResponse(_) => 1,
+            Self::MemoryStatus { .. } => 5,
         }
     }
 
@@ -126,6 +133,7 @@ impl PeerPayload {
             | Self::ReplicaGap(_)
             | Self::Sealed { .. }
             | Self::RecoveryRequest { .. }
+            | Self::MemoryStatus { .. }
             | Self::RecoveryResponse(_) => 5,
         }
     }

@@ -186,13 +186,13 @@ impl Datum {
     }
 
     /// Whether the publisher replaces a claim to its id, or one of its previous process.
-    fn replaces_a_claim(&mut self, publisher: &Publisher) -> bool {
+    pub(super) fn replaces_a_claim(&mut self, publisher: &Publisher) -> bool {
         self.claims_to(&publisher.register_id).next().is_some()
             || self.awaited_count > 0 && self.find_predecessor(publisher).is_some()
     }
 
     /// The claims to an id, listed or hidden.
-    fn claims_to(
+    pub(super) fn claims_to(
         &self,
         register_id: &RegisterId,
     ) -> impl Iterator<Item = &Arc<Publisher>> + use<'_> {

@@ -16,6 +16,7 @@ mod backlog;
 pub(super) mod cluster;
 mod digests;
 mod gated;
+mod memory;
 mod ownership;
 mod previous_replicas;
 mod reconcile;
@@ -197,6 +198,10 @@ impl<'a> Replicator<'a> {
             PeerPayload::RecoveryResponse(lists) => {
                 self.takeover().on_lists(now, node, slot, lists, out)
             }
+            PeerPayload::MemoryStatus { exceeded_limit } => {
+                let memory = &mut self.cluster.memory;
+                memory.on_status(now.monotonic, node, message.incarnation, exceeded_limit);
+            }
             PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
                 debug_assert!(
                     false,
@@ -293,6 +298,7 @@ impl<'a> Replicator<'a> {
         }
         let previous = std::mem::replace(&mut cluster.table, table);
         cluster.mismatched.clear();
+        cluster.memory.on_table(cluster.identity, &cluster.table);
         state
             .retention
             .on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);

@@ -1,7 +1,7 @@
 //! The state of a data shard, which `Data` lends to its handlers.
 
 use crate::machine::Instant;
-use crate::model::memory::PublisherTotals;
+use crate::model::memory::{self, PublisherTotals};
 use crate::model::names::DataInfoId;
 use crate::model::tombstones::Tombstones;
 use crate::model::version::{DatumVersion, VersionClock};
@@ -51,6 +51,23 @@ impl ShardState {
             journal,
             stats: Stats::default(),
         }
+    }
+
+    /// Makes `stored` count names, which no session counts for the publishers of other nodes.
+    pub(super) fn count_names(&mut self) {
+        self.stored = PublisherTotals::with_names();
+        for (_, datum) in self.datums.iter() {
+            self.stored.add(datum.publishers());
+        }
+    }
+
+    /// The memory of the lists that a cluster node owns or replicates. Empty lists and tombstones
+    /// have limits of their own, so a removal always makes room.
+    pub(super) fn stored_bytes(&self) -> usize {
+        let (empty, empty_name_bytes) = self.empty_datums.totals();
+        let services = self.datums.len().saturating_sub(empty) * memory::SERVICE_BYTES;
+        let names = self.datums.name_bytes().saturating_sub(empty_name_bytes);
+        services + names + self.stored.record_bytes() + self.stored.list_entry_bytes()
     }
 
     /// Drops a datum that existed only for hidden claims or for interested sessions. If it was

@@ -27,6 +27,7 @@ pub(super) struct DatumStore {
 struct DatumSlotIndex {
     count: SlotCount,
     ids: BTreeMap<Slot, BTreeSet<DataInfoId>>,
+    name_bytes: usize,
 }
 
 impl DatumStore {
@@ -43,9 +44,15 @@ impl DatumStore {
         let mut by_slot = DatumSlotIndex {
             count,
             ids: BTreeMap::new(),
+            name_bytes: 0,
         };
         self.datums.iter().for_each(|(_, (id, _))| by_slot.add(id));
         self.by_slot = Some(Box::new(by_slot));
+    }
+
+    /// The size of the ids of all datums. Zero without the index by slot.
+    pub(super) fn name_bytes(&self) -> usize {
+        self.by_slot.as_ref().map_or(0, |it| it.name_bytes)
     }
 
     /// The slots that have datums, in order.
@@ -180,12 +187,14 @@ impl DatumSlotIndex {
     fn add(&mut self, id: &DataInfoId) {
         let slot = self.count.slot_of(id.ring_hash());
         self.ids.entry(slot).or_default().insert(id.clone());
+        self.name_bytes += id.len();
     }
 
     fn remove(&mut self, id: &DataInfoId) {
         let slot = self.count.slot_of(id.ring_hash());
         if let Some(ids) = self.ids.get_mut(&slot) {
             ids.remove(id);
+            self.name_bytes -= id.len();
             if ids.is_empty() {
                 self.ids.remove(&slot);
             }

@@ -3,6 +3,7 @@
 use crate::cluster::exchange::ToSession;
 use crate::cluster::slots::Slot;
 use crate::model::names::{DataInfoId, NodeCore, RegisterId};
+use crate::model::publisher::Publisher;
 
 use super::Effect;
 use super::outbox::PendingInterest;
@@ -26,6 +27,12 @@ pub(super) trait Topology {
     /// Whether the list may lack updates, because this node was not the first replica and its
     /// takeover is in progress.
     fn may_be_outdated(&self, data_info_id: &DataInfoId) -> bool;
+
+    /// The memory limit of a node that has no room for this publisher, while this shard stores
+    /// `stored_bytes`. On a single node, the session has already checked that.
+    fn exceeded_memory_limit(&mut self, _: &DataInfoId, _: &Publisher, _: usize) -> Option<usize> {
+        None
+    }
 
     /// Marks a registration, or with `None` the version of a service, for replication at the end
     /// of the turn.

@@ -69,3 +69,11 @@ pub const SLOT_SNAPSHOT_PART_ENTRIES: usize = 256;
 pub const SLOT_SNAPSHOT_PART_BYTES: usize = 256 << 10;
 /// Maximum number of data cores per node.
 pub const CORES_MAX: usize = 256;
+/// How often a node whose memory budget is full tells the owners so. They accept new publishers again
+/// at most this long after it has room.
+pub const MEMORY_STATUS_INTERVAL: Duration = Duration::from_millis(500);
+/// How long an owner believes that a node is full, if it gets no further status.
+pub const MEMORY_STATUS_TTL: Duration = Duration::from_secs(5);
+/// How much a publisher may grow in one change while a memory budget is full. A change of its
+/// health, weight or address fits.
+pub const GROWTH_WHEN_FULL_BYTES_MAX: usize = 256;

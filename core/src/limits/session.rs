@@ -34,7 +34,7 @@ pub const GROUPS_PER_SERVICE_MAX: usize = 256;
 /// Maximum number of services per core, as their home core or because one of its connections
 /// subscribes.
 pub const SERVICES_PER_CORE_MAX: usize = 4_000_000;
-/// The unit in which a core reserves memory from its node's budget for client registrations.
+/// The largest unit in which a core reserves memory from its node's budget for client registrations.
 pub const BUDGET_CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of zones in which one service has publishers.
 pub const ZONES_PER_DATUM_MAX: usize = 256;

@@ -44,6 +44,7 @@ impl PeerMessage {
             PeerPayload::Digests(_)
             | PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest
+            | PeerPayload::MemoryStatus { .. }
             | PeerPayload::ReplicaAck { .. }
             | PeerPayload::ReplicaGap(_)
             | PeerPayload::Sealed { .. }

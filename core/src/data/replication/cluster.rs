@@ -11,9 +11,12 @@ use crate::cluster::replication::Position;
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use crate::model::publisher::Publisher;
+use crate::support::budget::MemoryBudget;
 
 use super::backlog::SnapshotBacklog;
 use super::gated::GatedSlots;
+use super::memory::ClusterMemory;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
 use super::replica::ReplicaProgress;
 use super::survivors::SurvivorReports;
@@ -47,6 +50,7 @@ pub(in crate::data) struct ShardCluster {
     pub(super) table: Arc<SlotTable>,
     /// Which messages each peer understands.
     pub(in crate::data) protocols: PeerProtocols,
+    pub(in crate::data) memory: ClusterMemory,
     /// One entry for each slot of this core.
     roles: Vec<SlotRoles>,
     /// Slots with changes that were not sent to replicas yet.
@@ -89,10 +93,15 @@ pub(super) struct SlotHandover {
 }
 
 impl ShardCluster {
-    pub(in crate::data) fn new(identity: ShardIdentity, table: Arc<SlotTable>) -> Self {
+    pub(in crate::data) fn new(
+        identity: ShardIdentity,
+        table: Arc<SlotTable>,
+        budget: &Arc<MemoryBudget>,
+    ) -> Self {
         let slots = usize::from(table.count().get()).div_ceil(usize::from(identity.cores));
         Self {
             identity,
+            memory: ClusterMemory::new(budget, identity, &table),
             table,
             protocols: PeerProtocols::default(),
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
@@ -110,6 +119,15 @@ impl ShardCluster {
 
     pub(in crate::data) fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.identity.incarnation = incarnation;
+    }
+
+    /// Tells the owners whether this node is full, if that is due.
+    pub(in crate::data) fn exchange_memory_status(
+        &mut self,
+        now: Instant,
+        out: &mut Vec<(NodeId, Box<PeerMessage>)>,
+    ) {
+        self.memory.exchange_status(now, self.identity, out);
     }
 
     /// Whether this shard has received or owns the whole slot of a service.
@@ -141,7 +159,8 @@ impl ShardCluster {
             OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
-        retries.chain(graces).chain(snapshots).min()
+        let timeouts = retries.chain(graces).chain(snapshots);
+        timeouts.chain(self.memory.next_timeout()).min()
     }
 
     /// The slots that belong to this core.
@@ -309,6 +328,16 @@ impl Topology for ShardCluster {
         }
         let owned = self.owned(self.table.slot_of(data_info_id));
         owned.is_some_and(|owned| owned.is_resyncing() && !owned.was_first_replica)
+    }
+
+    fn exceeded_memory_limit(
+        &mut self,
+        data_info_id: &DataInfoId,
+        publisher: &Publisher,
+        stored_bytes: usize,
+    ) -> Option<usize> {
+        let slot = self.table.slot_of(data_info_id);
+        self.memory.exceeded_limit(slot, publisher, stored_bytes)
     }
 
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {

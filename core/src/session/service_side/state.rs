@@ -3,7 +3,7 @@
 use crate::auth::AccessKey;
 use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};
-use crate::model::memory;
+use crate::model::memory::{self, SessionMemory};
 use crate::model::names::{CoreId, DataInfoId, NodeId};
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::ServiceSettings;
@@ -202,6 +202,15 @@ impl ServiceSide {
         for service in services.filter(|it| self.interests.has_nacos_lists(it)) {
             let shown = self.interests.shown(service).map(|it| it.version);
             self.refreshes.on_change(service, shown);
+        }
+    }
+
+    pub(in crate::session) fn memory(&self) -> SessionMemory {
+        let claim_bytes = self.registrations.count() * memory::SESSION_ENTRY_BYTES;
+        SessionMemory {
+            record_bytes: self.registrations.bytes() - claim_bytes,
+            viewed: self.interests.totals().1,
+            body_bytes: self.interests.cached_bytes() + self.centers.cached_bytes(),
         }
     }
 
