@@ -43,9 +43,16 @@ impl Default for ConfiguredSettings {
     }
 }
 
-/// Returns whether an id belongs to a recorded setting, and so not to an operator or a client.
+/// Returns whether an id belongs to the cluster's own records, and so not to an operator or a client.
 pub fn is_record(id: &DataInfoId) -> bool {
-    ClusterSetting::ALL.iter().any(|it| it.id() == *id) || *id == time_scale::id()
+    ClusterSetting::ALL.iter().any(|it| it.id() == *id)
+        || *id == time_scale::id()
+        || *id == absent_nodes_id()
+}
+
+/// The id under which the leader records the nodes that are expected back.
+pub(super) fn absent_nodes_id() -> DataInfoId {
+    DataInfoId::new("cluster.absent_nodes", "", STORE_GROUP)
 }
 
 impl ClusterSetting {

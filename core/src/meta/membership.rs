@@ -4,6 +4,7 @@
 //! its clients away when it cannot serve them. As the leader, it also removes failed nodes and
 //! plans slot moves. Events only record facts; [`Machine::handle_timeout`] acts on them.
 
+mod absent;
 mod board;
 mod cores;
 mod departures;
@@ -17,25 +18,28 @@ mod links;
 mod log;
 mod proposals;
 mod report;
+mod rollout;
 mod slots;
 mod steady_clock;
 mod time_scale;
 
 use std::time::Duration;
 
-use super::MetaState;
 use super::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, ClusterState, NodeRecord};
 use super::cluster_settings::ConfiguredSettings;
 use super::consensus::{ConsensusEvent, Leadership, LogIndex, ProposalId};
+use super::{MetaState, drained};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::names::NodeId;
 
+pub use absent::{AbsentNode, forget_absent_node};
 pub use cores::CoreWatch;
 pub use event::{Action, Event, LocalStatus, Notice, Source};
 pub use health::Problem;
 pub use lifecycle::Phase;
 pub use report::{HealthReport, HealthSummary, SilentPeer, UnhealthyNode};
+pub use rollout::lacks_copies;
 
 use departures::Departures;
 use evacuation::Evacuation;
@@ -91,6 +95,8 @@ pub struct Membership {
 struct Turn<'a> {
     now: Instant,
     time: SteadyTime,
+    /// The Unix time in milliseconds.
+    wall_ms: u64,
     /// Whether the periodic work is due.
     is_tick: bool,
     me: &'a NodeRecord,
@@ -211,6 +217,41 @@ impl Membership {
     /// The number of nodes that should store each slot.
     pub fn copies(&self) -> usize {
         self.settings.effective_copies(self.state().settings())
+    }
+
+    /// The number of copies that each slot of a healthy cluster has: [`Self::copies`], or fewer if
+    /// the cluster has fewer data nodes. Those that are expected back count, and drained ones do not.
+    pub fn expected_copies(&self) -> usize {
+        let absent = self.absent_nodes().iter().map(|it| &it.node);
+        let data = self
+            .state()
+            .nodes()
+            .chain(absent)
+            .filter(|it| it.roles.data);
+        let holders = data.filter(|it| !drained::is_drained(self.state().settings(), it.id));
+        holders.take(self.copies()).count()
+    }
+
+    /// Whether a stopping node owns a slot that it could still copy to another node, and that would
+    /// otherwise have no complete copy.
+    pub fn has_only_copy(&self) -> bool {
+        slots::has_only_copy(self.state(), self.me.id)
+    }
+
+    /// Whether all slots have been served, replicated and balanced at some time since this process
+    /// joined. A rolling update may then stop the next node.
+    pub fn has_been_replicated(&self) -> bool {
+        self.slots.has_been_replicated()
+    }
+
+    /// Whether the slot table has been unchanged for so long that any handoff in it is stuck.
+    pub fn are_handoffs_overdue(&self) -> bool {
+        self.slots.is_table_old()
+    }
+
+    /// The former members that are expected back.
+    pub fn absent_nodes(&self) -> &[AbsentNode] {
+        self.departures.absent()
     }
 
     /// How long the publishers of a lost session node stay listed.
@@ -402,6 +443,7 @@ impl Machine for Membership {
         let turn = &mut Turn {
             now: now.monotonic,
             time,
+            wall_ms: now.wall_ms,
             is_tick,
             me: &self.me,
             settings: self.settings,
@@ -419,13 +461,16 @@ impl Machine for Membership {
         self.evacuation
             .advance(turn, &self.health, &self.reporter, self.lifecycle.phase());
         let report = self.reporter.advance(turn, &self.health);
-        for replaced in self.departures.update(time, turn.state()) {
-            self.slots.forget(replaced);
+        let voters = &self.health.status().voters;
+        for gone in self.departures.update(turn, voters) {
+            self.slots.forget(gone);
+            self.leader.board.mark_news();
         }
         if let Leadership::Leader { term } = turn.log.leadership() {
             self.leader.board.record(time, turn.me.id, report);
             let summary = self.leader.lead(turn, term, &self.health, &self.departures);
             self.is_dirty = self.reporter.on_summary(time, summary);
+            self.departures.store(turn, voters);
             self.slots.plan(turn);
         } else {
             self.leader.step_down(turn);

@@ -10,6 +10,8 @@ use crate::machine::Instant;
 /// How long the drain waits for the slots. They keep moving during the drain, and replicas take
 /// over the rest when the node leaves.
 const SLOT_HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it waits for slots of which no other node has a complete copy.
+const ONLY_COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a drain may overrun its configured time before the node stops anyway.
 const DRAIN_OVERRUN_MAX: Duration = Duration::from_secs(2);
 /// How long leaving may take. If it fails, the leader removes the node as it does a dead one.
@@ -37,6 +39,8 @@ pub enum StopStage {
 pub struct StopProgress {
     /// Slots are still moving to other nodes.
     pub is_handing_over: bool,
+    /// No other node has a complete copy of some of them.
+    pub has_only_copy: bool,
     /// Some core still has client connections.
     pub has_clients: bool,
     /// The node has not finished leaving.
@@ -67,7 +71,7 @@ impl StopSequence {
 
     /// The longest time that all stages take together.
     pub fn duration_max(&self) -> Duration {
-        SLOT_HANDOVER_TIMEOUT + self.drain + DRAIN_OVERRUN_MAX + LEAVE_TIMEOUT
+        ONLY_COPY_TIMEOUT + self.drain + DRAIN_OVERRUN_MAX + LEAVE_TIMEOUT
     }
 
     /// The current stage.
@@ -105,7 +109,13 @@ impl StopSequence {
             ),
             StopStage::Finished => return None,
         };
-        if has_work && now < self.deadline {
+        let extension = match self.stage {
+            StopStage::HandingOver if progress.has_only_copy => {
+                ONLY_COPY_TIMEOUT - SLOT_HANDOVER_TIMEOUT
+            }
+            _ => Duration::ZERO,
+        };
+        if has_work && now < self.deadline + extension {
             return None;
         }
         (self.stage, self.deadline) = (next, now + timeout);
@@ -120,6 +130,7 @@ mod tests {
     const DRAIN: Duration = Duration::from_secs(60);
     const STUCK: StopProgress = StopProgress {
         is_handing_over: true,
+        has_only_copy: false,
         has_clients: true,
         is_member: true,
         has_leader: true,
@@ -132,7 +143,7 @@ mod tests {
     /// The times at which the remaining stages begin, in milliseconds.
     fn stage_starts(mut stop: StopSequence, progress: impl Fn(u64) -> StopProgress) -> Vec<u64> {
         let mut starts = Vec::new();
-        for ms in (0..100_000).step_by(100) {
+        for ms in (0..200_000).step_by(100) {
             while stop.advance(at(ms), progress(ms)).is_some() {
                 starts.push(ms);
             }
@@ -149,6 +160,7 @@ mod tests {
     fn a_node_hands_over_then_drains_then_leaves() {
         let progress = |ms| StopProgress {
             is_handing_over: ms < 3_000,
+            has_only_copy: false,
             has_clients: ms < 50_000,
             is_member: ms < 50_200,
             has_leader: true,
@@ -165,7 +177,21 @@ mod tests {
     #[test]
     fn every_stage_has_a_deadline() {
         assert_eq!(stage_starts(stop(), |_| STUCK), [10_000, 72_000, 75_000]);
-        assert_eq!(stop().duration_max(), Duration::from_secs(75));
+    }
+
+    #[test]
+    fn the_only_copy_of_a_slot_delays_the_drain_but_not_for_ever() {
+        let copied_at = |copied_ms| {
+            move |ms| StopProgress {
+                has_only_copy: ms < copied_ms,
+                ..STUCK
+            }
+        };
+
+        assert_eq!(stage_starts(stop(), copied_at(25_000))[0], 25_000);
+        let stuck = stage_starts(stop(), copied_at(u64::MAX));
+        assert_eq!(stuck, [60_000, 122_000, 125_000]);
+        assert_eq!(stop().duration_max(), Duration::from_secs(125));
     }
 
     #[test]

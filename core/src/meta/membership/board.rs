@@ -46,6 +46,11 @@ impl HealthBoard {
         is_news
     }
 
+    /// Makes the leader send a summary without waiting for its tick.
+    pub(super) fn mark_news(&mut self) {
+        self.has_news = true;
+    }
+
     pub(super) fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
     }

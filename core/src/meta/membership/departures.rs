@@ -1,28 +1,47 @@
 //! The nodes that have left the member list and may return. Every node tracks them, so that a new
-//! leader knows them too.
+//! leader knows them too, and the leader stores those that operators should see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
+use super::Turn;
+use super::absent::{self, AbsentNode};
+use super::proposals::Purpose;
 use super::report::UnhealthyNode;
 use super::steady_clock::SteadyTime;
 use crate::cluster::slots::NodeState;
 use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState, NodeRecord};
+use crate::meta::cluster_settings::absent_nodes_id;
+use crate::meta::drained;
 use crate::model::names::NodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Departures {
-    nodes: BTreeMap<NodeId, Departure>,
+    /// The departures whose replicas are not rebuilt yet.
+    recent: BTreeMap<NodeId, Departure>,
+    /// The stored value, and the nodes in it.
+    stored_text: Option<Arc<str>>,
+    stored: Vec<AbsentNode>,
+    /// The stored nodes that are still expected back.
+    absent: Vec<AbsentNode>,
+    /// The recent or stored nodes whose name a new node has.
+    replaced: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
 struct Departure {
     node: NodeRecord,
     at: SteadyTime,
-    /// The node was neither stopping nor drained, and this process saw it go.
+    /// The Unix time of the departure, from the first turn after it.
+    at_ms: Option<u64>,
+    /// This process saw the node go, and did not replay that from the log.
+    is_witnessed: bool,
+    /// It was also neither stopping nor drained.
     is_failure: bool,
-    /// A new node has its name or its address.
-    is_replaced: bool,
+    /// The stored value has had this departure.
+    was_stored: bool,
 }
 
 impl Departures {
@@ -63,12 +82,15 @@ impl Departures {
     }
 
     fn on_joined(&mut self, joined: &NodeRecord, before: &ClusterState) {
+        self.reload(before);
+        let recent = self.recent.values().map(|it| &it.node);
+        let gone = recent.chain(self.stored.iter().map(|it| &it.node));
         // Nodes on one host may share a name, so only a new node is a successor.
-        if before.node(joined.id).is_none() && !self.nodes.contains_key(&joined.id) {
-            for departure in self.nodes.values_mut() {
-                departure.is_replaced |= departure.node.name == joined.name;
-            }
+        if before.node(joined.id).is_none() && gone.clone().all(|it| it.id != joined.id) {
+            let namesakes = gone.filter(|it| it.name == joined.name);
+            self.replaced.extend(namesakes.map(|it| it.id));
         }
+        self.replaced.remove(&joined.id);
     }
 
     fn on_left(
@@ -82,56 +104,113 @@ impl Departures {
         let departure = Departure {
             node: node.clone(),
             at: time,
+            at_ms: None,
+            is_witnessed: is_in_sync,
             is_failure: is_in_sync && in_table.is_some_and(|it| it.state != NodeState::Leaving),
-            is_replaced: false,
+            was_stored: false,
         };
-        if self.nodes.len() < limits::NODES_MAX {
-            self.nodes.insert(node.id, departure);
+        self.replaced.remove(&node.id);
+        if self.recent.len() < limits::NODES_MAX {
+            self.recent.insert(node.id, departure);
         }
     }
 
-    /// Forgets the nodes that have returned, were replaced or have been gone for long. Returns the
-    /// replaced ones.
-    pub(super) fn update(&mut self, time: SteadyTime, state: &ClusterState) -> Vec<NodeId> {
-        let mut replaced = Vec::new();
-        self.nodes.retain(|&id, departure| {
-            if state.node(id).is_some() || time.since(departure.at) >= limits::REFILL_AFTER {
+    fn reload(&mut self, state: &ClusterState) {
+        let provided = state.settings().provided(&absent_nodes_id());
+        let text = provided.and_then(|it| it.value.clone());
+        if text != self.stored_text {
+            (self.stored_text, self.stored) = (text, absent::load(state.settings()));
+        }
+    }
+
+    /// Forgets the nodes that have returned, were replaced or removed, or have been gone for long.
+    /// Returns those that are known not to return. `voters` is empty unless this is a meta node.
+    pub(super) fn update(&mut self, turn: &Turn<'_>, voters: &[NodeId]) -> Vec<NodeId> {
+        let state = turn.state();
+        self.reload(state);
+        let is_replaced = |node: &NodeRecord| {
+            let mut members = state.nodes();
+            self.replaced.contains(&node.id)
+                || members.any(|it| it.advertised.links == node.advertised.links)
+        };
+        let mut gone_for_good = Vec::new();
+        self.recent.retain(|&id, departure| {
+            if state.node(id).is_some() || turn.time.since(departure.at) >= limits::REFILL_AFTER {
                 return false;
             }
-            let address = &departure.node.advertised.links;
-            if departure.is_replaced || state.nodes().any(|it| it.advertised.links == *address) {
-                replaced.push(id);
-                return false;
-            }
-            true
+            departure.at_ms.get_or_insert(turn.wall_ms);
+            let is_stored = self.stored.iter().any(|it| it.node == departure.node);
+            let was_stored = std::mem::replace(&mut departure.was_stored, is_stored);
+            let is_gone = was_stored && !is_stored || is_replaced(&departure.node);
+            gone_for_good.extend(is_gone.then_some(id));
+            !is_gone
         });
-        replaced
+        let is_expected = |it: &&AbsentNode| {
+            let age = Duration::from_millis(turn.wall_ms.saturating_sub(it.since_ms));
+            let is_current = if it.node.roles.meta {
+                voters.is_empty() || voters.contains(&it.node.id)
+            } else {
+                age < limits::ABSENT_NODE_TTL
+            };
+            is_current && state.node(it.node.id).is_none() && !is_replaced(&it.node)
+        };
+        self.absent = self.stored.iter().filter(is_expected).cloned().collect();
+        self.replaced
+            .retain(|id| self.stored.iter().any(|it| it.node.id == *id));
+        gone_for_good
     }
 
-    /// The nodes that may return.
+    /// Brings the stored value up to date. Only the leader does.
+    pub(super) fn store(&self, turn: &mut Turn<'_>, voters: &[NodeId]) {
+        if !turn.is_tick || !turn.is_member() {
+            return;
+        }
+        let settings = turn.state().settings();
+        let mut wanted = self.absent.clone();
+        for departure in self.recent.values() {
+            let node = &departure.node;
+            // An orderly stop of any other node takes nothing from the cluster.
+            let is_missed = if node.roles.meta {
+                voters.contains(&node.id)
+            } else {
+                departure.is_failure || node.roles.data && !drained::is_drained(settings, node.id)
+            };
+            if is_missed && departure.is_witnessed && !departure.was_stored {
+                wanted.retain(|it| it.node.id != node.id);
+                wanted.push(AbsentNode {
+                    node: node.clone(),
+                    since_ms: departure.at_ms.unwrap_or(turn.wall_ms),
+                    has_failed: departure.is_failure,
+                });
+            }
+        }
+        wanted.sort_by_key(|it| (!it.node.roles.meta, u64::MAX - it.since_ms, it.node.id));
+        wanted.truncate(limits::ABSENT_NODES_MAX);
+        if wanted != self.stored {
+            let command = ClusterCommand::Admin(absent::store(settings, &wanted));
+            turn.proposals.start(Purpose::RecordAbsent, [command]);
+        }
+    }
+
+    /// The nodes that have left recently and may return.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes.values().map(|departure| &departure.node)
+        self.recent.values().map(|departure| &departure.node)
     }
 
-    /// The nodes that failed. A meta node that an operator has removed from the `voters` is gone for
-    /// good.
+    /// The stored nodes that are expected back.
+    pub(super) fn absent(&self) -> &[AbsentNode] {
+        &self.absent
+    }
+
+    /// The nodes that failed recently. A meta node that an operator has removed from the `voters` is
+    /// gone for good.
     pub(super) fn failed<'a>(
         &'a self,
         voters: &'a [NodeId],
     ) -> impl Iterator<Item = UnhealthyNode> + 'a {
-        let failed = self
-            .nodes
-            .values()
-            .filter(|it| it.is_failure)
-            .map(|it| &it.node);
+        let failed = self.recent.values().filter(|it| it.is_failure);
+        let failed = failed.map(|it| &it.node);
         let expected = failed.filter(|node| !node.roles.meta || voters.contains(&node.id));
-        expected.map(|node| UnhealthyNode {
-            id: node.id,
-            name: node.name.clone(),
-            address: node.advertised.links.clone(),
-            is_ready: false,
-            is_down: true,
-            reasons: vec!["down".to_owned()],
-        })
+        expected.map(UnhealthyNode::down)
     }
 }

@@ -25,6 +25,7 @@ pub(super) enum Purpose {
     Remove,
     Plan,
     RecordSettings,
+    RecordAbsent,
 }
 
 impl Purpose {

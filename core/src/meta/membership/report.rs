@@ -12,6 +12,7 @@ use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::link::Roles;
 use crate::limits;
+use crate::meta::cluster::NodeRecord;
 use crate::meta::cluster_settings::ConfiguredSettings;
 use crate::meta::consensus::{Leadership, LogIndex};
 use crate::model::names::{Name, NodeId};
@@ -76,6 +77,20 @@ pub struct UnhealthyNode {
     pub is_down: bool,
     /// What is wrong.
     pub reasons: Vec<String>,
+}
+
+impl UnhealthyNode {
+    /// The entry of a former member that is down.
+    pub fn down(node: &NodeRecord) -> Self {
+        Self {
+            id: node.id,
+            name: node.name.clone(),
+            address: node.advertised.links.clone(),
+            is_ready: false,
+            is_down: true,
+            reasons: vec!["down".to_owned()],
+        }
+    }
 }
 
 /// This node's side of the exchange.

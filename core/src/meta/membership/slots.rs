@@ -7,7 +7,10 @@ use super::Turn;
 use super::event::Action;
 use super::lifecycle::Phase;
 use super::proposals::Purpose;
+use super::rollout::RolloutGate;
+use super::steady_clock::SteadyTime;
 use crate::cluster::slots::{NodeState, OwnerReport, TableChange, TableVersion};
+use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState};
 use crate::meta::drained;
 use crate::meta::planner::Planner;
@@ -20,6 +23,10 @@ pub(super) struct SlotDriver {
     reports: PendingReports,
     /// The version of the last table that was processed.
     seen: TableVersion,
+    seen_at: SteadyTime,
+    /// That table has been the latest for so long that its handoffs should have ended.
+    is_table_old: bool,
+    rollout: RolloutGate,
     /// The version of the last table that was sent to the cores.
     installed: Option<TableVersion>,
 }
@@ -27,6 +34,14 @@ pub(super) struct SlotDriver {
 impl SlotDriver {
     pub(super) fn is_installed(&self) -> bool {
         self.installed.is_some()
+    }
+
+    pub(super) fn is_table_old(&self) -> bool {
+        self.is_table_old
+    }
+
+    pub(super) fn has_been_replicated(&self) -> bool {
+        self.rollout.is_open()
     }
 
     pub(super) fn add_report(&mut self, report: OwnerReport) {
@@ -47,7 +62,10 @@ impl SlotDriver {
             self.planner.on_table(turn.now, table);
             self.planner.set_zones(turn.state().zones());
             self.reports.on_table(table, turn.me.id);
+            self.seen_at = turn.time;
         }
+        self.is_table_old = turn.time.since(self.seen_at) >= limits::HANDOFF_STALL_TIMEOUT;
+        self.rollout.update(turn);
         // The cores' first table must list this incarnation.
         let is_due = match self.installed {
             Some(installed) => installed < table.version(),
@@ -88,11 +106,27 @@ impl SlotDriver {
 }
 
 /// Whether a stopping node should wait: the table does not show the stop yet, or the node has slots
-/// that can move.
+/// that can move or that no other node has.
 pub(super) fn is_handing_over(state: &ClusterState, me: NodeId, phase: Phase) -> bool {
     let can_move = !state.settings().is_rebalancing_paused();
     let has_slots = |table| drained::has_slots_to_hand_over(table, me);
-    must_announce_stop(state, me, phase) || can_move && state.slots().is_some_and(has_slots)
+    must_announce_stop(state, me, phase)
+        || can_move && state.slots().is_some_and(has_slots)
+        || has_only_copy(state, me)
+}
+
+/// Whether the node owns a slot of which no remaining node has a complete copy, although one could.
+pub(super) fn has_only_copy(state: &ClusterState, me: NodeId) -> bool {
+    let Some(table) = state.slots() else {
+        return false;
+    };
+    let remains = |id: NodeId| {
+        let node = table.node(id).filter(|_| id != me);
+        node.is_some_and(|node| node.roles.data && node.state != NodeState::Leaving)
+    };
+    let mut owned = table.rows().filter(|(_, row)| row.owner == me);
+    table.nodes().iter().any(|node| remains(node.id))
+        && owned.any(|(_, row)| row.is_complete && !row.first_replica.is_some_and(remains))
 }
 
 fn must_announce_stop(state: &ClusterState, me: NodeId, phase: Phase) -> bool {

@@ -1,6 +1,8 @@
 //! Tests of the membership machine. The simulator adds delays, losses and the data path.
 
+mod absent;
 mod cluster;
+mod rollout;
 
 use super::*;
 use crate::meta::{MetaCommand, Switch};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cluster::link::{Advertised, PeerSilence, Roles};
-use crate::cluster::slots::SlotCount;
+use crate::cluster::slots::{InSyncReport, SlotCount, TableChange, TakeoverReport};
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
 use crate::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
@@ -131,6 +131,48 @@ impl TestCluster {
     pub(super) fn commit(&mut self, command: ClusterCommand) {
         self.state.apply(command.clone()).expect("a valid command");
         self.log.push(command);
+    }
+
+    /// Runs while the owners report every takeover and every learner at once.
+    pub(super) fn run_with_owners(&mut self, ms: u64) {
+        for _ in 0..ms / STEP_MS {
+            self.run(STEP_MS);
+            let Some(table) = self.state.slots() else {
+                continue;
+            };
+            let (mut complete, mut in_sync) = (Vec::new(), Vec::new());
+            for (slot, row) in table.rows() {
+                let epoch = row.epoch;
+                complete.extend((!row.is_complete).then_some(TakeoverReport { slot, epoch }));
+                in_sync.extend(row.learner().map(|learner| InSyncReport {
+                    slot,
+                    epoch,
+                    learner: learner.node,
+                    incarnation: table.node(learner.node).expect("it is up").incarnation,
+                    since: learner.since,
+                }));
+            }
+            if !complete.is_empty() || !in_sync.is_empty() {
+                self.commit(ClusterCommand::Slots(TableChange::Complete(complete)));
+                self.commit(ClusterCommand::Slots(TableChange::InSync(in_sync)));
+            }
+        }
+    }
+
+    /// Replaces a node's process with a new one.
+    pub(super) fn restart(&mut self, mut options: MembershipOptions) {
+        options.me.incarnation += 1_000 + self.ms;
+        let index = options.me.id.0 as usize;
+        self.nodes[index] = TestNode::new(options);
+    }
+
+    /// Stops a node in order, without waiting for its slots.
+    pub(super) fn stop(&mut self, node: usize) {
+        for event in [Event::Stop, Event::Leave] {
+            self.handle(node, event);
+            self.run(500);
+        }
+        self.nodes[node].faults.insert(Fault::Dead);
     }
 
     /// Lets time pass in which no process runs.
