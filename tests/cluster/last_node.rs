@@ -1,13 +1,18 @@
 //! The last node of a cluster keeps serving after the others have died, and a registration is
 //! accepted only if somebody can see it.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::thread;
 
 use rollcall_tests::cluster_checks::{assert_all_receive, publisher, services, wait_until_settled};
+use rollcall_tests::dns::{DnsPort, RecordType};
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::health::{is_ready, named_servers};
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::program::freeze;
 use rollcall_tests::{Cluster, List, RawClient, Registration, Rollcall, Text, eventually, http};
+use serde_json::json;
 
 const DEGRADED: &str = "rollcall_services_degraded";
 
@@ -93,9 +98,14 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
 }
 
 #[test]
-fn the_last_node_serves_nacos_and_v1_clients() {
+fn the_last_node_serves_every_protocol_although_it_is_unready() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.start_all_with_nacos();
+    let (dns, mut nodes) = thread::scope(|scope| {
+        let start = |index| DnsPort::start(cluster.options(index).with_nacos());
+        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
+        let started = starting.map(|it| it.join().expect("it starts"));
+        (started[0].1, started.map(|(node, _)| node))
+    });
     wait_until_settled(&nodes);
     nodes[1..].iter_mut().for_each(Rollcall::kill);
     let last = &nodes[0];
@@ -122,6 +132,20 @@ fn the_last_node_serves_nacos_and_v1_clients() {
             nacos("GET", "/list").contains(r#""hosts":[]"#)
         });
     }
+
+    eventually("the node is unready", || !is_ready(last));
+    assert!(named_servers(last).contains(&last.addresses.bolt.to_string()));
+    let for_nacos = http::get(last.nacos(), "/nacos/serverlist").body;
+    assert!(for_nacos.contains(&last.nacos().to_string()), "{for_nacos}");
+    let grpc = RefCell::new(NacosGrpcClient::connect(last.nacos_grpc()));
+    eventually("the gRPC instance is accepted", || {
+        let instance = json!({"ip": "10.0.0.9", "port": 80});
+        grpc.borrow_mut().register("shop", &instance)["resultCode"] == 200
+    });
+    eventually("gRPC and DNS clients find it", || {
+        let list = grpc.borrow_mut().subscribe("shop").to_string();
+        list.contains("10.0.0.9") && dns.records("shop.rollcall", RecordType::A) == ["10.0.0.9"]
+    });
 }
 
 #[test]

@@ -233,7 +233,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     alone.put_config("kept", 5, "of old");
     alone.stop_pushes(true);
     let told = status(&alone, &[]);
-    assert_eq!(told.status.code(), Some(0), "{told:?}");
+    assert_eq!(told.status.code(), Some(1), "{told:?}");
     assert!(told.stdout.starts_with(b"Standalone node"), "{told:?}");
     alone.stop();
 

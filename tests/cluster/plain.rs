@@ -148,6 +148,15 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
 
+    let token = said
+        .find(|line| line.contains("admin token"))
+        .and(said.nth(1));
+    let form = format!("secret={}", token.expect("a token").trim());
+    let console: SocketAddr = format!("{at}:9603").parse().expect("an address");
+    let headers =
+        format!("Origin: http://{console}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
+    let signed_in = http::send(console, "POST", "/console/sign-in", &headers, &form);
+    assert!(signed_in.header("set-cookie").is_some(), "{signed_in:?}");
     let seen = said.find(|line| line.contains("subscribers receive"));
     assert!(seen.is_some_and(|line| line.contains("+ 127.0.0.1:")));
 

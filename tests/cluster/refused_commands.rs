@@ -15,7 +15,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 31] = [
+const ADMIN_COMMANDS: [&str; 32] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -23,6 +23,7 @@ const ADMIN_COMMANDS: [&str; 31] = [
     "top --once",
     "drain n1",
     "drain n1 --cancel",
+    "forget n1",
     "copies 2",
     "meta add n1",
     "meta remove n1",
@@ -364,7 +365,7 @@ fn a_refusal_after_the_first_step_fails_the_command() {
         ),
         (
             "who 127.0.0.1",
-            &[r#"["127.0.0.1:1","127.0.0.1:2"]"#, "{}"],
+            &[r#"{"registrations":[],"silent":[]}"#],
             "",
             "the reason",
         ),
@@ -453,7 +454,7 @@ fn extreme_values_in_a_response_are_printed() {
 
     for (line, responses) in [
         ("status --wait 0", vec![status]),
-        ("show shop", vec![digest]),
+        ("show shop", vec![ok(BUSIEST), digest]),
         ("top --once", [look.clone(), look].concat()),
     ] {
         let mock = Mock::start(responses);

@@ -3,6 +3,11 @@
 groups:
   - name: rollcall
     rules:
+      - alert: RollcallUnhealthy
+        expr: min(rollcall_healthy) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The cluster has been unhealthy for five minutes: rollcall status gives the reasons" }
       - alert: RollcallNodeDown
         expr: up{job="rollcall"} == 0
         for: 1m
@@ -42,6 +47,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} cannot reach a peer directly and relays through a third node" }
+      - alert: RollcallSlowPeer
+        expr: rollcall_link_queue_age_seconds > 5
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "Messages from {{ $labels.instance }} to a peer have waited {{ $value }} s: the peer or the network to it is too slow" }
       - alert: RollcallCertificateEnds
         expr: rollcall_tls_certificate_ends_seconds - time() < 14 * 86400
         labels: { severity: warning }
@@ -56,15 +66,15 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} has no memory for updates from a remote data center: its provider lists may be stale" }
       - alert: RollcallSlotsIncomplete
-        expr: max(rollcall_cluster_slots_unsettled{state="incomplete"}) > 0
+        expr: max(rollcall_faults{kind="slots_incomplete"}) > 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} slots are still loading on their new owner: their pushes are delayed" }
+        annotations: { summary: "Slots are still loading on their new owner: their pushes are delayed" }
       - alert: RollcallFewCopies
-        expr: max(rollcall_cluster_slots_unsettled{state="short_of_copies"}) > 0
+        expr: max(rollcall_faults{kind="replicas_missing"}) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} slots are under-replicated" }
+        annotations: { summary: "Slots are under-replicated: rollcall status says how many" }
       - alert: RollcallPushesLate
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(rollcall_push_latency_seconds_bucket{stage="total"}[5m]))) > 1
         for: 10m

@@ -1,10 +1,87 @@
-//! What is wrong with this node and its cluster. `/api/cluster`, the console and the metrics share
-//! these lists, so that they always agree.
+//! The definition of healthy: a cluster is healthy while [`all`] finds no fault.
+//!
+//! `/api/cluster`, and so `rollcall status` and `top`, the console, and the metrics behind the alerts
+//! all use it.
 
-use rollcall_core::meta::membership::UnhealthyNode;
-use rollcall_core::model::names::{Name, NodeId};
+mod nodes;
 
-use super::node::{ClusterFacts, NodeFacts, label};
+use rollcall_core::model::names::NodeId;
+
+use super::node::{ClusterFacts, NodeFacts, NodePhase, SlotFacts, label};
+pub(super) use nodes::{
+    NodeLine, node_lines, state, unhealthy_nodes, voter_address, voter_down, voter_label,
+};
+
+/// One reason why a cluster or a standalone node is not healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Fault {
+    pub(super) kind: FaultKind,
+    /// One sentence for the operator.
+    pub(super) text: String,
+}
+
+/// The kinds of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    NodeDown,
+    NodeUnready,
+    NodeDegraded,
+    PushesStopped,
+    SlotsIncomplete,
+    ReplicasMissing,
+}
+
+impl FaultKind {
+    /// Each kind with its label in the metrics.
+    pub(super) const ALL: [(Self, &str); 6] = [
+        (Self::NodeDown, "node_down"),
+        (Self::NodeUnready, "node_unready"),
+        (Self::NodeDegraded, "node_degraded"),
+        (Self::PushesStopped, "pushes_stopped"),
+        (Self::SlotsIncomplete, "slots_incomplete"),
+        (Self::ReplicasMissing, "replicas_missing"),
+    ];
+
+    fn with(self, text: impl Into<String>) -> Fault {
+        Fault {
+            kind: self,
+            text: text.into(),
+        }
+    }
+}
+
+/// What a node knows about its own health and that of its cluster.
+#[derive(Clone, Copy)]
+pub(super) struct HealthInputs<'a> {
+    pub(super) facts: &'a NodeFacts,
+    /// `None` on a standalone node.
+    pub(super) cluster: Option<&'a ClusterFacts>,
+    pub(super) is_push_stopped: bool,
+    /// The members that did not respond, if the caller has queried them.
+    pub(super) silent: &'a [NodeId],
+}
+
+/// Every fault, those of nodes first.
+pub(super) fn all(inputs: HealthInputs<'_>) -> Vec<Fault> {
+    let HealthInputs { facts, cluster, .. } = inputs;
+    let mut faults = match cluster {
+        Some(cluster) => of_nodes(facts, cluster, inputs.silent),
+        None => of_standalone_node(facts),
+    };
+    faults.extend(match facts.phase {
+        NodePhase::Starting => Some(FaultKind::NodeUnready.with("the queried node is starting")),
+        NodePhase::Draining => Some(FaultKind::NodeUnready.with("the queried node is stopping")),
+        NodePhase::Serving => None,
+    });
+    if inputs.is_push_stopped {
+        let text = "pushes are stopped by an operator: subscribers receive no updates";
+        faults.push(FaultKind::PushesStopped.with(text));
+    }
+    if let Some(slots) = cluster.and_then(|cluster| cluster.slots.as_ref()) {
+        faults.extend(of_slots(slots));
+    }
+    faults
+}
 
 /// Why this node is unready or degraded, the most serious reason first.
 pub(super) fn own_reasons(facts: &NodeFacts) -> Vec<String> {
@@ -12,104 +89,87 @@ pub(super) fn own_reasons(facts: &NodeFacts) -> Vec<String> {
     reasons.cloned().collect()
 }
 
-/// All unhealthy nodes, this one first. The leader's entry for this node is ignored, because it may
-/// be outdated.
-pub(super) fn unhealthy_nodes(facts: &NodeFacts, cluster: &ClusterFacts) -> Vec<UnhealthyNode> {
-    let others = cluster.unhealthy.iter().filter(|it| it.id != cluster.node);
-    let own = own_entry(facts, cluster);
-    own.into_iter().chain(others.cloned()).collect()
-}
-
-fn own_entry(facts: &NodeFacts, cluster: &ClusterFacts) -> Option<UnhealthyNode> {
-    let reasons = own_reasons(facts);
-    if reasons.is_empty() {
-        return None;
-    }
-    let listed = cluster.nodes.iter().find(|it| it.id == cluster.node);
-    let (name, advertised) = match listed {
-        Some(listed) => (Name::clone(&listed.name), listed.advertised.clone()),
-        None => {
-            let identity = facts.cluster.as_ref()?.identity();
-            (Name::from(&*identity.name), identity.advertised)
-        }
-    };
-    Some(UnhealthyNode {
-        id: cluster.node,
-        name,
-        address: advertised.links,
-        is_ready: facts.unready_reason.is_none(),
-        is_down: false,
-        reasons,
-    })
-}
-
-/// The state of an unhealthy node as one word: `down`, `unready` or `degraded`.
-pub(super) fn state(node: &UnhealthyNode) -> &'static str {
-    match (node.is_down, node.is_ready) {
-        (true, _) => "down",
-        (false, false) => "unready",
-        (false, true) => "degraded",
+/// The state of a standalone node in the node tables.
+pub(super) fn own_state(facts: &NodeFacts) -> &'static str {
+    match facts.phase {
+        NodePhase::Draining => "stopping",
+        NodePhase::Serving if own_reasons(facts).is_empty() => "up",
+        NodePhase::Serving if facts.unready_reason.is_none() => "degraded",
+        NodePhase::Starting | NodePhase::Serving => "unready",
     }
 }
 
-/// One sentence for each fault of a cluster. `silent` are the members that did not respond to this
-/// node.
-pub(super) fn of_cluster(
-    facts: &NodeFacts,
-    cluster: &ClusterFacts,
-    silent: &[NodeId],
-) -> Vec<String> {
+fn of_standalone_node(facts: &NodeFacts) -> Vec<Fault> {
+    let unready = facts.unready_reason.iter();
+    let degraded = facts.degraded_reasons.iter();
+    let unready = unready.map(|why| FaultKind::NodeUnready.with(why));
+    let degraded = degraded.map(|why| FaultKind::NodeDegraded.with(why));
+    unready.chain(degraded).collect()
+}
+
+fn of_nodes(facts: &NodeFacts, cluster: &ClusterFacts, silent: &[NodeId]) -> Vec<Fault> {
     let unhealthy = unhealthy_nodes(facts, cluster);
     let entry = |id: NodeId| unhealthy.iter().find(|it| it.id == id);
     let is_down = |id: &NodeId| {
         let is_member = cluster.nodes.iter().any(|it| it.id == *id);
         !is_member && *id != cluster.node && entry(*id).is_none_or(|it| it.is_down)
     };
-    let voters = cluster.health.iter().flat_map(|health| &health.voters);
-    let down_voters: Vec<_> = voters.copied().filter(is_down).collect();
+    let down_voters: Vec<_> = voters(cluster).into_iter().filter(is_down).collect();
 
     let others = unhealthy.iter().filter(|it| !down_voters.contains(&it.id));
-    let mut faults: Vec<_> = others.map(describe).collect();
+    let others = others.map(|node| {
+        let (label, id) = (format!("{} ({})", node.name, node.address), node.id.0);
+        let reasons = node.reasons.join("; ");
+        match (node.is_down, node.is_ready) {
+            (true, _) => FaultKind::NodeDown.with(format!(
+                "node {label} is down: start it, or remove it with `rollcall forget {id:016x}`"
+            )),
+            (_, false) => {
+                FaultKind::NodeUnready.with(format!("node {label} is unready: {reasons}"))
+            }
+            _ => FaultKind::NodeDegraded.with(format!("node {label} is degraded: {reasons}")),
+        }
+    });
+    let mut faults: Vec<_> = others.collect();
     if !cluster.is_up_to_date {
-        faults.push("the queried node is not in sync with the cluster".to_owned());
+        let text = "the queried node is not in sync with the cluster";
+        faults.push(FaultKind::NodeUnready.with(text));
     }
-    faults.extend(down_voters.iter().map(|&id| {
-        let label = entry(id).map_or_else(|| voter_address(cluster, id), unhealthy_label);
-        voter_down(&label, id)
-    }));
+    let down = |&id: &NodeId| FaultKind::NodeDown.with(voter_down(&voter_label(cluster, id), id));
+    faults.extend(down_voters.iter().map(down));
     // Nodes without the meta role are not all linked to each other, so a missing response is no
     // fault there unless the node is isolated.
     if cluster.health.is_some() || facts.is_isolated {
         let members = cluster.nodes.iter().filter(|it| silent.contains(&it.id));
         let unexplained = members.filter(|it| entry(it.id).is_none_or(|it| it.is_ready));
-        faults.extend(unexplained.map(|it| format!("node {} is not responding", label(it))));
+        let texts = unexplained.map(|it| format!("node {} is not responding", label(it)));
+        faults.extend(texts.map(|text| FaultKind::NodeDown.with(text)));
     }
     faults
 }
 
-/// The fault of a voter that is down.
-pub(super) fn voter_down(label: &str, id: NodeId) -> String {
-    format!(
-        "meta node {label} is down: start it, or remove it with `rollcall meta remove {:016x}`",
-        id.0
-    )
+/// The voters of a meta node's Raft group. Another node knows only those that have left.
+fn voters(cluster: &ClusterFacts) -> Vec<NodeId> {
+    let Some(health) = &cluster.health else {
+        let metas = cluster.absent.iter().filter(|it| it.node.roles.meta);
+        return metas.map(|it| it.node.id).collect();
+    };
+    health.voters.clone()
 }
 
-fn describe(node: &UnhealthyNode) -> String {
-    let (label, reasons) = (unhealthy_label(node), node.reasons.join("; "));
-    if node.is_down {
-        return format!("node {label} is down: it stopped responding and was removed");
-    }
-    format!("node {label} is {}: {reasons}", state(node))
-}
-
-fn unhealthy_label(node: &UnhealthyNode) -> String {
-    format!("{} ({})", node.name, node.address)
-}
-
-/// Only Raft knows the address of a meta node that has left the member list.
-pub(super) fn voter_address(cluster: &ClusterFacts, id: NodeId) -> String {
-    let health = cluster.health.as_ref();
-    let address = health.and_then(|health| health.voter_addresses.get(&id));
-    address.map_or_else(|| format!("{:016x}", id.0), String::clone)
+/// Rebalancing is no fault: each handoff takes milliseconds, and no slot has fewer copies meanwhile.
+fn of_slots(slots: &SlotFacts) -> impl Iterator<Item = Fault> {
+    let (unserved, lacking) = (slots.unserved, slots.lacking_copies);
+    let incomplete = (unserved > 0).then(|| {
+        FaultKind::SlotsIncomplete.with(format!(
+            "{unserved} slots are incomplete: their new owners are loading, and their pushes are delayed"
+        ))
+    });
+    let missing = (lacking > 0).then(|| {
+        FaultKind::ReplicasMissing.with(format!(
+            "{lacking} slots are under-replicated: they have fewer than {} copies",
+            slots.expected_copies
+        ))
+    });
+    incomplete.into_iter().chain(missing)
 }

@@ -1,11 +1,12 @@
 //! Queries all cores of this node and aggregates or streams the results in bounded memory.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, CoreCounts, DataInfoIdRow, DatumRow, PageCursor, PublisherRow,
     Query, QueryResult, RegistrationRow, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
@@ -14,7 +15,7 @@ use rollcall_core::stats::Stats;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
 
-use super::node::{AdminNode, QueryError};
+use super::node::{AdminNode, ClusterFacts, QueryError};
 use super::reply::{ApiError, JSON, typed_body};
 use crate::config::SofaFormat;
 
@@ -28,6 +29,23 @@ pub(crate) async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryErro
         }
     }
     Ok(total)
+}
+
+/// The counts of each member of the cluster, and the members that did not respond.
+pub(super) async fn member_counts(
+    node: &dyn AdminNode,
+    cluster: &ClusterFacts,
+) -> (BTreeMap<NodeId, CoreCounts>, Vec<NodeId>) {
+    // Send all queries before awaiting any.
+    let members = cluster.nodes.iter();
+    let pending: Vec<_> = members.map(|it| (it.id, node.counts_of(it.id))).collect();
+    let (mut counts, mut silent) = (BTreeMap::new(), Vec::new());
+    for (id, answer) in pending {
+        let answer = answer.await;
+        silent.extend(answer.is_none().then_some(id));
+        counts.extend(answer.map(|answer| (id, answer)));
+    }
+    (counts, silent)
 }
 
 /// The counters of each core.
@@ -132,7 +150,7 @@ pub(super) fn cores(node: &dyn AdminNode) -> impl Iterator<Item = CoreId> + use<
     (0..node.facts().cores).map(CoreId)
 }
 
-fn too_slow() -> QueryError {
+pub(super) fn too_slow() -> QueryError {
     let limit = limits::HTTP_RESPONSE_TIMEOUT.as_secs();
     QueryError {
         core: None,
@@ -140,7 +158,7 @@ fn too_slow() -> QueryError {
     }
 }
 
-fn large_response_busy() -> QueryError {
+pub(super) fn large_response_busy() -> QueryError {
     QueryError {
         core: None,
         why: "another large response is in progress; retry".to_owned(),
@@ -229,6 +247,11 @@ impl JsonStream {
         self.flush_if_full().await;
     }
 
+    /// Fails if the response cannot be completed, so that no more rows are produced for it.
+    pub(super) fn check(&mut self) -> Result<(), QueryError> {
+        self.error.take().map_or(Ok(()), Err)
+    }
+
     /// Replaces the registration's id with an alias, unless the caller may see ids.
     pub(super) fn redact_id(&self, registration: &mut RegistrationRow) {
         if !self.shows_ids {
@@ -264,7 +287,7 @@ impl JsonStream {
             self.raw(if rows == 0 { before } else { "," }).await;
             rows += 1;
             write(self, row).await;
-            self.error.take().map_or(Ok(()), Err)
+            self.check()
         })
         .await?;
         Ok(rows)

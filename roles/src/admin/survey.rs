@@ -4,9 +4,13 @@
 //! Rows are sorted. A row on the first page overall is also on the first page of every node that
 //! has it, so merging those pages is enough.
 
+mod address;
 pub(super) mod busiest;
 pub(super) mod connections;
+pub(super) mod listing;
 pub(super) mod load;
+pub(super) mod registration;
+pub(super) mod scan;
 pub(super) mod service;
 pub(super) mod services;
 
@@ -14,7 +18,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
-use rollcall_core::model::names::Name;
+use rollcall_core::model::names::{Name, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +42,8 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         Survey::Followed(of) => {
             serde_json::to_vec(&busiest::local_subscriber_counts(node, of).await.ok()?)
         }
+        Survey::Scan(request) => serde_json::to_vec(&scan::local_page(node, request).await.ok()?),
+        Survey::Health(of) => serde_json::to_vec(&services::local_health(node, of).await.ok()?),
         Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
     };
     json.ok()
@@ -81,6 +87,12 @@ pub(crate) async fn survey_cluster<T: DeserializeOwned>(
         );
     }
     results
+}
+
+/// One node's answer, or `None` if it sends none that can be read.
+async fn ask<T: DeserializeOwned>(node: &dyn AdminNode, peer: NodeId, survey: Survey) -> Option<T> {
+    let answer = node.query_peer(peer, AdminPeerQuery::Console(survey));
+    serde_json::from_slice(&answer.await?).ok()
 }
 
 impl<T> SurveyResults<T> {

@@ -110,6 +110,12 @@ impl AdminClient {
         )))
     }
 
+    /// Declares that a node that is down or stopped will not return.
+    pub fn forget(&self, node: &str) -> Result<Output, StatusError> {
+        self.post_change(&format!("/api/cluster/forget?node={}", escaped(node)))?;
+        Ok(Output::line(format!("Removed {node} from the node tables")))
+    }
+
     /// Sets how many nodes store each service.
     pub fn set_replica_count(&self, count: u8) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/copies?count={count}"))?;

@@ -3,15 +3,17 @@
 //! Each is a child process of this program with an ordinary command line, so everything in the demo
 //! can be repeated by hand.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::fs::{self, File, OpenOptions};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_io::host::random_bytes;
 use rollcall_io::signal;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -27,6 +29,7 @@ const SERVICES: [&str; 3] = [
     "com.example.Search",
 ];
 const PROVIDERS: usize = 9;
+const SECRET_FILE: &str = "secret";
 /// The interval at which a provider starts, stops or crashes.
 const STEP: Duration = Duration::from_secs(2);
 /// How long the nodes may take to become ready.
@@ -48,6 +51,16 @@ impl Process {
         let program = std::env::current_exe().map_err(failed)?;
         let mut command = Command::new(program);
         command.args(words).stdin(Stdio::null());
+        // These settings are meant for another registry.
+        for name in [
+            "CONFIG",
+            "HTTP",
+            "_ADMIN__TOKEN",
+            "_ADMIN__TOKEN_FILE",
+            "_CLUSTER__SECRET",
+        ] {
+            command.env_remove(format!("ROLLCALL_{name}"));
+        }
         configure(&mut command);
         command.spawn().map(Self).map_err(failed)
     }
@@ -88,9 +101,10 @@ pub fn run(bind: Option<IpAddr>, nodes: u8) -> Result<(), Error> {
         ))
     })?;
     Output::line(format!("Starting {} …", count(addresses.len(), "node"))).print()?;
-    let mut demo = Demo::start(&addresses)?;
+    let token = random_secret();
+    let mut demo = Demo::start(&addresses, &token)?;
     demo.consume(&sender)?;
-    Output::local_text(&instructions(&addresses)).print()?;
+    Output::local_text(&instructions(&addresses, &token)).print()?;
     demo.play(&events)
 }
 
@@ -100,12 +114,27 @@ fn consecutive(first: Ipv4Addr, count: u8) -> Option<Vec<Ipv4Addr>> {
     (0..u32::from(count)).map(address).collect()
 }
 
+fn random_secret() -> String {
+    let bytes = random_bytes::<16>();
+    bytes.map(|byte| format!("{byte:02x}")).concat()
+}
+
+/// Writes the cluster secret. Without one, a cluster has no access keys, and no node accepts the
+/// sign-in of another.
+fn write_secret(folder: &Path) -> std::io::Result<()> {
+    let mut options = OpenOptions::new();
+    let options = options.write(true).create_new(true).mode(0o600);
+    let mut file = options.open(folder.join(SECRET_FILE))?;
+    file.write_all(random_secret().as_bytes())
+}
+
 impl Demo {
-    fn start(addresses: &[Ipv4Addr]) -> Result<Self, StatusError> {
+    fn start(addresses: &[Ipv4Addr], token: &str) -> Result<Self, StatusError> {
         let folder = tempfile::tempdir().map_err(failed)?;
+        write_secret(folder.path()).map_err(failed)?;
         let list = addresses.iter().map(Ipv4Addr::to_string);
         let list = list.collect::<Vec<_>>().join(",");
-        let start = |address: &Ipv4Addr| node(*address, &list, folder.path());
+        let start = |address: &Ipv4Addr| node(*address, &list, folder.path(), token);
         let mut nodes: Vec<_> = addresses.iter().map(start).collect::<Result<_, _>>()?;
         let until = Instant::now() + START_TIMEOUT;
         for (address, node) in addresses.iter().zip(&mut nodes) {
@@ -197,18 +226,23 @@ impl Demo {
     }
 }
 
-fn node(address: Ipv4Addr, all: &str, folder: &Path) -> Result<Process, StatusError> {
+fn node(address: Ipv4Addr, all: &str, folder: &Path, token: &str) -> Result<Process, StatusError> {
     let (at, data) = (address.to_string(), folder.join(address.to_string()));
-    let data = data.to_string_lossy();
+    let secret = folder.join(SECRET_FILE);
+    let (data, secret) = (data.to_string_lossy(), secret.to_string_lossy());
     let mut words = vec!["serve", "--bind", &at, "--data-dir", &data];
     words.extend(["--drain-ms", "0", "--log-format", "human"]);
     if all.contains(',') {
         // The nodes share one machine, so each gets one core.
         words.extend(["--meta", all, "--node-name", &at, "--cores", "1"]);
+        words.extend(["--cluster", "demo", "--cluster-secret-file", &secret]);
     }
     let log = File::create(log_of(address, folder)).map_err(failed)?;
     let log = &log;
     Process::start(&words, |command| {
+        // A browser needs the token. Commands on this host work without it.
+        command.env("ROLLCALL__ADMIN__TOKEN", token);
+        command.env("ROLLCALL__ADMIN__TRUST_LOOPBACK", "true");
         command.stdout(Stdio::null());
         command.stderr(log.try_clone().map_or_else(|_| Stdio::null(), Stdio::from));
     })
@@ -218,7 +252,7 @@ fn log_of(address: Ipv4Addr, folder: &Path) -> PathBuf {
     folder.join(format!("{address}.log"))
 }
 
-fn instructions(addresses: &[Ipv4Addr]) -> String {
+fn instructions(addresses: &[Ipv4Addr], token: &str) -> String {
     let (first, last, service) = (addresses[0], addresses[addresses.len() - 1], SERVICES[0]);
     format!(
         "
@@ -227,6 +261,10 @@ The demo runs {} and {PROVIDERS} providers that start, stop and crash. Press Ctr
 Open the console in a browser:
 
     http://{first}:9603/console
+
+To make changes there, sign in with this admin token:
+
+    {token}
 
 Try these commands in another shell:
 

@@ -1,105 +1,33 @@
-//! `rollcall show`, `clients` and `who`: prints registrations and connections as tables.
+//! `rollcall list`, `show`, `clients` and `who`: searches all nodes, groups and namespaces.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+mod digest;
+mod registrations;
 
+use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
+use serde_json::json;
 
+use crate::admin::{Registration, RegistrationList, ServiceEntry};
 use crate::cli::admin_commands::escaped;
-use crate::cli::args::ServiceName;
-use crate::cli::instance::ParsedInstance;
-use crate::cli::output::Output;
+use crate::cli::args::{ServiceListArgs, ServiceName};
+use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 use crate::runtime::admin_client::AdminClient;
+use registrations::RegistrationRows;
 
-/// Registrations by kind.
+/// The response of `/api/services`.
 #[derive(Deserialize)]
-#[serde(from = "BTreeMap<ListKey, Vec<ParsedRegistration>>")]
-struct RegistrationLists {
-    publishers: Vec<ParsedRegistration>,
-    subscribers: Vec<ParsedRegistration>,
-    watchers: Vec<ParsedRegistration>,
+struct ServiceList {
+    services: Vec<ServiceEntry>,
+    silent: Vec<String>,
 }
 
-/// The only keys of a digest. A node omits empty lists, so it is the keys that distinguish a digest from any other JSON object.
-#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-#[serde(rename_all = "UPPERCASE")]
-enum ListKey {
-    Pub,
-    Sub,
-    Wat,
-}
-
-impl From<BTreeMap<ListKey, Vec<ParsedRegistration>>> for RegistrationLists {
-    fn from(mut lists: BTreeMap<ListKey, Vec<ParsedRegistration>>) -> Self {
-        let mut take = |kind| lists.remove(&kind).unwrap_or_default();
-        Self {
-            publishers: take(ListKey::Pub),
-            subscribers: take(ListKey::Sub),
-            watchers: take(ListKey::Wat),
-        }
-    }
-}
-
+/// The response of `/api/clients`.
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ParsedRegistration {
-    data_id: String,
-    group: String,
-    cell: Option<String>,
-    app_name: Option<String>,
-    source_address: SourceAddress,
-    #[serde(default)]
-    data_list: Vec<PublishedString>,
-    #[serde(default)]
-    scope: Option<String>,
-    /// The instances that are disabled, unhealthy or overridden.
-    #[serde(default)]
-    instances: Vec<ParsedInstance>,
-}
-
-impl ParsedRegistration {
-    /// How its instances differ from ordinary ones; empty if they do not.
-    fn state(&self) -> String {
-        let states = self.instances.iter().map(|it| {
-            let marks = [(!it.enabled, "offline"), (!it.healthy, "unhealthy")];
-            let marks = marks
-                .into_iter()
-                .filter_map(|(applies, mark)| applies.then_some(mark));
-            let marks = marks.collect::<Vec<_>>().join(",");
-            let state = or(&marks, "overridden");
-            match self.data_list.len() {
-                1 => state.to_owned(),
-                _ => format!("{}={state}", it.address),
-            }
-        });
-        states.collect::<Vec<_>>().join(" ")
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SourceAddress {
-    /// The format of SOFARegistry 6.x has only the other two fields.
-    address_string: Option<String>,
-    ip_address: Option<IpAddr>,
-    #[serde(default)]
-    port: u16,
-}
-
-impl SourceAddress {
-    fn text(&self) -> String {
-        let joined = self
-            .ip_address
-            .map(|ip| SocketAddr::new(ip, self.port).to_string());
-        self.address_string.clone().or(joined).unwrap_or_default()
-    }
-}
-
-#[derive(Deserialize)]
-struct PublishedString {
-    object: String,
+struct ClientList {
+    clients: Vec<ParsedConnection>,
+    silent: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -112,117 +40,239 @@ struct ParsedConnection {
     publishers: u64,
     subscribers: u64,
     watchers: u64,
-}
-
-impl RegistrationLists {
-    /// A table whose first column is `first`. It has a state column only if an instance needs one.
-    fn table(&self, first_title: &str, first: impl Fn(&ParsedRegistration) -> String) -> Output {
-        let publishers = self.publishers.iter().map(|it| ("publisher", it));
-        let subscribers = self.subscribers.iter().map(|it| ("subscriber", it));
-        let watchers = self.watchers.iter().map(|it| ("watcher", it));
-        let all = publishers.chain(subscribers).chain(watchers);
-        let rows = all.map(|(kind, it)| {
-            let published = it.data_list.iter().map(|text| text.object.as_str());
-            let data = match &it.scope {
-                Some(scope) => format!("scope {scope}"),
-                None => published.collect::<Vec<_>>().join(" "),
-            };
-            let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
-            [
-                first(it),
-                kind.to_owned(),
-                data,
-                or_dash(&it.app_name),
-                or_dash(&it.cell),
-                it.state(),
-            ]
-        });
-        let has_states = self.publishers.iter().any(|it| !it.instances.is_empty());
-        let state_title = if has_states { "STATE" } else { "" };
-        table(
-            [first_title, "TYPE", "DATA", "APP", "ZONE", state_title],
-            rows,
-        )
-    }
+    node: Option<String>,
 }
 
 impl AdminClient {
-    /// A table of a service's publishers and subscribers on all nodes.
-    pub fn show(&self, service: &ServiceName) -> Result<Output, StatusError> {
-        let id = format!(
-            "{}#@#{}#@#{}",
-            service.service,
-            or(&service.instance_id, "DEFAULT_INSTANCE_ID"),
-            or(&service.group, "DEFAULT_GROUP")
+    /// One line for each matching service.
+    pub fn list(&self, args: &ServiceListArgs) -> Result<Output, StatusError> {
+        let path = path_with(
+            "/api/services",
+            &[
+                ("named", &args.named),
+                ("instanceId", &args.instance_id),
+                ("group", &args.group),
+                ("address", &args.address),
+            ],
         );
-        let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id));
-        let lists: RegistrationLists = self.request_json("GET", &path, "")?;
-        Ok(lists.table("CLIENT", |it| it.source_address.text()))
-    }
-
-    /// A table of this node's clients.
-    pub fn clients(&self) -> Result<Output, StatusError> {
-        let clients: Vec<ParsedConnection> =
-            self.request_json("GET", "/connections/details", "")?;
-        let rows = clients.iter().map(|it| {
-            let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
-            let [publishers, subscribers, watchers] =
-                [it.publishers, it.subscribers, it.watchers].map(|count| count.to_string());
-            let version = or_dash(&it.client_version);
-            let (address, protocol) = (it.address.clone(), it.protocol.clone());
-            [
-                address,
-                or_dash(&it.app_name),
-                protocol,
-                version,
-                publishers,
-                subscribers,
-                watchers,
-            ]
-        });
-        let head = [
-            "CLIENT",
-            "APP",
-            "PROTOCOL",
-            "VERSION",
-            "PUBLISHERS",
-            "SUBSCRIBERS",
-            "WATCHERS",
-        ];
-        Ok(table(head, rows))
-    }
-
-    /// Tables of what this node's clients at an address, with or without a port, publish and
-    /// subscribe to.
-    pub fn who(&self, address: &str) -> Result<Output, StatusError> {
-        let all: Vec<String> = self.request_json("GET", "/connections/query", "")?;
-        let is_match = |client: &String| {
-            client == address
-                || client
-                    .rsplit_once(':')
-                    .is_some_and(|(host, _)| host == address)
+        let response = self.send("GET", &path, "")?;
+        let filters = [&args.named, &args.instance_id, &args.address];
+        let has_client_api =
+            matches!(response.status, 401 | 403 | 404) && filters.iter().all(|it| it.is_empty());
+        let body = match response.accept(self, &path) {
+            Err(refusal) if has_client_api => return self.list_one_group(args, &refusal),
+            body => body?,
         };
-        let matching: Vec<_> = all.into_iter().filter(is_match).collect();
-        if matching.is_empty() {
-            let why =
-                format!("no client at {address} is connected to this node; see `rollcall clients`");
-            return Err(StatusError::Refused(why));
+        let list: ServiceList = self.parse(&body)?;
+        warn_of_silent(&list.silent);
+        if args.json {
+            return Ok(Output::json(&body));
         }
-        let mut text = Output::default();
-        for client in matching {
-            let body = serde_json::json!([client]).to_string();
-            let lists: RegistrationLists =
-                self.request_json("POST", "/digest/all/connect/query", &body)?;
-            let table = lists.table("SERVICE", |it| format!("{} ({})", it.data_id, it.group));
-            text = text.then(Output::line(client)).then(table);
+        let asked = DataInfoId::new("", &args.instance_id, &args.group);
+        let services = list.services.iter();
+        Ok(Output::lines(
+            services.map(|it| arguments_of(&id_of(it), &asked)),
+        ))
+    }
+
+    /// Lists through the client API, which needs no admin role and shows one group at a time.
+    fn list_one_group(
+        &self,
+        args: &ServiceListArgs,
+        refusal: &StatusError,
+    ) -> Result<Output, StatusError> {
+        let (names, scope) = (
+            self.services(&args.group)?,
+            DataInfoId::new("", "", &args.group),
+        );
+        let (group, instance_id) = (scope.group(), scope.instance_id());
+        warn(&format!(
+            "only group {group} of the default namespace is listed: {refusal}"
+        ));
+        if !args.json {
+            return Ok(Output::lines(names));
         }
-        Ok(text)
+        let entry = |name| json!({"service": name, "instanceId": instance_id, "group": group});
+        let services: Vec<_> = names.iter().map(entry).collect();
+        Ok(Output::json(&json!({ "services": services }).to_string()))
+    }
+
+    /// The publishers and subscribers of a service on all nodes, in each group and namespace that
+    /// the arguments leave open.
+    pub fn show(&self, service: &ServiceName, json: bool) -> Result<Output, StatusError> {
+        let asked = DataInfoId::new(&service.service, &service.instance_id, &service.group);
+        let (mut ids, mut silent) = (vec![asked.clone()], Vec::new());
+        if service.group.is_empty() || service.instance_id.is_empty() {
+            let filters = [
+                ("service", &service.service),
+                ("instanceId", &service.instance_id),
+                ("group", &service.group),
+            ];
+            if let Some(body) = self.search(&path_with("/api/services", &filters))? {
+                let list: ServiceList = self.parse(&body)?;
+                ids.extend(list.services.iter().map(id_of).filter(|id| *id != asked));
+                silent = list.silent;
+            }
+        }
+        let mut rows = RegistrationRows::default();
+        for id in &ids {
+            let path = format!(
+                "/digest/all/data/query?dataInfoId={}",
+                escaped(&id.to_string())
+            );
+            let [name, instance_id, group] =
+                [id.data_id(), id.instance_id(), id.group()].map(escaped);
+            let subscribers = format!("service={name}&instanceId={instance_id}&group={group}");
+            rows.add(self, digest::fetch(self, "GET", &path, "")?, &subscribers);
+        }
+        warn_of_silent(&silent);
+        if json {
+            return Ok(rows.json(&silent));
+        }
+        if rows.is_empty() {
+            let name = &service.service;
+            warn(&format!(
+                "{name} has no publishers or subscribers; see `rollcall list`"
+            ));
+        }
+        Ok(rows.by_service(&asked))
+    }
+
+    /// A table of the clients of all nodes.
+    pub fn clients(&self, json: bool) -> Result<Output, StatusError> {
+        let body = match self.search("/api/clients")? {
+            Some(body) => body,
+            None => {
+                let clients: Vec<serde_json::Value> =
+                    self.request_json("GET", "/connections/details", "")?;
+                warn(ONLY_THIS_NODE);
+                json!({"clients": clients, "silent": []}).to_string()
+            }
+        };
+        let ClientList { clients, silent } = self.parse(&body)?;
+        warn_of_silent(&silent);
+        Ok(if json {
+            Output::json(&body)
+        } else {
+            client_table(clients)
+        })
+    }
+
+    /// The publishers of an address, and all that the clients at the address have registered.
+    pub fn who(&self, address: &str, json: bool) -> Result<Output, StatusError> {
+        let query = format!("address={}", escaped(address));
+        let list = match self.search(&format!("/api/registrations?{query}"))? {
+            Some(body) => self.parse(&body)?,
+            None => RegistrationList {
+                registrations: self.registrations_on_older_node(address)?,
+                silent: Vec::new(),
+            },
+        };
+        warn_of_silent(&list.silent);
+        if list.registrations.is_empty() {
+            if !self.has_client_at(&query)? {
+                return Err(StatusError::Refused(format!(
+                    "no provider has published {address}, and no client is connected from it; see `rollcall clients`"
+                )));
+            }
+            warn(&format!("the clients at {address} have registered nothing"));
+        }
+        let mut rows = RegistrationRows::default();
+        rows.add(self, list.registrations, &query);
+        Ok(if json {
+            rows.json(&list.silent)
+        } else {
+            rows.by_client()
+        })
+    }
+
+    fn has_client_at(&self, query: &str) -> Result<bool, StatusError> {
+        let Some(body) = self.search(&format!("/api/clients?{query}"))? else {
+            return Ok(false);
+        };
+        Ok(!self.parse::<ClientList>(&body)?.clients.is_empty())
+    }
+
+    fn registrations_on_older_node(&self, address: &str) -> Result<Vec<Registration>, StatusError> {
+        let mut clients: Vec<String> = self.request_json("GET", "/connections/query", "")?;
+        clients.retain(|it| it == address || it.rsplit_once(':').is_some_and(|it| it.0 == address));
+        let body = json!(clients).to_string();
+        let found = digest::fetch(self, "POST", "/digest/all/connect/query", &body)?;
+        warn(ONLY_THIS_NODE);
+        Ok(found)
+    }
+
+    /// The body of a search's response, or `None` if the node's release does not have the path.
+    fn search(&self, path: &str) -> Result<Option<String>, StatusError> {
+        match self.send("GET", path, "")? {
+            response if response.status == 404 => Ok(None),
+            response => response.accept(self, path).map(Some),
+        }
     }
 }
 
-fn or<'a>(text: &'a str, fallback: &'a str) -> &'a str {
-    match text {
-        "" => fallback,
-        _ => text,
+const ONLY_THIS_NODE: &str =
+    "this node runs an earlier release, which searches only its own clients";
+
+fn warn_of_silent(nodes: &[String]) {
+    for node in nodes {
+        warn(&format!(
+            "the result may be incomplete: node {node} did not respond, or runs an earlier release"
+        ));
     }
+}
+
+/// A path with its non-empty parameters.
+fn path_with(path: &str, parameters: &[(&str, &String)]) -> String {
+    let given = parameters.iter().filter(|(_, value)| !value.is_empty());
+    let pairs = given.map(|(name, value)| format!("{name}={}", escaped(value)));
+    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
+}
+
+fn id_of(entry: &ServiceEntry) -> DataInfoId {
+    DataInfoId::new(&entry.service, &entry.instance_id, &entry.group)
+}
+
+/// A service's name, with the flags for the parts of its id that differ from `asked`.
+fn arguments_of(id: &DataInfoId, asked: &DataInfoId) -> String {
+    let mut text = id.data_id().to_owned();
+    if id.group() != asked.group() {
+        text.push_str(&format!(" --group {}", id.group()));
+    }
+    if id.instance_id() != asked.instance_id() {
+        text.push_str(&format!(" --instance-id {}", id.instance_id()));
+    }
+    text
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
+}
+
+/// The table has a node column only in a cluster.
+fn client_table(clients: Vec<ParsedConnection>) -> Output {
+    let has_nodes = clients.iter().any(|it| it.node.is_some());
+    let head = [
+        "CLIENT",
+        "APP",
+        "PROTOCOL",
+        "VERSION",
+        "PUBLISHERS",
+        "SUBSCRIBERS",
+        "WATCHERS",
+        if has_nodes { "NODE" } else { "" },
+    ];
+    let rows = clients.into_iter().map(|it| {
+        [
+            it.address,
+            or_dash(it.app_name),
+            it.protocol,
+            or_dash(it.client_version),
+            it.publishers.to_string(),
+            it.subscribers.to_string(),
+            it.watchers.to_string(),
+            it.node.unwrap_or_default(),
+        ]
+    });
+    table(head, rows)
 }

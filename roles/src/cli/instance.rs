@@ -28,8 +28,8 @@ struct InstanceList {
 #[derive(Deserialize)]
 pub(super) struct ParsedInstance {
     pub(super) address: String,
-    pub(super) enabled: bool,
-    pub(super) healthy: bool,
+    enabled: bool,
+    healthy: bool,
     weight: f64,
     #[serde(default)]
     metadata: BTreeMap<String, String>,

@@ -32,6 +32,9 @@ pub struct ClusterStatus {
     /// Everything that is wrong with the cluster. Older nodes do not send it.
     #[serde(default)]
     faults: Option<Vec<String>>,
+    /// Whether there are no faults. A node that does not send it counts no slots among them.
+    #[serde(default)]
+    healthy: Option<bool>,
     /// Whether the queried node is isolated.
     #[serde(default)]
     degraded_mode: bool,
@@ -44,6 +47,9 @@ pub struct ClusterStatus {
     #[serde(default)]
     slots: Option<SlotStatus>,
     pub(crate) nodes: Vec<NodeStatus>,
+    /// The former members that are expected back. Older nodes do not send them.
+    #[serde(default)]
+    pub(crate) absent: Vec<NodeStatus>,
     /// The response as it was received.
     #[serde(skip)]
     json: String,
@@ -122,6 +128,9 @@ pub(crate) struct NodeStatus {
     pub(crate) id: String,
     #[serde(default)]
     pub(crate) name: String,
+    /// Such as `up` or `down`. Older nodes do not send it.
+    #[serde(default)]
+    state: Option<String>,
     roles: String,
     #[serde(default)]
     leads: bool,
@@ -140,6 +149,15 @@ impl NodeStatus {
     /// Its name and address, as messages show it.
     pub(crate) fn label(&self) -> String {
         format!("{} ({})", self.name, self.address)
+    }
+
+    /// Its state as one word.
+    pub(crate) fn state(&self) -> &str {
+        match (&self.state, &self.counts) {
+            (Some(state), _) => state,
+            (None, Some(_)) => "up",
+            (None, None) => "unresponsive",
+        }
     }
 }
 
@@ -203,6 +221,9 @@ impl ClusterStatus {
     /// The reasons not to stop a node yet: the faults, and unfinished replication or rebalancing.
     pub fn blockers(&self) -> Vec<String> {
         let mut blockers = self.faults();
+        if self.healthy == Some(false) {
+            return blockers;
+        }
         // A new node appears in the slot table shortly after it appears in the node list.
         let has_no_slots = |node: &&NodeStatus| {
             let held = node.slots.as_ref();
@@ -288,6 +309,7 @@ impl ClusterStatus {
         let head = [
             "ID",
             "NAME",
+            "STATE",
             "ROLES",
             "RAFT",
             "PEER ADDRESS",
@@ -299,7 +321,8 @@ impl ClusterStatus {
             "SUBSCRIBERS",
             "VERSION",
         ];
-        Output::lines(lines).then(table(head, self.nodes.iter().map(|node| self.row(node))))
+        let nodes = self.nodes.iter().chain(&self.absent);
+        Output::lines(lines).then(table(head, nodes.map(|node| self.row(node))))
     }
 
     fn cluster_line(&self) -> String {
@@ -340,9 +363,10 @@ impl ClusterStatus {
         runtime.chain(degraded).chain(warnings).collect()
     }
 
-    /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
+    /// A node by name and address. An older node knows only the address of a voter that is down.
     fn name_of(&self, id: &str) -> String {
-        let listed = self.nodes.iter().find(|node| node.id == id);
+        let mut nodes = self.nodes.iter().chain(&self.absent);
+        let listed = nodes.find(|node| node.id == id);
         let address = self.raft.as_ref().and_then(|raft| raft.addresses.get(id));
         match (listed, address) {
             (Some(node), _) => node.label(),
@@ -351,7 +375,7 @@ impl ClusterStatus {
         }
     }
 
-    fn row(&self, node: &NodeStatus) -> [String; 12] {
+    fn row(&self, node: &NodeStatus) -> [String; 13] {
         let count = |of: fn(&ParsedCounts) -> u64| {
             let counts = node.counts.as_ref();
             counts.map_or("-".to_owned(), |counts| of(counts).to_string())
@@ -363,6 +387,7 @@ impl ClusterStatus {
         let cells = [
             node.id.clone(),
             node.name.clone(),
+            node.state().to_owned(),
             node.roles.clone(),
             self.raft_role(node).to_owned(),
             node.address.clone(),
@@ -438,6 +463,19 @@ mod tests {
                 .as_str()
                 .contains("\nDegraded mode: isolated")
         );
+    }
+
+    #[test]
+    fn an_absent_node_has_a_row() {
+        let json = r#"{"cluster":"prod","troubles":[],"nodes":[],"absent":[
+            {"id":"03","name":"c","state":"down","roles":"data","address":"10.0.0.3:9614","version":"1.0"}]}"#;
+        let status: ClusterStatus = serde_json::from_str(json).expect("a status");
+
+        let summary = status.summary();
+
+        let row = summary.as_str().lines().last().expect("a row");
+        let cells: Vec<_> = row.split_whitespace().take(6).collect();
+        assert_eq!(cells, ["03", "c", "down", "data", "-", "10.0.0.3:9614"]);
     }
 
     #[test]

@@ -42,10 +42,13 @@ enum TopEvent {
 }
 
 /// Runs the interactive view until the user quits. Prints one view as text if `once` is set or
-/// standard output is not a terminal.
-pub fn show(client: AdminClient, once: bool) -> Result<(), Error> {
+/// standard output is not a terminal, and one sample as JSON if `json` is set.
+pub fn show(client: AdminClient, once: bool, json: bool) -> Result<(), Error> {
     let options = TopOptions::default();
     let first = TopSample::fetch(&client, &options)?;
+    if json {
+        return Ok(first.json().print()?);
+    }
     if !once && std::io::stdout().is_terminal() {
         return TopSession::new(first).run(client);
     }

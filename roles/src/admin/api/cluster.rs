@@ -6,17 +6,19 @@ use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::drained;
-use rollcall_core::meta::membership::UnhealthyNode;
+use rollcall_core::meta::membership::{UnhealthyNode, forget_absent_node};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
 use super::{ApiCall, health, meta, voter_list};
+use crate::admin::faults::{HealthInputs, NodeLine};
 use crate::admin::node::{AdminNode, ClusterFacts};
 use crate::admin::reply::ApiError;
 use crate::admin::{faults, gather, params, reply};
 use crate::config::COPIES;
+use crate::meta::raft::RaftStatus;
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
@@ -24,41 +26,36 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
     let facts = node.facts();
     let is_ready = health::unready_reason(&facts).is_none();
     let troubles = faults::own_reasons(&facts);
+    let faults_of = |cluster: Option<&ClusterFacts>, silent: &[NodeId]| -> Vec<String> {
+        let all = faults::all(HealthInputs {
+            facts: &facts,
+            cluster,
+            is_push_stopped: node.meta().is_push_stopped(),
+            silent,
+        });
+        all.into_iter().map(|fault| fault.text).collect()
+    };
     let Some(cluster) = node.cluster() else {
-        let counts = gather::counts(node).await.ok();
+        let (counts, faults) = (gather::counts(node).await.ok(), faults_of(None, &[]));
         let standalone = json!({
-            "cluster": null, "ready": is_ready, "troubles": troubles, "faults": troubles,
+            "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
             "runtime": facts.runtime, "warnings": &*facts.warnings,
-            "nodes": [{ "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(counts_json) }],
+            "nodes": [{ "state": faults::own_state(&facts), "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(counts_json) }],
         });
         return reply::json(&standalone);
     };
-    // Send all queries before awaiting any.
-    let counting: Vec<_> = cluster
-        .nodes
-        .iter()
-        .map(|it| node.counts_of(it.id))
-        .collect();
-    let mut nodes = Vec::with_capacity(cluster.nodes.len());
-    let mut silent = Vec::new();
-    for (member, counts) in cluster.nodes.iter().zip(counting) {
-        let counts = counts.await;
-        silent.extend(counts.is_none().then_some(member.id));
-        nodes.push(entry(member, counts, &cluster));
+    let (counts, silent) = gather::member_counts(node, &cluster).await;
+    let (mut nodes, mut absent) = (Vec::new(), Vec::new());
+    for line in faults::node_lines(&facts, &cluster, &silent) {
+        let entry = entry(&line, counts.get(&line.node.id), &cluster);
+        match line.absent_since_ms {
+            None => nodes.push(entry),
+            Some(_) => absent.push(entry),
+        }
     }
     let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
-    let mut all_faults = faults::of_cluster(&facts, &cluster, &silent);
+    let mut all_faults = faults_of(Some(&cluster), &silent);
     all_faults.extend(stopped_voters(node, &cluster, &silent).await);
-    let health = cluster.health.as_ref().map(|health| {
-        let addresses = health.voter_addresses.iter();
-        let addresses: BTreeMap<_, _> = addresses.map(|(id, address)| (hex(id.0), address)).collect();
-        json!({
-            "term": health.term, "written": health.last_index, "applied": health.applied,
-            "silenceMs": health.last_contact_age.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
-            "voters": health.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
-            "addresses": addresses,
-        })
-    });
     reply::json(&json!({
         "cluster": cluster.name,
         "id": cluster.id.map(hex),
@@ -68,11 +65,12 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "place": cluster.log_index,
         "leader": cluster.leader.map(|id| hex(id.0)),
         "inStep": cluster.is_up_to_date,
-        "raft": health,
+        "raft": cluster.health.as_ref().map(raft_json),
         "ready": is_ready,
         "degradedMode": facts.is_isolated,
         "troubles": troubles,
         "unhealthy": unhealthy.iter().map(unhealthy_json).collect::<Vec<_>>(),
+        "healthy": all_faults.is_empty(),
         "faults": all_faults,
         "runtime": facts.runtime,
         "warnings": &*facts.warnings,
@@ -82,11 +80,12 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
             "areKept": node.meta().is_rebalancing_paused(),
         })),
         "nodes": nodes,
+        "absent": absent,
     }))
 }
 
-/// One fault for each voter that has left the cluster in order. A node without the meta role learns
-/// of those only from the leader.
+/// One fault for each voter that has stopped without being recorded, as under a leader of an earlier
+/// release. A node without the meta role must ask the leader for those.
 async fn stopped_voters(
     node: &dyn AdminNode,
     cluster: &ClusterFacts,
@@ -97,7 +96,9 @@ async fn stopped_voters(
     if cluster.health.is_some() || !cluster.leader.is_some_and(responds) {
         return Vec::new();
     }
-    let is_reported = |id: NodeId| cluster.unhealthy.iter().any(|it| it.id == id);
+    let is_reported = |id: NodeId| {
+        cluster.unhealthy.iter().any(|it| it.id == id) || cluster.name_of(id).is_some()
+    };
     let voters = voter_list::current(node, cluster).await;
     let stopped = voters
         .iter()
@@ -160,6 +161,28 @@ pub(in crate::admin) async fn set_state(
     }
 }
 
+/// `/api/cluster/forget?node=`: declares that a node that is down or stopped will not return.
+pub(in crate::admin) async fn forget(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
+    let Some(absent) = find_absent(&cluster, name)? else {
+        let member = find(&cluster, name)?.label();
+        return Ok(reply::refused(&format!(
+            "node {member} is a member; drain and stop it first"
+        )));
+    };
+    if absent.roles.meta {
+        let (label, id) = (absent.label(), hex(absent.id.0));
+        return Ok(reply::refused(&format!(
+            "node {label} is a meta node; remove it with `rollcall meta remove {id}`"
+        )));
+    }
+    let command = forget_absent_node(&node.meta(), absent.id);
+    meta::apply(node, command).await
+}
+
 /// The command that records whether a node is drained, so that the state survives the node's
 /// restart. Returns `None` if the record is already correct.
 fn drain_command(node: &dyn AdminNode, target: NodeId, is_drained: bool) -> Option<MetaCommand> {
@@ -189,23 +212,43 @@ pub(in crate::admin) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterF
     })
 }
 
-/// Finds the node with this name, id or address.
+/// Finds the member with this name, id or address.
 pub(in crate::admin) fn find<'a>(
     cluster: &'a ClusterFacts,
     name: &str,
 ) -> Result<&'a Listed, ApiError> {
-    let invalid = |why: String| ApiError::Invalid { why };
+    if let Some(member) = find_among(cluster.nodes.iter(), name)? {
+        return Ok(member);
+    }
+    let why = match find_absent(cluster, name)? {
+        Some(absent) => format!("node {} is down; see `rollcall status`", absent.label()),
+        None => format!("unknown node {name:?}; see `rollcall status`"),
+    };
+    Err(ApiError::Invalid { why })
+}
+
+/// Finds the former member with this name, id or address.
+pub(super) fn find_absent<'a>(
+    cluster: &'a ClusterFacts,
+    name: &str,
+) -> Result<Option<&'a Listed>, ApiError> {
+    find_among(cluster.absent.iter().map(|it| &it.node), name)
+}
+
+fn find_among<'a>(
+    nodes: impl Iterator<Item = &'a Listed>,
+    name: &str,
+) -> Result<Option<&'a Listed>, ApiError> {
     let is_match =
         |it: &&Listed| [&*it.name, &*hex(it.id.0), &*it.advertised.links].contains(&name);
-    let target: Vec<_> = cluster.nodes.iter().filter(is_match).collect();
-    match target[..] {
-        [target] => Ok(target),
-        [] => Err(invalid(format!(
-            "unknown node {name:?}; see `rollcall status`"
-        ))),
-        _ => Err(invalid(format!(
-            "several nodes are named {name:?}; use the id or address from `rollcall status`"
-        ))),
+    let mut matches = nodes.filter(is_match);
+    match (matches.next(), matches.next()) {
+        (found, None) => Ok(found),
+        _ => Err(ApiError::Invalid {
+            why: format!(
+                "several nodes are named {name:?}; use the id or address from `rollcall status`"
+            ),
+        }),
     }
 }
 
@@ -232,8 +275,21 @@ pub(in crate::admin) fn parse_replica_count(
     })
 }
 
-fn entry(member: &Listed, counts: Option<CoreCounts>, cluster: &ClusterFacts) -> Value {
-    let held = cluster.slots.as_ref().map(|slots| {
+fn raft_json(raft: &RaftStatus) -> Value {
+    let addresses = raft.voter_addresses.iter();
+    let addresses = addresses.map(|(id, address)| (hex(id.0), address));
+    json!({
+        "term": raft.term, "written": raft.last_index, "applied": raft.applied,
+        "silenceMs": raft.last_contact_age.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+        "voters": raft.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
+        "addresses": addresses.collect::<BTreeMap<_, _>>(),
+    })
+}
+
+fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFacts) -> Value {
+    let (member, slots) = (line.node, cluster.slots.as_ref());
+    let slots = slots.filter(|_| line.absent_since_ms.is_none());
+    let held = slots.map(|slots| {
         let (owned, copied) = slots.held.get(&member.id).copied().unwrap_or_default();
         let is_leaving = slots.leaving.contains(&member.id);
         json!({ "owned": owned, "copied": copied, "leaving": is_leaving })
@@ -241,6 +297,8 @@ fn entry(member: &Listed, counts: Option<CoreCounts>, cluster: &ClusterFacts) ->
     json!({
         "id": hex(member.id.0),
         "name": member.name,
+        "state": line.state,
+        "absentSinceMs": line.absent_since_ms,
         "roles": member.roles.to_string(),
         "leads": cluster.leader == Some(member.id),
         "incarnation": hex(member.incarnation),
@@ -250,7 +308,7 @@ fn entry(member: &Listed, counts: Option<CoreCounts>, cluster: &ClusterFacts) ->
         "weight": member.weight,
         "version": member.version,
         "slots": held,
-        "counts": counts.map(counts_json),
+        "counts": counts.copied().map(counts_json),
     })
 }
 

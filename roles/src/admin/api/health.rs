@@ -1,4 +1,5 @@
-//! Liveness and readiness checks, in SOFARegistry's format and as `/livez` and `/readyz`.
+//! Liveness and readiness checks, in SOFARegistry's format and as `/livez`, `/readyz` and
+//! `/readyz/replicated`.
 //!
 //! A node that waits for its cluster reports that it is starting. It reports another state only
 //! after all parts of its roles are up. A node that cannot serve is unready on every port.
@@ -85,7 +86,31 @@ pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
     if is_ready(role, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
     }
-    let mut response = text(unready_reason(facts).unwrap_or("no leader").to_owned());
+    unavailable(unready_reason(facts).unwrap_or("no leader").to_owned())
+}
+
+/// `/readyz/replicated`: like `/readyz`, but only from the moment at which a rolling update may stop
+/// the next node.
+pub(in crate::admin) fn replicated(role: Role, node: &dyn AdminNode) -> HttpResponse {
+    let facts = node.facts();
+    let waiting = node.cluster().filter(|it| !it.has_been_replicated);
+    let Some(cluster) = waiting.filter(|_| is_ready(role, &facts)) else {
+        return ready(role, &facts);
+    };
+    let slots = cluster.slots.unwrap_or_default();
+    let paused = if node.meta().is_rebalancing_paused() {
+        "; rebalancing is paused: run `rollcall moves resume`"
+    } else {
+        ""
+    };
+    unavailable(format!(
+        "waiting for replicas: {} slots are under-replicated, {} catching up, {} incomplete, {} moving{paused}",
+        slots.under_replicated, slots.out_of_sync, slots.incomplete, slots.moving
+    ))
+}
+
+fn unavailable(reason: String) -> HttpResponse {
+    let mut response = text(reason);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response
 }

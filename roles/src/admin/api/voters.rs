@@ -18,7 +18,7 @@ use crate::admin::reply::{self, ApiError, GenericResponse};
 use plan::Candidate;
 
 /// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: starts or stops the meta
-/// role on a node. A node that has left the cluster is given by its id.
+/// role on a node. A node that is down can be removed too.
 ///
 /// With `replacing=`, a node is added only if that other node can be removed afterwards.
 pub(in crate::admin) async fn change(
@@ -57,9 +57,12 @@ fn voters_among(candidates: &[Candidate]) -> BTreeSet<NodeId> {
     voters.map(|it| it.id).collect()
 }
 
-/// Parses the id of a voter that is absent from the node list.
+/// Finds a voter that is absent from the node list. One that was never recorded has only its id.
 fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
-    let id = NodeId(u64::from_str_radix(name, 16).ok()?);
+    let id = match cluster::find_absent(cluster, name) {
+        Ok(Some(absent)) => absent.id,
+        _ => NodeId(u64::from_str_radix(name, 16).ok()?),
+    };
     let health = cluster.health.as_ref();
     // A node without the meta role does not know the voters.
     health

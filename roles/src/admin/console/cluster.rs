@@ -1,73 +1,53 @@
 //! The cluster section of the overview: nodes, slots and Raft state, as this node sees them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 
 use super::{PageContext, figures, plot};
-use crate::admin::faults;
-use crate::admin::node::{AdminNode, ClusterFacts, SlotFacts};
+use crate::admin::faults::{self, NodeLine};
+use crate::admin::node::{ClusterFacts, SlotFacts};
 
-/// A node with its counts, if it responded.
-pub(in crate::admin) type NodeCounts<'a> = (&'a Listed, Option<CoreCounts>);
-
-/// Queries the counts of all nodes concurrently.
-pub(in crate::admin) async fn node_counts<'a>(
-    node: &dyn AdminNode,
-    cluster: &'a ClusterFacts,
-) -> Vec<NodeCounts<'a>> {
-    let pending = cluster.nodes.iter().map(|it| (it, node.counts_of(it.id)));
-    let mut pending: Vec<_> = pending.collect();
-    pending.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
-    let mut counted = Vec::with_capacity(pending.len());
-    for (member, counts) in pending {
-        counted.push((member, counts.await));
-    }
-    counted
-}
-
-/// A node's name, or the address of a meta node that has left the node list.
+/// A node's name, or the address of a meta node whose name is not known.
 fn name(cluster: &ClusterFacts, id: NodeId) -> String {
-    let member = cluster.nodes.iter().find(|it| it.id == id);
-    member.map_or_else(
-        || faults::voter_address(cluster, id),
-        |it| it.name.to_string(),
-    )
+    let name = cluster.name_of(id);
+    name.map_or_else(|| faults::voter_address(cluster, id), ToString::to_string)
 }
 
+/// `counts` are those of the members that responded, and `silent` are the others.
 pub(in crate::admin) fn show(
     context: &PageContext<'_>,
     cluster: &ClusterFacts,
-    nodes: &[NodeCounts<'_>],
+    counts: &BTreeMap<NodeId, CoreCounts>,
+    silent: &[NodeId],
 ) -> Markup {
-    let unhealthy = faults::unhealthy_nodes(&context.node.facts(), cluster);
-    let state = |id| unhealthy.iter().find(|it| it.id == id).map(faults::state);
+    let mut lines = faults::node_lines(&context.node.facts(), cluster, silent);
+    lines.sort_by(|one, other| one.node.name.cmp(&other.node.name));
     html! {
-        h2 { "Nodes " span.soft { (nodes.len()) } }
-        div.wide { table {
+        h2 { "Nodes " span.soft { (lines.len()) } }
+        div.wide { table #nodes {
             thead { tr {
                 th scope="col" { "Node" } th scope="col" { "Address" } th scope="col" { "Roles" } th scope="col" { "Zone" }
                 th.number scope="col" { "Clients" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
                 th.number scope="col" { "Slots" } th.number scope="col" { "Replicas" } th scope="col" { "Version" }
             } }
-            tbody { @for (member, counts) in nodes { (row(cluster, member, counts.as_ref(), state(member.id))) } }
+            tbody { @for line in &lines { (row(context, cluster, line, counts.get(&line.node.id))) } }
         } }
         @if let Some(slots) = &cluster.slots { (show_slots(context, slots)) }
         (meta(cluster))
     }
 }
 
-/// `state` is that of an unhealthy node.
 fn row(
+    context: &PageContext<'_>,
     cluster: &ClusterFacts,
-    member: &Listed,
+    line: &NodeLine<'_>,
     counts: Option<&CoreCounts>,
-    state: Option<&str>,
 ) -> Markup {
-    let slots = cluster.slots.as_ref();
+    let (member, slots) = (line.node, cluster.slots.as_ref());
     let held = slots.and_then(|slots| slots.held.get(&member.id)).copied();
     let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&member.id));
     let (owned, replicated) = held.unwrap_or_default();
@@ -79,9 +59,9 @@ fn row(
             (member.name)
             @if member.id == cluster.node { " " span.badge { "this node" } }
             @if cluster.leader == Some(member.id) { " " span.badge { "leader" } }
-            @if is_leaving { " " span.badge { (if owned + replicated == 0 { "drained" } else { "draining" }) } }
-            @if let Some(state) = state { " " span.badge.lacking { (state) } }
-            @if counts.is_none() { " " span.badge.lacking { "no response" } }
+            @if is_leaving && line.state != "stopping" { " " span.badge { (if owned + replicated == 0 { "drained" } else { "draining" }) } }
+            @if line.state != "up" { " " span.badge.lacking { (line.state) } }
+            @if let Some(since_ms) = line.absent_since_ms { " " span.soft { "for " (figures::span(context.now_ms.saturating_sub(since_ms))) } }
         }
         td { (member.advertised.links) }
         td { (member.roles.to_string().replace(',', ", ")) }
@@ -103,7 +83,7 @@ fn show_slots(context: &PageContext<'_>, slots: &SlotFacts) -> Markup {
             "slots have a new owner that is still loading; their pushes are delayed",
         ),
         (slots.out_of_sync, "slots have a replica catching up"),
-        (slots.under_replicated, "slots are under-replicated"),
+        (slots.lacking_copies, "slots are under-replicated"),
     ];
     let some = unsettled.iter().filter(|(count, _)| *count > 0);
     let worst = unsettled

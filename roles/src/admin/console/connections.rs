@@ -62,6 +62,9 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, 
         h1 { "Connections " span.soft { (figures::count(count)) } }
         (search(&filter, &fields))
         (parts::unresponsive_notice(&results.unresponsive))
+        @if !filter.address.is_empty() { p.soft {
+            "These clients connect from the address. " a href=(link("/console/services", &[("address", &filter.address)])) { "Find the providers that publish it" } "."
+        } }
         @if rows.is_empty() { p.none { "No matching connections." } } @else {
             div.wide { table {
                 thead { tr {

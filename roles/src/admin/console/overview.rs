@@ -1,15 +1,18 @@
 //! The overview page: health, cluster nodes and this node's load. It reads only counters, so its
 //! cost is independent of the number of services.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
+use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_core::stats::{Histogram, Stats};
 
 use super::cluster;
 use super::history::{LoadSample, sum};
 use super::{PageContext, figures, parts, plot};
-use crate::admin::faults;
-use crate::admin::gather::stats;
+use crate::admin::faults::{self, HealthInputs};
+use crate::admin::gather::{member_counts, stats};
 use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// Selects the latency histogram of one stage.
@@ -29,9 +32,9 @@ pub(crate) const STAGES: [(&str, StageHistogram); 5] = [
 pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
     let facts = context.node.facts();
     let cluster = context.node.cluster();
-    let nodes = match &cluster {
-        Some(cluster) => cluster::node_counts(context.node, cluster).await,
-        None => Vec::new(),
+    let (counts, silent) = match &cluster {
+        Some(cluster) => member_counts(context.node, cluster).await,
+        None => Default::default(),
     };
     // A starting node has no counters yet.
     let stats = stats(context.node).await.ok();
@@ -42,11 +45,11 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
     html! {
         h1.unseen { "Overview" }
         (parts::live(3, html! {
-            (health(context, &facts, cluster.as_ref(), &nodes))
+            (health(context, &facts, cluster.as_ref(), &silent))
             (warnings(&facts.warnings))
-            @if let Some(stats) = &stats { (tiles(stats, &nodes)) }
+            @if let Some(stats) = &stats { (tiles(stats, &counts)) }
             (plot::recent_load(&context.history.borrow(), now.as_ref()))
-            @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &nodes)) }
+            @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &counts, &silent)) }
             @if let Some(stats) = &stats { (latency(stats)) }
             (events(context))
         }))
@@ -58,17 +61,14 @@ fn health(
     context: &PageContext<'_>,
     facts: &NodeFacts,
     cluster: Option<&ClusterFacts>,
-    nodes: &[cluster::NodeCounts<'_>],
+    silent: &[NodeId],
 ) -> Markup {
-    let silent = nodes.iter().filter(|(_, counts)| counts.is_none());
-    let silent: Vec<_> = silent.map(|(node, _)| node.id).collect();
-    let mut reasons = match cluster {
-        Some(cluster) => faults::of_cluster(facts, cluster, &silent),
-        None => faults::own_reasons(facts),
-    };
-    if context.node.meta().is_push_stopped() {
-        reasons.push("pushes are stopped by an operator: subscribers receive no updates".into());
-    }
+    let reasons = faults::all(HealthInputs {
+        facts,
+        cluster,
+        is_push_stopped: context.node.meta().is_push_stopped(),
+        silent,
+    });
     let (class, summary) = match facts.phase {
         NodePhase::Starting => ("waits", "Starting: waiting for the cluster"),
         NodePhase::Draining => ("waits", "Stopping: moving clients to other nodes"),
@@ -86,7 +86,7 @@ fn health(
     let up = figures::span(context.now_ms.saturating_sub(facts.started_ms));
     html! { section.health.(class) {
         p.verdict { (summary) }
-        @if !reasons.is_empty() { ul { @for reason in &reasons { li { (reason) } } } }
+        @if !reasons.is_empty() { ul { @for reason in &reasons { li { (reason.text) } } } }
         p.soft {
             @if let Some(node) = name { "Node " b { (node.name) } " in cluster " b { (cluster.map_or("", |it| &it.name)) } " · " }
             (facts.data_center) " · " (facts.zone) " · " (facts.roles.to_string().replace(',', ", "))
@@ -105,7 +105,7 @@ fn warnings(warnings: &[String]) -> Markup {
 }
 
 /// The totals of the cluster, summed over the nodes that responded.
-fn tiles(stats: &Stats, nodes: &[cluster::NodeCounts<'_>]) -> Markup {
+fn tiles(stats: &Stats, nodes: &BTreeMap<NodeId, CoreCounts>) -> Markup {
     let local = CoreCounts {
         connections: stats.connections,
         publishers: stats.publishers,
@@ -113,8 +113,7 @@ fn tiles(stats: &Stats, nodes: &[cluster::NodeCounts<'_>]) -> Markup {
         ..CoreCounts::default()
     };
     let mut all = CoreCounts::default();
-    let reported = nodes.iter().filter_map(|(_, counts)| counts.as_ref());
-    reported.for_each(|counts| all.add(counts));
+    nodes.values().for_each(|counts| all.add(counts));
     let all = if nodes.is_empty() { local } else { all };
     let tiles = [
         ("Connections", all.connections, Some("/console/connections")),

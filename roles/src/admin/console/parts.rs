@@ -4,7 +4,6 @@ use maud::{Markup, html};
 use rollcall_core::model::names::{DataInfoId, Name};
 
 use super::{PageContext, figures, link};
-use crate::admin::params::data_info_id;
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
 pub(in crate::admin) fn live(every_seconds: u32, content: Markup) -> Markup {
@@ -48,14 +47,8 @@ pub(in crate::admin) fn scope_badges(id: &DataInfoId) -> Markup {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
         @if id.group() != usual.group() { " " span.badge title="group" { (id.group()) } }
-        @if id.instance_id() != usual.instance_id() { " " span.badge title="instance id" { (id.instance_id()) } }
+        @if id.instance_id() != usual.instance_id() { " " span.badge title="namespace" { (id.instance_id()) } }
     } }
-}
-
-/// Parses the text form of a service id.
-pub(in crate::admin) fn parse_id(text: &str) -> DataInfoId {
-    // Text in any other form is a plain service name.
-    data_info_id("id", text).unwrap_or_else(|_| DataInfoId::new(text, "", ""))
 }
 
 /// A notice naming the nodes that did not respond, so that incomplete results are recognizable.

@@ -2,14 +2,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::limits;
+use rollcall_core::model::names::NodeId;
 use rollcall_core::query::{ConnectionRow, Query, contains_ignoring_case};
 use serde::{Deserialize, Serialize};
 
-use super::FirstRows;
+use super::{FirstRows, ask};
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{AdminNode, QueryError};
 use crate::admin::params::canonical;
-use crate::admin::peer_query::{ConnectionFilter, TextMatch};
+use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
@@ -48,6 +50,31 @@ impl ConnectionFilter {
         let has_protocol = self.protocol.is_empty() || *row.protocol == *self.protocol;
         has_address && has_app && has_protocol && contains_ignoring_case(zone, &self.zone)
     }
+}
+
+/// The connections of a node that does not know [`Survey::Scan`]. `None` if they are too many, or if
+/// it does not respond.
+pub(in crate::admin) async fn of_older_node(
+    node: &dyn AdminNode,
+    peer: NodeId,
+    address: &str,
+) -> Option<Vec<ConnectionRow>> {
+    let (mut all, mut after) = (Vec::new(), None);
+    for _ in 0..limits::LISTING_OLDER_PAGES_MAX {
+        let survey = Survey::Connections(ConnectionFilter {
+            address: address.to_owned(),
+            after,
+            ..ConnectionFilter::default()
+        });
+        let matches = ask::<ConnectionMatches>(node, peer, survey).await?;
+        let (rows, next) = matches.first.page();
+        all.extend(rows.into_values());
+        if next.is_none() {
+            return Some(all);
+        }
+        after = next;
+    }
+    None
 }
 
 /// Searches this node's connections.

@@ -1,18 +1,19 @@
-//! Searches the services of one node by name.
+//! Searches the services of one node by name, and counts their healthy instances.
 
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::effective_instances;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::{
     DatumRow, Query, Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
 };
 use serde::{Deserialize, Serialize};
 
-use super::FirstRows;
-use crate::admin::gather::{deadline, for_each};
+use super::{FirstRows, ask, survey_cluster};
+use crate::admin::gather::{deadline, find_datum, for_each};
 use crate::admin::node::{AdminNode, QueryError};
 use crate::admin::params::data_info_id;
-use crate::admin::peer_query::ServiceFilter;
+use crate::admin::peer_query::{ServiceFilter, Survey};
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +98,60 @@ pub(in crate::admin) async fn local_services(
         }
     }
     Ok(rows)
+}
+
+/// The services of a node that does not know [`Survey::Scan`]. `None` if they are too many, or if it
+/// does not respond.
+pub(super) async fn of_older_node(
+    node: &dyn AdminNode,
+    peer: NodeId,
+    named: &str,
+) -> Option<Vec<(DataInfoId, ServiceSummary)>> {
+    let (mut all, mut after) = (Vec::new(), String::new());
+    for _ in 0..limits::LISTING_OLDER_PAGES_MAX {
+        let named = named.to_owned();
+        let survey = Survey::Services(ServiceFilter { named, after });
+        let (rows, next) = ask::<ServiceRows>(node, peer, survey).await?.page();
+        let parsed = |(id, summary): (String, _)| Some((data_info_id("id", &id).ok()?, summary));
+        all.extend(rows.into_iter().filter_map(parsed));
+        let Some(next) = next else {
+            return Some(all);
+        };
+        after = next;
+    }
+    None
+}
+
+/// The instance counts of some services, each from the node with its newest list.
+pub(in crate::admin) async fn cluster_health(
+    node: &dyn AdminNode,
+    services: &[DataInfoId],
+) -> Vec<Option<HealthCounts>> {
+    let survey = Survey::Health(services.to_vec());
+    let results = survey_cluster(node, survey, local_health(node, services)).await;
+    let mut merged = vec![ServiceSummary::default(); services.len()];
+    for (_, summaries) in results.by_node {
+        let pairs = merged.iter_mut().zip(summaries);
+        pairs.for_each(|(merged, summary)| merged.add(summary));
+    }
+    merged.into_iter().map(|summary| summary.health).collect()
+}
+
+/// The version and instance counts of each service, as far as this node stores it.
+pub(super) async fn local_health(
+    node: &dyn AdminNode,
+    services: &[DataInfoId],
+) -> Result<Vec<ServiceSummary>, QueryError> {
+    let (until, mut summaries) = (deadline(node), Vec::new());
+    for id in services.iter().take(limits::CONSOLE_ROWS_MAX) {
+        let mut summary = ServiceSummary::default();
+        if let Some(datum) = find_datum(node, id).await? {
+            summary.version = datum.version;
+            summary.health = Some(count_health(node, until, id).await?);
+        }
+        summaries.push(summary);
+    }
+    Ok(summaries)
 }
 
 async fn count_health(

@@ -3,6 +3,7 @@
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaCommand;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::DatumRow;
 
 use crate::config::MaskedString;
@@ -86,6 +87,7 @@ fn client_supplied_names_are_escaped_on_every_page() {
     for path in [
         "/console/services".to_owned(),
         format!("/console/services?named={encoded}"),
+        format!("/console/services?address={encoded}&group={encoded}&instanceId={encoded}"),
         format!("/console/service?id={encoded}%23%40%23a%23%40%23b"),
         format!("/console/service?id={encoded}%23%40%23%23%40%23"),
         format!("/console/instance?service={encoded}&address=10.0.0.1:80"),
@@ -175,6 +177,47 @@ fn services_are_found_by_a_part_of_their_name_and_come_in_pages() {
 
     found.dedup();
     assert_eq!(found, (100..200).collect::<Vec<_>>());
+}
+
+#[test]
+fn services_are_filtered_sorted_and_totaled() {
+    let node = golden();
+    for (name, namespace, group, publishers) in [("Few", "dev", "", 2), ("Many", "", "east", 40)] {
+        node.cores.borrow_mut()[1].datums.push(DatumRow {
+            data_info_id: DataInfoId::new(name, namespace, group),
+            version: 8_162_278_206_996_480 + publishers,
+            publishers: publishers.unsigned_abs(),
+        });
+    }
+    let port = TestPort::of(&node, SESSION);
+
+    for (query, expected) in [
+        ("", &["Few", "Many", "Echo"][..]),
+        ("sort=publishers", &["Many", "Few", "Echo"]),
+        ("sort=changed&reverse=true", &["Echo", "Few", "Many"]),
+        ("sort=subscribers", &["Echo", "Few", "Many"]),
+        ("instanceId=dev", &["Few"]),
+        ("instanceId=public&group=east", &["Many"]),
+        ("address=10.0.0.1", &["Echo"]),
+        ("address=10.0.0.1:1", &[]),
+    ] {
+        let page = port.get(&format!("/console/services?{query}")).body;
+        let mut shown = vec!["Echo", "Few", "Many"];
+        let position = |name: &&str| page.find(&format!("{name}</a>"));
+        shown.retain(|name| position(name).is_some());
+        shown.sort_by_key(position);
+        assert_eq!(shown, expected, "{query}");
+        let api = port.get(&format!("/api/services?{query}")).json();
+        assert_eq!(api["totals"]["services"], expected.len(), "{query}");
+    }
+    let page = port.get("/console/services").body;
+    assert!(page.contains("<b>43</b> publishers") && page.contains("dev (1)"));
+    for query in ["sort=size", "offset=-1", "reverse=perhaps"] {
+        let refused = port.get(&format!("/console/services?{query}"));
+        assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{query}");
+    }
+    let beyond = port.get(&format!("/console/services?offset={}", usize::MAX));
+    assert_eq!(beyond.status, StatusCode::OK);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Health and readiness by role and phase.
 
-use rollcall_core::meta::membership::UnhealthyNode;
+use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
 use rollcall_core::model::names::NodeId;
 
 use super::*;
@@ -199,7 +199,7 @@ fn each_unhealthy_node_is_reported_once() {
     let faults = [
         "node n2 (10.0.0.2:9610) is unready: reason 2",
         "node n3 (10.0.0.3:9610) is unready: reason 3",
-        "node n5 (10.0.0.5:9610) is down: it stopped responding and was removed",
+        "node n5 (10.0.0.5:9610) is down: start it, or remove it with `rollcall forget 0000000000000005`",
         "node n6 (10.0.0.6:9610) is degraded: reason 6",
         "meta node n4 (10.0.0.4:9610) is down: start it, or remove it with `rollcall meta remove 0000000000000004`",
     ];
@@ -209,4 +209,125 @@ fn each_unhealthy_node_is_reported_once() {
     let metrics = port.get("/metrics").body;
     assert!(metrics.contains("rollcall_cluster_unhealthy_nodes{state=\"down\"} 2\n"));
     assert!(port.get("/readyz").is_ok("text/plain", "ok"));
+}
+
+#[test]
+fn every_tool_reports_stopped_pushes_incomplete_slots_and_missing_replicas() {
+    let slots = |unserved, lacking_copies| SlotFacts {
+        count: 64,
+        moving: 9,
+        incomplete: 9,
+        unserved,
+        expected_copies: 3,
+        lacking_copies,
+        ..SlotFacts::default()
+    };
+    for (slots, is_push_stopped, fault) in [
+        (slots(0, 0), false, None),
+        (
+            slots(0, 0),
+            true,
+            Some(("pushes_stopped", "pushes are stopped")),
+        ),
+        (
+            slots(5, 0),
+            false,
+            Some(("slots_incomplete", "5 slots are incomplete")),
+        ),
+        (
+            slots(0, 7),
+            false,
+            Some(("replicas_missing", "fewer than 3 copies")),
+        ),
+    ] {
+        let node = golden();
+        node.cluster.replace(Some(ClusterFacts {
+            slots: Some(slots),
+            ..fake::two_nodes()
+        }));
+        if is_push_stopped {
+            TestPort::of(&node, META).get("/stopPushDataSwitch/open");
+        }
+
+        let port = TestPort::of(&node, SESSION);
+        let [api, page, metrics] = ["/api/cluster", "/console", "/metrics"].map(|it| port.get(it));
+
+        assert_eq!(api.json()["healthy"], fault.is_none());
+        assert_eq!(page.body.contains("health well"), fault.is_none());
+        assert_eq!(
+            metrics.body.contains("\nrollcall_healthy 1\n"),
+            fault.is_none()
+        );
+        if let Some((kind, text)) = fault {
+            assert!(
+                api.body.contains(text) && page.body.contains(text),
+                "{text}"
+            );
+            let sample = format!("rollcall_faults{{kind=\"{kind}\"}} 1\n");
+            assert!(metrics.body.contains(&sample), "{kind}");
+        }
+    }
+}
+
+#[test]
+fn absent_nodes_are_named_without_a_leader_and_only_those_without_a_vote_are_forgotten() {
+    let node = golden();
+    let mut cluster = fake::two_nodes();
+    let absent = |number: u64, meta, has_failed| {
+        let mut node = fake::two_nodes().nodes.remove(1);
+        (node.id, node.name) = (NodeId(number), format!("n{number}").into());
+        node.roles.meta = meta;
+        AbsentNode {
+            node,
+            since_ms: 1,
+            has_failed,
+        }
+    };
+    cluster.absent = vec![
+        absent(3, true, true),
+        absent(4, false, true),
+        absent(5, false, false),
+    ];
+    cluster.leader = None;
+    node.cluster.replace(Some(cluster));
+    let port = TestPort::of(&node, META);
+
+    let told = port.get("/api/cluster").json();
+
+    let states = [0, 1, 2].map(|index| told["absent"][index]["state"].clone());
+    assert_eq!(states, ["down", "down", "stopped"]);
+    assert_eq!(told["nodes"][1]["state"], "down");
+    assert_eq!(told["faults"].as_array().map(Vec::len), Some(2), "{told}");
+    for (path, answer) in [
+        ("forget?node=n1", "is a member"),
+        ("forget?node=n3", "rollcall meta remove"),
+        ("forget?node=n4", "\"success\":true"),
+        ("forget?node=n9", "unknown node"),
+        ("drain?node=n4", "is down"),
+    ] {
+        let body = port.post(&format!("/api/cluster/{path}"), "").body;
+        assert!(body.contains(answer), "{path}: {body}");
+    }
+}
+
+#[test]
+fn the_probe_of_a_rolling_update_needs_readiness_and_the_replicas() {
+    let node = golden();
+    let port = TestPort::of(&node, SESSION);
+    let probes = || ["/readyz", "/readyz/replicated"].map(|it| port.get(it).status.as_u16());
+    assert_eq!(probes(), [200, 200], "a standalone node");
+
+    node.cluster.replace(Some(ClusterFacts {
+        has_been_replicated: false,
+        ..fake::two_nodes()
+    }));
+    assert_eq!(probes(), [200, 503]);
+    node.cluster.replace(Some(fake::two_nodes()));
+    assert_eq!(probes(), [200, 200]);
+
+    node.facts.borrow_mut().phase = NodePhase::Starting;
+    assert_eq!(probes(), [503, 503]);
+    for path in ["/api/servers/query", "/api/services", "/api/clients"] {
+        assert_eq!(port.get(path).status.as_u16(), 503, "{path}");
+    }
 }

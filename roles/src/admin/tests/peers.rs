@@ -25,11 +25,13 @@ fn console_totals_saturate_when_a_peer_reports_the_largest_count() {
     let services =
         json!({ "rows": { id: { "publishers": 0, "version": 0, "clients": u64::MAX } } });
 
+    // A peer that cannot answer the scan is asked as an earlier release.
+    let page = with_peer(&[Value::Null, services]).get("/console/services");
+    assert!(page.body.contains(MAX) && !page.body.contains("Incomplete"));
     for (path, answer) in [
         ("/console/connections", connected.clone()),
         ("/console/clients/off?ips=127.0.0.1", connected),
         (&*format!("/console/service?id={ECHO}"), service),
-        ("/console/services", services),
     ] {
         let page = with_peer(&[answer]).get(path).body;
         assert!(page.contains(MAX), "{path}: {page}");

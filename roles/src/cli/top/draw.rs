@@ -64,6 +64,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
     let faults = view.faults.len().clamp(1, faults_max);
     let nodes = match view.nodes.len() {
         0 => 0,
+        count if view.keys.is_empty() => count + 1,
         // Leave most of the height to the services.
         count => (count + 1).min(usize::from(area.height / 4)),
     };
@@ -98,7 +99,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &TopView) {
         keys,
     ] = parts.areas(area);
     draw_title(frame, view, title);
-    frame.render_widget(health_of(view), health);
+    frame.render_widget(health_of(view, faults), health);
     let columns = [Constraint::Length(COUNTS_COLUMNS), Constraint::Max(50)];
     let [left, right] = Layout::horizontal(columns).areas(first);
     draw_counts(frame, view, left);
@@ -131,10 +132,22 @@ fn draw_title(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     frame.render_widget(about.style(bar), right);
 }
 
-fn health_of(view: &TopView) -> Text<'_> {
-    match &view.faults[..] {
+/// The faults that fit in `lines`. The last line says how many more there are.
+fn health_of(view: &TopView, lines: usize) -> Text<'_> {
+    let hidden = view.faults.len().saturating_sub(lines);
+    let faults = view.faults.iter().enumerate().map(|(index, fault)| {
+        if hidden > 0 && index + 1 == lines {
+            Line::from(format!(
+                "({hidden} more in `rollcall status`) {}",
+                clipped(fault)
+            ))
+        } else {
+            Line::from(clipped(fault))
+        }
+    });
+    match view.faults[..] {
         [] => Text::from("Healthy").green(),
-        faults => Text::from_iter(faults.iter().map(|fault| Line::from(clipped(fault)))).red(),
+        _ => Text::from_iter(faults).red(),
     }
 }
 
@@ -213,14 +226,14 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
     ];
     let rows = view.nodes.iter().map(|node| {
         let row = in_columns(&node.cells, 2);
-        match (node.is_unresponsive, node.is_selected) {
+        match (node.is_unhealthy, node.is_selected) {
             (true, _) => row.red(),
             (_, true) => row.bold(),
             _ => row,
         }
     });
     let numbers = [6, 8, 8, 10, 11].map(Constraint::Length);
-    let widths = [Constraint::Fill(1), Constraint::Length(8)]
+    let widths = [Constraint::Fill(1), Constraint::Length(12)]
         .into_iter()
         .chain(numbers);
     frame.render_widget(
@@ -358,7 +371,7 @@ mod tests {
             "publishers 15",
             ", other 5",
             "Core 1  █████░░░░░  50 %",
-            "no reply",
+            "unresponsive",
             "com.example.Orders",
             "q: quit",
         ] {

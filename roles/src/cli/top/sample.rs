@@ -1,8 +1,11 @@
 //! Fetches one sample for `rollcall top`: the cluster status, a node's load and the busiest
 //! services.
 
+use serde_json::json;
+
 use crate::admin::{BusiestServices, NodeLoad};
 use crate::cli::admin_commands::escaped;
+use crate::cli::output::Output;
 use crate::cli::status::{self, ClusterStatus, StatusError};
 use crate::runtime::admin_client::AdminClient;
 
@@ -40,6 +43,14 @@ impl TopSample {
                 "",
             )?,
         })
+    }
+
+    /// The three responses as one document.
+    pub(super) fn json(&self) -> Output {
+        let status: serde_json::Value =
+            serde_json::from_str(self.status.json().as_str()).unwrap_or_default();
+        let sample = json!({"status": status, "load": self.load, "busiest": self.busiest});
+        Output::json(&sample.to_string())
     }
 
     /// The id of the node after `node`, which defaults to the queried node. Wraps around at the

@@ -87,7 +87,7 @@ pub(super) struct NodeRow {
     pub(super) cells: [String; 7],
     /// Whether this is the node whose load is shown.
     pub(super) is_selected: bool,
-    pub(super) is_unresponsive: bool,
+    pub(super) is_unhealthy: bool,
 }
 
 impl TopView {
@@ -119,8 +119,8 @@ impl TopView {
             latency: interval.latency(),
             cores: interval.cores(&now.load),
             nodes: match now.status.cluster {
-                Some(_) => nodes
-                    .iter()
+                // The nodes that are down come first, because a short terminal cuts the table.
+                Some(_) => (now.status.absent.iter().chain(nodes))
                     .map(|it| node(&now.status, it, selected))
                     .collect(),
                 None => Vec::new(),
@@ -260,8 +260,8 @@ fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> No
     let held = node.slots.as_ref();
     let counts = node.counts.as_ref();
     let count = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), figures::count);
-    let state = match (counts, held) {
-        (None, _) => "no reply",
+    let state = match (node.state(), held) {
+        (state, _) if state != "up" => state,
         (_, Some(held)) if held.leaving && held.total() > 0 => "draining",
         (_, Some(held)) if held.leaving => "drained",
         _ => status.raft_role(node),
@@ -277,7 +277,7 @@ fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> No
             count(counts.map(|counts| counts.subscribers)),
         ],
         is_selected: Some(&*node.id) == selected,
-        is_unresponsive: counts.is_none(),
+        is_unhealthy: node.state() != "up",
     }
 }
 
@@ -450,7 +450,7 @@ pub(super) mod tests {
 
         let view = TopView::new(None, &now, &TopOptions::default(), None);
 
-        assert!(view.nodes[0].is_selected && view.nodes[1].is_unresponsive);
+        assert!(view.nodes[0].is_selected && view.nodes[1].is_unhealthy);
         let second = now.node_after(None);
         assert_eq!(second.as_deref(), Some("02"));
         assert_eq!(now.node_after(second.as_deref()).as_deref(), Some("01"));

@@ -4,6 +4,7 @@ use rollcall_core::cluster::slots::assigner::{NodeZones, assign};
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::meta::drained;
+use rollcall_core::meta::membership::lacks_copies;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use super::member::ClusterMember;
@@ -30,6 +31,8 @@ impl ClusterMember {
                 .filter(|&id| !self.machine().is_peer_ready(id))
                 .collect(),
             stopping: self.stopping_nodes(),
+            absent: self.machine().absent_nodes().to_vec(),
+            has_been_replicated: self.machine().has_been_replicated(),
             health: self.raft_status(),
             commits: self.sources.commit_latency.get(),
             unhealthy: self.machine().unhealthy_nodes().cloned().collect(),
@@ -53,10 +56,15 @@ impl ClusterMember {
     fn slot_facts(&self, table: &SlotTable) -> SlotFacts {
         let mut counted = self.slot_stats.borrow_mut();
         let key = (table.version(), self.has_zone_aware_leader());
-        if counted.0 != key || counted.1.replica_count != self.machine().copies() {
+        let copies = (self.machine().copies(), self.machine().expected_copies());
+        if counted.0 != key || (counted.1.replica_count, counted.1.expected_copies) != copies {
             *counted = (key, self.count_slots(table));
         }
-        counted.1.clone()
+        let mut facts = counted.1.clone();
+        if self.machine().are_handoffs_overdue() {
+            facts.unserved = facts.incomplete;
+        }
+        facts
     }
 
     /// An older leader moves no replica for its zone, so nobody should wait for that.
@@ -79,6 +87,7 @@ impl ClusterMember {
         let mut facts = SlotFacts {
             count: target.len(),
             replica_count: replicas,
+            expected_copies: self.machine().expected_copies(),
             leaving,
             ..SlotFacts::default()
         };
@@ -88,6 +97,8 @@ impl ClusterMember {
             facts.incomplete += usize::from(!row.is_complete);
             facts.out_of_sync += usize::from(row.learner().is_some());
             facts.under_replicated += usize::from(row.holders().count() < replicas.min(data));
+            facts.unserved += usize::from(row.awaits_sessions());
+            facts.lacking_copies += usize::from(lacks_copies(row, facts.expected_copies));
             facts.held.entry(row.owner).or_default().0 += 1;
             for replica in row.holders().skip(1) {
                 facts.held.entry(replica).or_default().1 += 1;

@@ -1,0 +1,167 @@
+//! Lists and searches the services, registrations and clients of all nodes, groups and namespaces.
+//!
+//! A node that does not respond is named in `silent`, so a partial result is recognizable.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::rc::Rc;
+
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::model::names::Name;
+use rollcall_core::query::ConnectionRow;
+use rollcall_io::http::HttpResponse;
+use serde::Serialize;
+
+use super::{ApiCall, json as shape};
+use crate::admin::endpoint::Listing;
+use crate::admin::gather::JsonStream;
+use crate::admin::node::{AdminNode, QueryError};
+use crate::admin::peer_query::{RowFilter, ScanTable};
+use crate::admin::reply::{self, ApiError};
+use crate::admin::survey::connections::of_older_node;
+use crate::admin::survey::listing::{ServiceListing, ServiceSearch};
+use crate::admin::survey::registration::RegistrationList;
+use crate::admin::survey::scan::{ClusterScan, ResultBudget, ScanRow};
+
+/// Calls the handler of a listing.
+pub(in crate::admin) async fn list(
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+    listing: Listing,
+) -> Result<HttpResponse, ApiError> {
+    match listing {
+        Listing::Services => services(node, call).await,
+        Listing::Registrations => registrations(&**node, call).await,
+        Listing::Clients => clients(node, call).await,
+    }
+}
+
+/// `/api/services?service=&named=&instanceId=&group=&address=&sort=`.
+async fn services(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let search = ServiceSearch::from_params(&call.params)?;
+    JsonStream::respond(node, async move |out| {
+        let node = Rc::clone(&out.node);
+        let listing = ServiceListing::find(&*node, &search).await?;
+        out.raw("{\"services\":[").await;
+        for (number, service) in listing.services.iter().enumerate() {
+            out.raw(if number == 0 { "" } else { "," }).await;
+            out.value(&service.entry()).await;
+            out.check()?;
+        }
+        out.raw("],\"totals\":").await;
+        out.value(&listing.totals).await;
+        end(out, &listing.silent).await;
+        Ok(())
+    })
+    .await
+}
+
+/// `/api/registrations?address=`: the publishers of an address, and all that its clients have
+/// registered.
+async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let filter = RowFilter {
+        named: String::new(),
+        address: call.params.required("address")?.to_owned(),
+    };
+    let (mut scan, mut budget) = (ClusterScan::new(node, filter), ResultBudget::new(node));
+    let mut found = BTreeMap::new();
+    // The lists also have the publishers whose clients or nodes are gone.
+    for table in [
+        ScanTable::Publishers,
+        ScanTable::Listed,
+        ScanTable::Subscribers,
+        ScanTable::Watchers,
+    ] {
+        let each = async |name: Name, row: ScanRow| {
+            let ScanRow::Registration(alias, mut row) = row else {
+                return Ok(());
+            };
+            let has_node = table != ScanTable::Listed && !name.is_empty();
+            row.node = has_node.then(|| name.to_string());
+            let names = [&row.service, &row.instance_id, &row.group, &row.client];
+            if let Entry::Vacant(entry) = found.entry((row.kind, names.map(String::clone), alias)) {
+                budget.add(2 * row.bytes())?;
+                entry.insert(*row);
+            }
+            Ok(())
+        };
+        scan.read(table, each).await?;
+    }
+    Ok(reply::json(&RegistrationList {
+        registrations: found.into_values().collect(),
+        silent: labels(&scan.into_silent()),
+    }))
+}
+
+/// `/api/clients?address=`: the connections of all session nodes.
+async fn clients(node: &Rc<dyn AdminNode>, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let address = call.params.value("address").unwrap_or_default().to_owned();
+    JsonStream::respond(node, async move |out| {
+        let node = Rc::clone(&out.node);
+        let filter = RowFilter {
+            named: String::new(),
+            address: address.clone(),
+        };
+        let (mut scan, mut separator) = (ClusterScan::new(&*node, filter), "");
+        let mut answered = Vec::new();
+        out.raw("{\"clients\":[").await;
+        let each = async |name: Name, row: ScanRow| {
+            let ScanRow::Connection(row) = row else {
+                return Ok(());
+            };
+            write_client(out, std::mem::replace(&mut separator, ","), &name, &row).await?;
+            if answered.last() != Some(&name) {
+                answered.push(name);
+            }
+            Ok(())
+        };
+        scan.read(ScanTable::Connections, each).await?;
+        let mut silent = Vec::new();
+        for peer in scan.into_silent() {
+            let rows = if answered.contains(&peer.name) {
+                None
+            } else {
+                of_older_node(&*node, peer.id, &address).await
+            };
+            for row in rows.iter().flatten() {
+                write_client(out, std::mem::replace(&mut separator, ","), &peer.name, row).await?;
+            }
+            silent.extend(rows.is_none().then_some(peer));
+        }
+        out.raw("]").await;
+        end(out, &silent).await;
+        Ok(())
+    })
+    .await
+}
+
+async fn write_client(
+    out: &mut JsonStream,
+    separator: &str,
+    node: &str,
+    row: &ConnectionRow,
+) -> Result<(), QueryError> {
+    #[derive(Serialize)]
+    struct ClientJson<'a> {
+        #[serde(flatten)]
+        connection: shape::ConnectionJson<'a>,
+        node: Option<&'a str>,
+    }
+    let client = ClientJson {
+        connection: shape::connection(row),
+        node: Some(node).filter(|name| !name.is_empty()),
+    };
+    out.raw(separator).await;
+    out.value(&client).await;
+    out.check()
+}
+
+async fn end(out: &mut JsonStream, silent: &[NodeRecord]) {
+    out.raw(",\"silent\":").await;
+    out.value(&labels(silent)).await;
+    out.raw("}").await;
+}
+
+fn labels(nodes: &[NodeRecord]) -> Vec<String> {
+    nodes.iter().map(NodeRecord::label).collect()
+}

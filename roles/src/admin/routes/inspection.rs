@@ -1,0 +1,24 @@
+//! The routes for cluster-wide searches and for nodes that come and go, which are the same on all
+//! ports.
+
+use hyper::Method;
+
+use super::{Route, change, get, vital};
+use crate::admin::endpoint::{AdminChange, Endpoint, Listing};
+use crate::admin::reply::Produces;
+
+const fn search(path: &'static str, listing: Listing) -> Route {
+    get(path, Produces::Json, Endpoint::Search(listing))
+}
+
+pub(super) static ROUTES: &[Route] = &[
+    search("/api/services", Listing::Services),
+    search("/api/registrations", Listing::Registrations),
+    search("/api/clients", Listing::Clients),
+    vital(
+        "/readyz/replicated",
+        Produces::Anything,
+        Endpoint::Replicated,
+    ),
+    change(Method::POST, "/api/cluster/forget", AdminChange::ForgetNode),
+];

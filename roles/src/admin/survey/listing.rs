@@ -1,0 +1,309 @@
+//! The services of the whole cluster that match a search, sorted and with totals.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_core::protocol::nacos::tools;
+use serde::{Deserialize, Serialize};
+
+use super::address::AddressSearch;
+use super::scan::{ClusterScan, ResultBudget, ScanRow};
+use super::services::{ServiceSummary, of_older_node};
+use crate::admin::node::{AdminNode, QueryError};
+use crate::admin::params::Params;
+use crate::admin::peer_query::{RowFilter, ScanTable};
+use crate::admin::reply::ApiError;
+
+/// The number of matching providers that are kept for each service.
+const PROVIDERS_MAX: usize = 3;
+/// The number of characters kept of each.
+const PROVIDER_CHARS_MAX: usize = 100;
+
+/// Selects and orders services. An empty field matches everything.
+#[derive(Clone, Debug, Default)]
+pub(in crate::admin) struct ServiceSearch {
+    /// The whole name.
+    pub(in crate::admin) service: String,
+    /// A case-insensitive substring of the name.
+    pub(in crate::admin) named: String,
+    pub(in crate::admin) instance_id: String,
+    pub(in crate::admin) group: String,
+    /// An address that a provider has published, or from which it registered.
+    pub(in crate::admin) address: String,
+    pub(in crate::admin) order: ServiceOrder,
+    pub(in crate::admin) is_reversed: bool,
+}
+
+/// Names ascend, and numbers and times descend.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::admin) enum ServiceOrder {
+    #[default]
+    Name,
+    Publishers,
+    Subscribers,
+    Changed,
+}
+
+impl ServiceOrder {
+    /// The value of the parameter `sort`.
+    pub(in crate::admin) fn as_str(self) -> &'static str {
+        match self {
+            Self::Name => "name",
+            Self::Publishers => "publishers",
+            Self::Subscribers => "subscribers",
+            Self::Changed => "changed",
+        }
+    }
+
+    fn parse(text: &str) -> Result<Self, ApiError> {
+        let all = [
+            Self::Name,
+            Self::Publishers,
+            Self::Subscribers,
+            Self::Changed,
+        ];
+        let found = all.into_iter().find(|it| it.as_str() == text);
+        found.ok_or_else(|| ApiError::Parameter {
+            name: "sort",
+            why: format!("must be name, publishers, subscribers or changed, not {text:?}"),
+        })
+    }
+}
+
+impl ServiceSearch {
+    pub(in crate::admin) fn from_params(params: &Params) -> Result<Self, ApiError> {
+        let text = |name| params.value(name).unwrap_or_default().to_owned();
+        let order = params.value("sort").map(ServiceOrder::parse).transpose()?;
+        Ok(Self {
+            service: text("service"),
+            named: text("named"),
+            instance_id: text("instanceId"),
+            group: text("group"),
+            address: text("address"),
+            order: order.unwrap_or_default(),
+            is_reversed: params.boolean("reverse")?.unwrap_or(false),
+        })
+    }
+
+    /// Nacos calls the default namespace `public`.
+    fn has_scope(&self, id: &DataInfoId) -> bool {
+        let namespaces = [&*self.instance_id, tools::instance_id(&self.instance_id)];
+        (self.instance_id.is_empty() || namespaces.contains(&id.instance_id()))
+            && (self.group.is_empty() || self.group == id.group())
+    }
+}
+
+/// A service that has publishers or subscribers.
+pub(in crate::admin) struct FoundService {
+    pub(in crate::admin) id: DataInfoId,
+    pub(in crate::admin) summary: ServiceSummary,
+    /// Some of the published values that a search by address found.
+    pub(in crate::admin) providers: Vec<String>,
+}
+
+/// A service in the response of `/api/services`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ServiceEntry {
+    pub(crate) service: String,
+    pub(crate) instance_id: String,
+    pub(crate) group: String,
+    pub(crate) publishers: u64,
+    pub(crate) subscribers: u64,
+    /// A string, because some JSON parsers lose precision on 64-bit numbers.
+    pub(crate) version: String,
+}
+
+impl FoundService {
+    pub(in crate::admin) fn entry(&self) -> ServiceEntry {
+        ServiceEntry {
+            service: self.id.data_id().to_owned(),
+            instance_id: self.id.instance_id().to_owned(),
+            group: self.id.group().to_owned(),
+            publishers: self.summary.publishers,
+            subscribers: self.summary.clients,
+            version: self.summary.version.to_string(),
+        }
+    }
+}
+
+/// The sums over all matching services.
+#[derive(Debug, Default, Serialize)]
+pub(in crate::admin) struct Totals {
+    pub(in crate::admin) services: u64,
+    pub(in crate::admin) publishers: u64,
+    pub(in crate::admin) subscribers: u64,
+}
+
+/// The result of a search.
+pub(in crate::admin) struct ServiceListing<'a> {
+    pub(in crate::admin) services: Vec<FoundService>,
+    pub(in crate::admin) totals: Totals,
+    /// The number of services in each namespace and group, whichever of them the search selects.
+    pub(in crate::admin) namespaces: BTreeMap<String, u64>,
+    pub(in crate::admin) groups: BTreeMap<String, u64>,
+    /// The nodes whose services or subscribers may be missing.
+    pub(in crate::admin) silent: Vec<NodeRecord>,
+    budget: ResultBudget<'a>,
+}
+
+impl<'a> ServiceListing<'a> {
+    pub(in crate::admin) async fn find(
+        node: &'a dyn AdminNode,
+        search: &ServiceSearch,
+    ) -> Result<Self, QueryError> {
+        let mut listing = Self {
+            services: Vec::new(),
+            totals: Totals::default(),
+            namespaces: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            silent: Vec::new(),
+            budget: ResultBudget::new(node),
+        };
+        let found = listing.collect(node, search).await?;
+        for (number, service) in found.into_values().enumerate() {
+            listing.add(search, service);
+            if number % 10_000 == 9_999 {
+                node.yield_now().await;
+            }
+        }
+        listing.sort(search);
+        Ok(listing)
+    }
+
+    async fn collect(
+        &mut self,
+        node: &dyn AdminNode,
+        search: &ServiceSearch,
+    ) -> Result<Matches, QueryError> {
+        let named = [&search.service, &search.named];
+        let named = named.into_iter().find(|it| !it.is_empty());
+        let filter = RowFilter {
+            named: named.cloned().unwrap_or_default(),
+            address: search.address.clone(),
+        };
+        let (mut scan, mut found) = (ClusterScan::new(node, filter.clone()), Matches::new());
+        let address = (!search.address.is_empty()).then(|| AddressSearch::new(&search.address));
+        let by_address = address.as_ref().map(|_| ScanTable::Listed);
+        for table in by_address
+            .into_iter()
+            .chain([ScanTable::Datums, ScanTable::Subscribed])
+        {
+            let each = async |_: Name, row: ScanRow| self.merge(&mut found, address.as_ref(), row);
+            scan.read(table, each).await?;
+        }
+        for peer in scan.into_silent() {
+            let rows = match address {
+                None => of_older_node(node, peer.id, &filter.named).await,
+                Some(_) => None,
+            };
+            self.silent.extend(rows.is_none().then_some(peer));
+            for (id, summary) in rows.into_iter().flatten() {
+                self.service(&mut found, id)?.summary.add(summary);
+            }
+        }
+        Ok(found)
+    }
+
+    /// With an address, the publishers come first and decide which services match.
+    fn merge(
+        &mut self,
+        found: &mut Matches,
+        address: Option<&AddressSearch>,
+        row: ScanRow,
+    ) -> Result<(), QueryError> {
+        let mut summary = ServiceSummary::default();
+        let id = match row {
+            ScanRow::Datum(datum) => {
+                (summary.version, summary.publishers) = (datum.version, datum.publishers);
+                datum.data_info_id
+            }
+            ScanRow::Subscribed(row) => {
+                summary.clients = row.clients;
+                row.data_info_id
+            }
+            ScanRow::Registration(_, publisher) => {
+                let providers = &mut self.service(found, publisher.id())?.providers;
+                let mut values = publisher.values.iter();
+                let value = values.find(|value| address.is_some_and(|it| it.matches_value(value)));
+                let value = value.or(publisher.values.first());
+                let value = value
+                    .and_then(|it| it.split('?').next())
+                    .unwrap_or_default();
+                let value = value.chars().take(PROVIDER_CHARS_MAX).collect();
+                if providers.len() < PROVIDERS_MAX && !providers.contains(&value) {
+                    providers.push(value);
+                }
+                return Ok(());
+            }
+            ScanRow::Connection(_) => return Ok(()),
+        };
+        if address.is_none() || found.contains_key(&key(&id)) {
+            self.service(found, id)?.summary.add(summary);
+        }
+        Ok(())
+    }
+
+    fn service<'m>(
+        &mut self,
+        found: &'m mut Matches,
+        id: DataInfoId,
+    ) -> Result<&'m mut FoundService, QueryError> {
+        Ok(match found.entry(key(&id)) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                self.budget.add(2 * entry.key().len())?;
+                entry.insert(FoundService {
+                    id,
+                    summary: ServiceSummary::default(),
+                    providers: Vec::new(),
+                })
+            }
+        })
+    }
+
+    fn add(&mut self, search: &ServiceSearch, service: FoundService) {
+        let FoundService { id, summary, .. } = &service;
+        // A datum without publishers is kept only for its version.
+        let is_unused = summary.publishers == 0 && summary.clients == 0;
+        if is_unused || !search.service.is_empty() && search.service != id.data_id() {
+            return;
+        }
+        *self.namespaces.entry(id.instance_id().into()).or_default() += 1;
+        *self.groups.entry(id.group().into()).or_default() += 1;
+        if search.has_scope(id) {
+            let totals = &mut self.totals;
+            totals.services += 1;
+            totals.publishers = totals.publishers.saturating_add(summary.publishers);
+            totals.subscribers = totals.subscribers.saturating_add(summary.clients);
+            self.services.push(service);
+        }
+    }
+
+    /// The services are in name order, which a stable sort keeps among equals.
+    fn sort(&mut self, search: &ServiceSearch) {
+        let services = &mut self.services;
+        match search.order {
+            ServiceOrder::Name => {}
+            ServiceOrder::Publishers => services.sort_by_key(|it| Reverse(it.summary.publishers)),
+            ServiceOrder::Subscribers => services.sort_by_key(|it| Reverse(it.summary.clients)),
+            ServiceOrder::Changed => services.sort_by_key(|it| Reverse(it.summary.version)),
+        }
+        if search.is_reversed {
+            services.reverse();
+        }
+    }
+}
+
+/// Services by [`key`].
+type Matches = BTreeMap<String, FoundService>;
+
+/// Orders services by name, namespace and group. The lengths keep different ids apart.
+fn key(id: &DataInfoId) -> String {
+    let (name, namespace, group) = (id.data_id(), id.instance_id(), id.group());
+    let lengths = (name.len(), namespace.len());
+    format!("{name}\0{namespace}\0{group}\0{lengths:?}")
+}

@@ -1,0 +1,150 @@
+//! Reads a table from all nodes, page by page, so that no message grows with the registry.
+
+mod page;
+
+use std::collections::VecDeque;
+
+use rollcall_core::limits;
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::model::names::{Name, NodeId};
+
+use crate::admin::gather::{deadline, large_response_busy, too_slow};
+use crate::admin::node::{AdminNode, LargeResponsePermit, Pending, QueryError};
+use crate::admin::peer_query::{
+    AdminPeerQuery, RowFilter, ScanPosition, ScanRequest, ScanTable, Survey,
+};
+pub(in crate::admin) use page::{ScanPage, ScanRow, local_page};
+
+/// A listing in progress, which may read several tables.
+pub(in crate::admin) struct ClusterScan<'a> {
+    node: &'a dyn AdminNode,
+    filter: RowFilter,
+    /// This node's name, which is empty on a standalone node.
+    own_name: Name,
+    /// The other nodes that have answered every request so far.
+    peers: Vec<NodeRecord>,
+    /// Those that have not. They are down, overloaded, or run a release without this request.
+    silent: Vec<NodeRecord>,
+}
+
+impl<'a> ClusterScan<'a> {
+    pub(in crate::admin) fn new(node: &'a dyn AdminNode, filter: RowFilter) -> Self {
+        let cluster = node.cluster();
+        let own_name = cluster.as_ref().and_then(|it| it.name_of(it.node).cloned());
+        let peers = cluster.map_or_else(Vec::new, |cluster| {
+            let nodes = cluster.nodes.into_iter();
+            nodes.filter(|it| it.id != cluster.node).collect()
+        });
+        Self {
+            node,
+            filter,
+            own_name: own_name.unwrap_or_else(|| Name::from("")),
+            peers,
+            silent: Vec::new(),
+        }
+    }
+
+    /// Passes each matching row to `each`, with the name of its node. Fails if `each` or this node
+    /// does. A peer that fails is left out from then on.
+    pub(in crate::admin) async fn read(
+        &mut self,
+        table: ScanTable,
+        mut each: impl AsyncFnMut(Name, ScanRow) -> Result<(), QueryError>,
+    ) -> Result<(), QueryError> {
+        let until = deadline(self.node);
+        let has_table = |it: &&NodeRecord| match table {
+            ScanTable::Datums | ScanTable::Listed => it.roles.data,
+            _ => it.roles.session,
+        };
+        // Each peer has one request in flight, so they all scan at the same time.
+        let mut open = VecDeque::new();
+        for peer in self.peers.iter().filter(has_table) {
+            let first = self.ask(peer.id, table, ScanPosition::default());
+            // Bounded by the peers.
+            open.push_back((peer.clone(), first));
+        }
+        let mut from = Some(ScanPosition::default());
+        while let Some(position) = from {
+            let page = local_page(self.node, &self.request(table, position)).await?;
+            for row in page.rows {
+                each(Name::clone(&self.own_name), row).await?;
+            }
+            from = page.next;
+        }
+        while let Some((peer, answer)) = open.pop_front() {
+            let page = answer.await.and_then(|it| serde_json::from_slice(&it).ok());
+            let Some(ScanPage { rows, next }) = page else {
+                self.peers.retain(|it| it.id != peer.id);
+                self.silent.push(peer);
+                continue;
+            };
+            if self.node.monotonic() >= until {
+                return Err(too_slow());
+            }
+            let name = Name::clone(&peer.name);
+            if let Some(next) = next {
+                let answer = self.ask(peer.id, table, next);
+                // Bounded by the peers: this replaces the entry that was taken.
+                open.push_back((peer, answer));
+            }
+            for row in rows {
+                each(Name::clone(&name), row).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The nodes whose rows are missing.
+    pub(in crate::admin) fn into_silent(self) -> Vec<NodeRecord> {
+        self.silent
+    }
+
+    fn request(&self, table: ScanTable, from: ScanPosition) -> ScanRequest {
+        ScanRequest {
+            table,
+            filter: self.filter.clone(),
+            from,
+        }
+    }
+
+    fn ask(&self, peer: NodeId, table: ScanTable, from: ScanPosition) -> Pending<Option<Vec<u8>>> {
+        let survey = Survey::Scan(self.request(table, from));
+        self.node.query_peer(peer, AdminPeerQuery::Console(survey))
+    }
+}
+
+/// Bounds the memory of a result that is collected before it is sent.
+pub(in crate::admin) struct ResultBudget<'a> {
+    node: &'a dyn AdminNode,
+    bytes: usize,
+    permit: Option<LargeResponsePermit>,
+}
+
+impl<'a> ResultBudget<'a> {
+    pub(in crate::admin) fn new(node: &'a dyn AdminNode) -> Self {
+        Self {
+            node,
+            bytes: 0,
+            permit: None,
+        }
+    }
+
+    /// Accounts for one more row with this much text.
+    pub(in crate::admin) fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
+        self.bytes += text_bytes + limits::LISTING_ROW_BYTES;
+        if self.bytes > limits::LISTING_LARGE_BYTES && self.permit.is_none() {
+            self.permit = self.node.large_response_permit();
+            if self.permit.is_none() {
+                return Err(large_response_busy());
+            }
+        }
+        if self.bytes <= limits::LISTING_BYTES_MAX {
+            return Ok(());
+        }
+        let limit = limits::LISTING_BYTES_MAX >> 20;
+        Err(QueryError {
+            core: None,
+            why: format!("the result exceeds {limit} MiB; narrow the search by name or address"),
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! Reads one page of matching rows from this node's cores.
+
+use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::limits;
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::query::{
+    ConnectionRow, DatumRow, PageCursor, Query, QueryResult, RegistrationRow, ResultPage,
+    Selection, SharedPublisher, SubscribedRow, contains_ignoring_case,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::admin::gather::unexpected_answer;
+use crate::admin::node::{AdminNode, QueryError};
+use crate::admin::peer_query::{ScanPosition, ScanRequest, ScanTable};
+use crate::admin::survey::address::AddressSearch;
+use crate::admin::survey::registration::{Registration, RegistrationKind};
+
+/// Some rows of a node.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin) struct ScanPage {
+    pub(super) rows: Vec<ScanRow>,
+    /// `None` after the last page.
+    pub(super) next: Option<ScanPosition>,
+}
+
+/// A row of any table.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin) enum ScanRow {
+    Datum(DatumRow),
+    Subscribed(SubscribedRow),
+    /// A registration, with an alias of its id.
+    Registration(String, Box<Registration>),
+    Connection(Box<ConnectionRow>),
+}
+
+impl ScanRow {
+    /// About the size of its texts.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Datum(DatumRow { data_info_id, .. })
+            | Self::Subscribed(SubscribedRow { data_info_id, .. }) => id_bytes(data_info_id),
+            Self::Registration(_, registration) => registration.bytes(),
+            Self::Connection(row) => {
+                let labels = row.client_info.labels.iter();
+                let labels = labels.map(|(name, value)| name.len() + value.len());
+                labels.sum::<usize>() + row.app.as_deref().map_or(0, str::len)
+            }
+        }
+    }
+}
+
+fn id_bytes(id: &DataInfoId) -> usize {
+    id.data_id().len() + id.instance_id().len() + id.group().len()
+}
+
+/// The next page. It ends after a fixed number of queries to the cores, so it may be empty.
+pub(in crate::admin) async fn local_page(
+    node: &dyn AdminNode,
+    request: &ScanRequest,
+) -> Result<ScanPage, QueryError> {
+    let (selector, cores) = (RowSelector::new(node, request), node.facts().cores);
+    let (mut rows, mut bytes, mut from) = (Vec::new(), 0, request.from.clone());
+    for _ in 0..limits::LISTING_PAGE_QUERIES_MAX {
+        if from.core >= cores || bytes >= limits::LISTING_PAGE_BYTES {
+            break;
+        }
+        let core = CoreId(from.core);
+        let answer = node.query_core(core, query(request.table, from.after));
+        let slice = selector.select(answer.await?);
+        let slice = slice.map_err(|other| unexpected_answer(core, &other))?;
+        for row in slice.rows {
+            bytes += row.bytes() + limits::LISTING_ROW_BYTES;
+            rows.push(row);
+        }
+        from = ScanPosition {
+            core: core.0 + u16::from(slice.next.is_none()),
+            after: slice.next.unwrap_or_default(),
+        };
+    }
+    let next = (from.core < cores).then_some(from);
+    Ok(ScanPage { rows, next })
+}
+
+fn query(table: ScanTable, after: PageCursor) -> Query {
+    let selection = Selection::All;
+    match table {
+        ScanTable::Datums => Query::Datums { after },
+        ScanTable::Subscribed => Query::Subscribed { after },
+        ScanTable::Listed => Query::StoredPublishers { selection, after },
+        ScanTable::Publishers => Query::Publishers { selection, after },
+        ScanTable::Subscribers => Query::Subscribers { selection, after },
+        ScanTable::Watchers => Query::Configurators { selection, after },
+        ScanTable::Connections => Query::Connections {
+            address: None,
+            after,
+        },
+    }
+}
+
+struct RowSelector<'a> {
+    node: &'a dyn AdminNode,
+    named: &'a str,
+    address: Option<AddressSearch>,
+    /// This node's id and its slot table, if the rows are stored data. A node may still have old
+    /// data of a slot that it no longer holds.
+    holder: Option<(NodeId, SlotTable)>,
+}
+
+impl<'a> RowSelector<'a> {
+    fn new(node: &'a dyn AdminNode, request: &'a ScanRequest) -> Self {
+        let address = Some(&*request.filter.address).filter(|it| !it.is_empty());
+        let is_stored = matches!(request.table, ScanTable::Datums | ScanTable::Listed);
+        let table = node.slot_table().filter(|_| is_stored);
+        Self {
+            node,
+            named: &request.filter.named,
+            address: address.map(AddressSearch::new),
+            holder: table.and_then(|table| Some((node.cluster()?.node, table))),
+        }
+    }
+
+    /// The matching rows of a core's answer. An answer of another kind is returned unchanged.
+    fn select(&self, answer: QueryResult) -> Result<ResultPage<ScanRow>, Box<QueryResult>> {
+        Ok(match answer {
+            QueryResult::Datums(slice) => convert(slice, |row| {
+                let is_match = self.has_service(&row.data_info_id);
+                is_match.then_some(ScanRow::Datum(row))
+            }),
+            QueryResult::Subscribed(slice) => convert(slice, |row| {
+                let is_match = self.has_service(&row.data_info_id);
+                is_match.then_some(ScanRow::Subscribed(row))
+            }),
+            QueryResult::Publishers(slice) => convert(slice, |row| self.publisher(row)),
+            QueryResult::Subscribers(slice) => convert(slice, |row| {
+                let scope = Some(row.scope.as_str());
+                self.consumer(RegistrationKind::Subscriber, &row.registration, scope)
+            }),
+            QueryResult::Configurators(slice) => convert(slice, |row| {
+                self.consumer(RegistrationKind::Watcher, &row.registration, None)
+            }),
+            QueryResult::Connections(slice) => convert(slice, |row| {
+                let mut search = self.address.iter();
+                let is_match = search.all(|it| it.matches_client(row.address));
+                is_match.then(|| ScanRow::Connection(Box::new(row)))
+            }),
+            other => return Err(Box::new(other)),
+        })
+    }
+
+    fn has_service(&self, id: &DataInfoId) -> bool {
+        contains_ignoring_case(id.data_id(), self.named)
+            && self.holder.as_ref().is_none_or(|(me, table)| {
+                let mut holders = table.row(table.slot_of(id)).holders();
+                holders.any(|holder| holder == *me)
+            })
+    }
+
+    fn publisher(&self, row: SharedPublisher) -> Option<ScanRow> {
+        let is_at = |search: &AddressSearch| {
+            let mut values = row.publisher.boxes.texts().flatten();
+            values.any(|value| search.matches_value(&value.to_string_lossy()))
+                || search.matches_client(row.publisher.address.into())
+        };
+        if !self.has_service(&row.data_info_id) || !self.address.as_ref().is_none_or(is_at) {
+            return None;
+        }
+        let alias = row.publisher.register_id.alias().to_string();
+        let registration = Registration::of_publisher(&self.node.meta(), row);
+        Some(ScanRow::Registration(alias, Box::new(registration)))
+    }
+
+    fn consumer(
+        &self,
+        kind: RegistrationKind,
+        row: &RegistrationRow,
+        scope: Option<&str>,
+    ) -> Option<ScanRow> {
+        let mut search = self.address.iter();
+        if !search.all(|it| it.matches_client(row.address)) || !self.has_service(&row.data_info_id)
+        {
+            return None;
+        }
+        let registration = Registration {
+            scope: scope.map(str::to_owned),
+            ..Registration::new(kind, row)
+        };
+        let alias = row.regist_id.alias().to_string();
+        Some(ScanRow::Registration(alias, Box::new(registration)))
+    }
+}
+
+fn convert<T>(slice: ResultPage<T>, select: impl Fn(T) -> Option<ScanRow>) -> ResultPage<ScanRow> {
+    ResultPage {
+        rows: slice.rows.into_iter().filter_map(select).collect(),
+        next: slice.next,
+    }
+}

@@ -1,0 +1,94 @@
+//! Reads registrations from SOFARegistry's digest routes, which nodes of every release serve.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use serde::Deserialize;
+
+use crate::admin::{InstanceState, Registration, RegistrationKind};
+use crate::cli::status::StatusError;
+use crate::runtime::admin_client::AdminClient;
+
+/// The only keys of a digest. A node omits empty lists, so it is the keys that distinguish a digest from any other JSON object.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "UPPERCASE")]
+enum ListKey {
+    Pub,
+    Sub,
+    Wat,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedRegistration {
+    data_id: String,
+    #[serde(default)]
+    instance_id: String,
+    group: String,
+    cell: Option<String>,
+    app_name: Option<String>,
+    source_address: SourceAddress,
+    #[serde(default)]
+    data_list: Vec<PublishedString>,
+    #[serde(default)]
+    scope: Option<String>,
+    #[serde(default)]
+    instances: Vec<InstanceState>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SourceAddress {
+    /// The format of SOFARegistry 6.x has only the other two fields.
+    address_string: Option<String>,
+    ip_address: Option<IpAddr>,
+    #[serde(default)]
+    port: u16,
+}
+
+impl SourceAddress {
+    fn text(self) -> String {
+        let joined = self.ip_address.map(|ip| SocketAddr::new(ip, self.port));
+        let joined = joined.map(|it| it.to_string());
+        joined.or(self.address_string).unwrap_or_default()
+    }
+}
+
+#[derive(Deserialize)]
+struct PublishedString {
+    object: String,
+}
+
+/// The publishers, subscribers and watchers in the response to a request, in that order.
+pub(super) fn fetch(
+    client: &AdminClient,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<Vec<Registration>, StatusError> {
+    let lists: BTreeMap<ListKey, Vec<ParsedRegistration>> =
+        client.request_json(method, path, body)?;
+    let rows = lists.into_iter();
+    let rows = rows.flat_map(|(key, rows)| rows.into_iter().map(move |row| convert(key, row)));
+    Ok(rows.collect())
+}
+
+fn convert(key: ListKey, row: ParsedRegistration) -> Registration {
+    Registration {
+        kind: match key {
+            ListKey::Pub => RegistrationKind::Publisher,
+            ListKey::Sub => RegistrationKind::Subscriber,
+            ListKey::Wat => RegistrationKind::Watcher,
+        },
+        service: row.data_id,
+        instance_id: row.instance_id,
+        group: row.group,
+        client: row.source_address.text(),
+        app: row.app_name,
+        zone: row.cell,
+        node: None,
+        values: row.data_list.into_iter().map(|it| it.object).collect(),
+        instances: row.instances,
+        scope: row.scope,
+    }
+}
