@@ -49,7 +49,11 @@ pub(crate) use api::services::{names as service_names, resolve as services_named
 pub(crate) use auth::audit::audit_change;
 pub(crate) use gather::counts;
 pub(crate) use routes::is_nacos_admin_path;
+pub(crate) use survey::listing::ServiceEntry;
 pub(crate) use survey::load::NodeLoad;
+pub(crate) use survey::registration::{
+    InstanceState, Registration, RegistrationKind, RegistrationList,
+};
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

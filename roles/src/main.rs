@@ -78,7 +78,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         } => inspect_journal(&directory, verify, json),
         Command::Status { admin, json, wait } => show_status(&open(flags, admin)?, json, wait),
         Command::Ready { json, node } => print(open_session(flags, node)?.ready(json)?),
-        Command::Top { once, admin } => top::show(open(flags, admin)?, once),
+        Command::Top { once, json, admin } => top::show(open(flags, admin)?, once, json),
         Command::Instance { subcommand } => {
             let client = connect::open(flags, subcommand.http(), Listener::Session)?;
             print(subcommand.run(&client)?)
@@ -92,6 +92,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             cancel,
             admin,
         } => drain(&open(flags, admin)?, &node, cancel),
+        Command::Forget { node, admin } => print(open(flags, admin)?.forget(&node)?),
         Command::Copies { count, admin } => print(open(flags, admin)?.set_replica_count(count)?),
         Command::Meta { subcommand } => print(change_meta(flags, subcommand)?),
         Command::Center { subcommand } => print(change_centers(flags, subcommand)?),
@@ -195,12 +196,18 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
             json,
             node,
         } => shell::subscribe(open_all(flags, node)?, &service, once, json),
-        ClientCommand::Show { service, node } => print(open_session(flags, node)?.show(&service)?),
-        ClientCommand::Clients { node } => print(open_session(flags, node)?.clients()?),
-        ClientCommand::Who { address, node } => print(open_session(flags, node)?.who(&address)?),
-        ClientCommand::List { group, node } => {
-            print(Output::lines(open_session(flags, node)?.services(&group)?))
-        }
+        ClientCommand::Show {
+            service,
+            json,
+            node,
+        } => print(open_session(flags, node)?.show(&service, json)?),
+        ClientCommand::Clients { json, node } => print(open_session(flags, node)?.clients(json)?),
+        ClientCommand::Who {
+            address,
+            json,
+            node,
+        } => print(open_session(flags, node)?.who(&address, json)?),
+        ClientCommand::List { search, node } => print(open_session(flags, node)?.list(&search)?),
     }
 }
 

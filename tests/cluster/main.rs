@@ -25,6 +25,7 @@ mod guards;
 mod health;
 mod http;
 mod idle;
+mod inspection;
 mod instances;
 mod journal;
 mod large_state;

@@ -37,6 +37,19 @@ pub const RECENT_CHANGES_MAX: usize = 4_096;
 pub const CHANGE_RATE_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum number of services in the list of the most frequently changing ones.
 pub const BUSIEST_MAX: usize = 100;
+/// A node ends a page of a cluster-wide listing when its rows reach this size.
+pub const LISTING_PAGE_BYTES: usize = 512 << 10;
+/// It also ends the page after this many queries to its cores, long before the requester times out.
+pub const LISTING_PAGE_QUERIES_MAX: usize = 64;
+/// The size of a row of a listing, apart from its texts.
+pub const LISTING_ROW_BYTES: usize = 256;
+/// A node collects only one listing of more than this size at a time.
+pub const LISTING_LARGE_BYTES: usize = 32 << 20;
+/// Maximum size of a listing that a node collects before it responds: about 700,000 services.
+pub const LISTING_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of pages that a listing reads from a node of an earlier release, which scans all
+/// its rows for each.
+pub const LISTING_OLDER_PAGES_MAX: usize = 40;
 /// Maximum number of rows that a core collects for one admin query before it yields.
 pub const QUERY_ROWS_MAX: usize = 256;
 /// A core ends a slice of query rows, after at least one row, when their text reaches this size.

@@ -4,6 +4,12 @@ use std::time::Duration;
 
 /// Maximum number of nodes in a cluster.
 pub const NODES_MAX: usize = 1_024;
+/// How long a node that has left stays in the node tables. A Raft voter stays until it is removed.
+pub const ABSENT_NODE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Maximum number of such nodes. Those that left first make room.
+pub const ABSENT_NODES_MAX: usize = 128;
+/// Slot handoffs count as a fault when the slot table has not changed for this long.
+pub const HANDOFF_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of ended incarnations that the cluster remembers. The oldest is forgotten first,
 /// long after its last message has arrived or been lost.
 pub const ENDED_INCARNATIONS_MAX: usize = 4_096;

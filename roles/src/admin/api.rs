@@ -21,6 +21,7 @@ pub(super) mod nacos;
 pub(super) mod nodes;
 mod openness;
 pub(crate) mod peer_queries;
+pub(super) mod search;
 pub(super) mod services;
 pub(super) mod session;
 pub(super) mod session_nodes;

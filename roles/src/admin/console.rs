@@ -105,7 +105,7 @@ pub(super) async fn render(
 ) -> Result<HttpResponse, ApiError> {
     let (title, active_path, content) = match page {
         ConsolePage::Overview => ("Overview", ROOT, overview::page(context).await),
-        ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await),
+        ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await?),
         ConsolePage::Service => {
             let name = context.value("id").unwrap_or_default();
             (name, MENU[1].0, service::page(context).await?)

@@ -12,6 +12,7 @@ pub(super) enum Endpoint {
     Health(Role),
     Alive,
     Ready(Role),
+    Replicated,
     Version,
     Metrics,
     Links,
@@ -19,6 +20,7 @@ pub(super) enum Endpoint {
     Slot,
     Load,
     Busiest,
+    Search(Listing),
     Backup,
     Centers,
     TimeScale,
@@ -66,6 +68,7 @@ impl Endpoint {
             Self::Health(_)
                 | Self::Alive
                 | Self::Ready(_)
+                | Self::Replicated
                 | Self::Version
                 | Self::Metrics
                 | Self::Links
@@ -81,6 +84,14 @@ impl Endpoint {
                 | Self::Change(AdminChange::Recover | AdminChange::ResetPeers | AdminChange::RunMeta(_))
         )
     }
+}
+
+/// What a cluster-wide search lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listing {
+    Services,
+    Registrations,
+    Clients,
 }
 
 /// The endpoints from which clients get the list of session servers.
@@ -150,6 +161,7 @@ pub(super) enum AdminChange {
     GrayOpen,
     SetSwitches(&'static [Switch], bool),
     Node(NodeState),
+    ForgetNode,
     RunMeta(bool),
     Recover,
     SetPeers,
@@ -195,6 +207,7 @@ impl AdminChange {
             | Self::GrayOpen
             | Self::SetSwitches(..)
             | Self::Node(_)
+            | Self::ForgetNode
             | Self::ReplicaCount
             | Self::TimeScale
             | Self::Blacklist

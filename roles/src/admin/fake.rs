@@ -196,6 +196,8 @@ pub(crate) fn two_nodes() -> ClusterFacts {
         unhealthy: Vec::new(),
         unready: Vec::new(),
         stopping: Vec::new(),
+        absent: Vec::new(),
+        has_been_replicated: true,
     }
 }
 

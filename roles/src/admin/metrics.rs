@@ -17,6 +17,7 @@ use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, St
 use rollcall_io::host;
 
 use super::Role;
+use super::faults::{self, Fault, FaultKind, HealthInputs};
 use super::node::{ClusterFacts, NodeFacts, NodePhase};
 use crate::runtime::node_guard::NodeGuard;
 
@@ -39,6 +40,13 @@ pub(crate) fn exposition(
     let mut text = Exposition::default();
     node_metrics(&mut text, facts, push_stopped, responses);
     health_metrics(&mut text, facts);
+    let inputs = HealthInputs {
+        facts,
+        cluster: member,
+        is_push_stopped: push_stopped,
+        silent: &[],
+    };
+    fault_metrics(&mut text, &faults::all(inputs));
     settings_metrics(&mut text, facts);
     config_store::write(&mut text, facts.configs);
     refusal_metrics(&mut text, guard);
@@ -62,6 +70,19 @@ fn health_metrics(text: &mut Exposition, facts: &NodeFacts) {
     let help = "1 while the node is isolated from its cluster and serves its last known lists.";
     text.family("degraded_mode", help, "gauge");
     text.sample("degraded_mode", "", u8::from(facts.is_isolated));
+}
+
+fn fault_metrics(text: &mut Exposition, faults: &[Fault]) {
+    let help =
+        "1 while this node knows of no fault in its cluster, and `rollcall status` exits with 0.";
+    text.family("healthy", help, "gauge");
+    text.sample("healthy", "", u8::from(faults.is_empty()));
+    let help = "The faults that `rollcall status` and the console report on this node, by kind.";
+    text.family("faults", help, "gauge");
+    for (kind, name) in FaultKind::ALL {
+        let count = faults.iter().filter(|fault| fault.kind == kind).count();
+        text.sample("faults", &format!("kind=\"{name}\""), count);
+    }
 }
 
 fn core_metrics(text: &mut Exposition, cores: &[Stats]) {

@@ -13,10 +13,10 @@ use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
-use rollcall_core::meta::membership::UnhealthyNode;
+use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
 use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
@@ -285,6 +285,19 @@ pub struct ClusterFacts {
     pub unready: Vec<NodeId>,
     /// The members that are in an orderly stop.
     pub stopping: Vec<NodeId>,
+    /// The former members that are expected back.
+    pub absent: Vec<AbsentNode>,
+    /// Whether all slots have been replicated and balanced at some time since this process joined.
+    pub has_been_replicated: bool,
+}
+
+impl ClusterFacts {
+    /// The name of a member, or of a former member that is expected back.
+    pub(crate) fn name_of(&self, id: NodeId) -> Option<&Name> {
+        let absent = self.absent.iter().map(|it| &it.node);
+        let mut nodes = self.nodes.iter().chain(absent);
+        nodes.find(|it| it.id == id).map(|it| &it.name)
+    }
 }
 
 /// How messages refer to a node: `n3 (10.0.0.3:9610)`.
@@ -309,6 +322,12 @@ pub struct SlotFacts {
     pub out_of_sync: usize,
     /// The number of slots with fewer replicas than the nodes could provide.
     pub under_replicated: usize,
+    /// The number of incomplete slots that are not in a routine handoff.
+    pub unserved: usize,
+    /// The number of copies of each slot while the cluster is healthy.
+    pub expected_copies: usize,
+    /// The number of slots with fewer.
+    pub lacking_copies: usize,
     /// For each node, the number of slots it owns and the number it replicates.
     pub held: BTreeMap<NodeId, (usize, usize)>,
 }

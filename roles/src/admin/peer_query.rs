@@ -5,6 +5,7 @@
 //! and fields is fixed.
 
 mod catalog;
+mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -16,6 +17,7 @@ use rollcall_core::query::AdminCommand;
 use serde::{Deserialize, Serialize};
 
 pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
+pub(super) use scan::{RowFilter, ScanPosition, ScanRequest, ScanTable};
 
 /// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,6 +48,7 @@ impl AdminPeerQuery {
         match self {
             Self::Overrides(_) => 3,
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
+            Self::Console(Survey::Scan(_) | Survey::Health(_)) => 5,
             _ => 1,
         }
     }
@@ -114,6 +117,10 @@ pub enum Survey {
     Followed(Vec<DataInfoId>),
     /// The counters of each core.
     Load,
+    /// One page of a table, for a cluster-wide listing.
+    Scan(ScanRequest),
+    /// The version and the instance counts of each of these services.
+    Health(Vec<DataInfoId>),
 }
 
 /// Selects a page of services.

@@ -2,6 +2,7 @@
 
 mod common;
 mod console;
+mod inspection;
 mod nacos;
 mod sofa;
 
@@ -113,18 +114,20 @@ pub(super) fn all(role: Role) -> Vec<&'static Route> {
     table(role).into_iter().flatten().collect()
 }
 
-fn table(role: Role) -> [&'static [Route]; 5] {
+fn table(role: Role) -> [&'static [Route]; 6] {
     let (pages, actions) = (console::PAGES, console::ACTIONS);
+    let searches = inspection::ROUTES;
     match role {
         Role::Session => [
             sofa::SESSION,
             common::SESSION,
+            searches,
             nacos::ROUTES,
             pages,
             actions,
         ],
-        Role::Meta => [sofa::META, common::META, &[], pages, actions],
-        Role::Data => [sofa::DATA, common::DATA, &[], pages, actions],
+        Role::Meta => [sofa::META, common::META, searches, &[], pages, actions],
+        Role::Data => [sofa::DATA, common::DATA, searches, &[], pages, actions],
     }
 }
 

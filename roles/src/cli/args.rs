@@ -118,6 +118,9 @@ pub enum Command {
         /// Print one snapshot as text (the default if standard output is not a terminal)
         #[arg(long)]
         once: bool,
+        /// Print the status, the load counters and the busiest services once, as JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -141,6 +144,14 @@ pub enum Command {
         /// Cancel the drain, so that the node takes slots again
         #[arg(long)]
         cancel: bool,
+        /// The node to contact
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Remove a node that is down or stopped from the node tables
+    Forget {
+        /// Name, id or address of the node, as shown by `rollcall status`
+        node: String,
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,
@@ -295,30 +306,39 @@ pub enum ClientCommand {
         /// The service
         #[command(flatten)]
         service: ServiceName,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// List the clients connected to a node
+    /// List the clients of all nodes
     Clients {
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// Show what the clients at an address publish and subscribe to
+    /// Find the providers at an address, and what its clients publish and subscribe to
     Who {
-        /// Client address: IP for all its connections, or IP:PORT for one
+        /// Published or client address: HOST, HOST:PORT, or a prefix that ends with a dot
         #[arg(value_name = "ADDRESS")]
         address: String,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
         /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// List the services of a group
+    /// List the services of all groups and namespaces
     List {
-        /// Service group [default: DEFAULT_GROUP]
-        #[arg(long, default_value = "", hide_default_value = true)]
-        group: String,
+        /// The services to list
+        #[command(flatten)]
+        search: ServiceListArgs,
         /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
@@ -460,7 +480,7 @@ pub enum MetaSubcommand {
     },
     /// Remove a node from the meta members
     Remove {
-        /// Name, id or address of the node; use the id if the node is down
+        /// Name, id or address of the node, which may be down
         node: String,
         /// The node to contact
         #[command(flatten)]
@@ -502,6 +522,31 @@ pub struct ServiceName {
     /// Instance id (tenant) of the service [default: DEFAULT_INSTANCE_ID]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub instance_id: String,
+}
+
+/// The arguments of `rollcall list`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ServiceListArgs {
+    /// Only this group
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub group: String,
+    /// Only this instance id (Nacos namespace)
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub instance_id: String,
+    /// Only services whose names contain TEXT
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub named: String,
+    /// Only services with a provider at HOST or HOST:PORT
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub address: String,
+    /// Print the services as JSON, with their counts
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// The node for a command that by default uses the session HTTP port.

@@ -284,6 +284,8 @@ impl Control {
         let progress = StopProgress {
             is_handing_over: stop.stage() == StopStage::HandingOver
                 && member.is_some_and(|member| member.machine().is_handing_over()),
+            has_only_copy: stop.stage() == StopStage::HandingOver
+                && member.is_some_and(|member| member.machine().has_only_copy()),
             has_clients: drained_cores < self.facts.cores,
             is_member: member.is_some_and(|member| !member.has_left()),
             has_leader: member.is_some_and(|member| member.leader().is_some()),

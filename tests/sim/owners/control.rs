@@ -335,6 +335,7 @@ impl ClusterWorld {
         }
         let progress = StopProgress {
             is_handing_over: membership.is_handing_over(),
+            has_only_copy: membership.has_only_copy(),
             has_clients: self.connections().any(|wire| wire.node == node),
             is_member: membership.phase() != Phase::Left,
             has_leader: membership.leader().is_some(),

@@ -44,7 +44,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall status",
-        details: "Exits with 1 if the cluster is degraded, and lists the reasons on standard error. The runtime and the\n\
+        details: "Exits with 1 if the cluster is not healthy, and lists the faults on standard error: nodes that are down,\n\
+                  unready or degraded, stopped pushes, incomplete slots and missing replicas. The runtime and the\n\
                   warnings are those of the queried node; warnings do not change the exit code.\n\n\
                   Use `--wait` between the steps of a rolling restart: when it exits with 0, you can stop the next node.",
         examples: &[
@@ -174,6 +175,12 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "Prints progress until the node holds no slots. The node stays drained, also after a restart, until you\n\
                   run the command with `--cancel`.",
         examples: &["rollcall drain n3", "rollcall drain n3 --cancel"],
+    },
+    HelpTopic {
+        path: "rollcall forget",
+        details: "The node no longer counts as a fault, and its replicas are rebuilt at once. It may still join again.\n\
+                  For a meta node, use `rollcall meta remove`.",
+        examples: &["rollcall forget n4"],
     },
     HelpTopic {
         path: "rollcall copies",
@@ -344,7 +351,9 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall show",
-        details: "A STATE column appears if an instance is offline, unhealthy or overridden.",
+        details: "Unless --group and --instance-id name one, all groups and namespaces are searched. A STATE column\n\
+                  appears if an instance is offline, unhealthy or overridden. ACKNOWLEDGED is the last version that a\n\
+                  subscriber has confirmed.",
         examples: &["rollcall show com.example.Echo"],
     },
     HelpTopic {
@@ -354,18 +363,20 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall who",
-        details: "Only the clients of the queried node are searched.",
+        details: "All nodes, groups and namespaces are searched. Exits with 1 if nothing is found.",
         examples: &["rollcall who 10.0.0.7"],
     },
     HelpTopic {
         path: "rollcall list",
-        details: "",
-        examples: &["rollcall list"],
+        details: "A service outside the default or given group and namespace is followed by the flags that select it.\n\
+                  Without the admin role `read`, only one group of the default namespace is listed.",
+        examples: &["rollcall list", "rollcall list --address 10.0.0.7 --json"],
     },
     HelpTopic {
         path: "rollcall demo",
         details: "The nodes use the default ports and a temporary data directory. Providers start, stop and crash while the\n\
-                  demo prints what subscribers receive. Press Ctrl-C to stop everything.",
+                  demo prints what subscribers receive. It also prints a token for signing in to the console. Press\n\
+                  Ctrl-C to stop everything.",
         examples: &["rollcall demo --nodes 3"],
     },
     HelpTopic {
