@@ -233,7 +233,9 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &TopView, area: Rect) {
         }
     });
     let numbers = [6, 8, 8, 10, 11].map(Constraint::Length);
-    let widths = [Constraint::Fill(1), Constraint::Length(12)]
+    let states = view.nodes.iter().map(|node| node.cells[1].len());
+    let state = states.max().unwrap_or_default().clamp(8, 20) as u16;
+    let widths = [Constraint::Fill(1), Constraint::Length(state)]
         .into_iter()
         .chain(numbers);
     frame.render_widget(

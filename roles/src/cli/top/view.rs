@@ -266,10 +266,14 @@ fn node(status: &ClusterStatus, node: &NodeStatus, selected: Option<&str>) -> No
         (_, Some(held)) if held.leaving => "drained",
         _ => status.raft_role(node),
     };
+    let state = match status.raft_role(node) {
+        "leader" if node.state() != "up" => format!("leader, {state}"),
+        _ => state.to_owned(),
+    };
     NodeRow {
         cells: [
             node.label(),
-            state.to_owned(),
+            state,
             count(held.map(|held| held.owned)),
             count(held.map(|held| held.copied)),
             count(counts.map(|counts| counts.clients)),
