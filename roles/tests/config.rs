@@ -7,10 +7,14 @@ use std::path::{Path, PathBuf};
 
 use rollcall::config::{Config, FlagValue, MaskedString, RawSettings};
 
+#[path = "config/as_saved.rs"]
+mod as_saved;
 #[path = "config/bad_input.rs"]
 mod bad_input;
 #[path = "config/compatibility.rs"]
 mod compatibility;
+#[path = "config/peer_list.rs"]
+mod peer_list;
 #[path = "config/reference.rs"]
 mod reference;
 

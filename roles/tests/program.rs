@@ -1,5 +1,7 @@
 //! The binary as a shell sees it: exit codes, one line per error, and the output of its commands.
 
+#[path = "program/check_config.rs"]
+mod check_config;
 #[path = "program/help.rs"]
 mod help;
 #[path = "program/reference.rs"]
@@ -66,6 +68,7 @@ fn a_bad_configuration_ends_with_64_and_a_line_per_fault() {
 fn check_config_prints_what_is_in_effect_and_hides_the_token() {
     let mut command = rollcall(&["check-config", "--cores", "3"]);
     command
+        .args(check_config::FREE_PORTS)
         .env("ROLLCALL__ADMIN__TOKEN", "a-token-nobody-guesses")
         .env("ROLLCALL__SESSION__GRACE_MS", "7");
 
@@ -164,6 +167,9 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
     let (code, printed, stderr) = output(&mut rollcall(&["journal", directory, "--verify"]));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert!(printed.ends_with("No damage.\n"), "{printed}");
+    let (_, printed, _) = output(&mut rollcall(&["journal", directory, "--json"]));
+    let report: serde_json::Value = serde_json::from_str(&printed).expect("JSON");
+    assert_eq!(report["damage"], serde_json::json!([]));
 
     std::fs::write(journal.join("current"), &current[1..]).expect("written");
     let (code, printed, stderr) = output(&mut rollcall(&["journal", directory, "--verify"]));

@@ -227,7 +227,12 @@ fn the_tables_name_every_command() {
         let names = names.filter(|name| !LOCAL_COMMANDS.contains(name));
         names.map(str::to_owned).collect()
     };
-    let is_covered = |start: &str| every_command().any(|line| line.starts_with(start));
+    // `ready` takes no JSON and no credentials, and has its own test.
+    let is_covered = |start: &str| {
+        every_command()
+            .chain(["ready"])
+            .any(|line| line.starts_with(start))
+    };
 
     let names = subcommands(&[]);
 
@@ -413,10 +418,15 @@ fn publish_reports_a_failed_renewal_at_once_and_exits_with_1_if_it_was_refused()
         let mut publish = publish.expect("the binary runs");
         let mut errors = BufReader::new(publish.stderr.take().expect("piped")).lines();
 
+        let confirmation = errors.next().expect("a line").expect("text");
         let first = errors.next().expect("a line").expect("text");
         signal(publish.id(), "TERM");
         let output = publish.wait_with_output().expect("it exits");
 
+        assert!(
+            confirmation.contains("registered 127.0.0.1:80 for shop"),
+            "{confirmation}"
+        );
         assert!(first.contains("cannot renew the registration"), "{first}");
         assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0));
     }
@@ -503,17 +513,45 @@ fn a_node_refuses_every_command_without_valid_credentials() {
 }
 
 #[test]
-fn the_wrong_port_of_a_node_fails_the_command() {
+fn the_bolt_port_of_a_node_fails_every_command() {
     let node = protected_node();
-    let refuses = |line: &str, at| assert_refused(line, &run(line, at, Some(TOKEN)), "", "--http");
 
-    for line in ADMIN_COMMANDS.into_iter().chain(SESSION_COMMANDS) {
-        refuses(line, node.nacos());
-    }
-    for line in SESSION_COMMANDS.into_iter().chain(CLIENT_COMMANDS) {
-        refuses(line, node.addresses.meta);
-    }
     for line in every_command() {
-        refuses(line, node.addresses.bolt);
+        assert_refused(
+            line,
+            &run(line, node.addresses.bolt, Some(TOKEN)),
+            "",
+            "--http",
+        );
+    }
+}
+
+#[test]
+fn a_command_does_not_move_to_the_port_of_another_process() {
+    let node = Rollcall::start(1);
+    let port = node.addresses.session.port();
+    let hint = format!("HTTP/1.0 404 X\r\nRollcall-Session-Port: {port}; process=1\r\n\r\n");
+    let mock = Mock::start(vec![hint.into_bytes()]);
+
+    let output = run("config set a 1", mock.address, None);
+
+    assert_refused(
+        "config set",
+        &output,
+        "",
+        &format!("{port}, cannot be reached"),
+    );
+}
+
+#[test]
+fn ready_fails_with_the_reason() {
+    for (response, error) in [
+        (response(503, "draining"), "is not ready: draining"),
+        (response(404, ""), "use --http"),
+        (ok("<html>"), "unexpected response"),
+    ] {
+        let mock = Mock::start(vec![response]);
+
+        assert_refused("ready", &run("ready", mock.address, None), "", error);
     }
 }

@@ -14,7 +14,8 @@ COPY --from=build --chown=65532:65532 /data/ /var/lib/
 USER 65532:65532
 VOLUME /var/lib/rollcall
 # Clients reach the ports of a container from outside, so all addresses are listened on. Requests that change something need
-# ROLLCALL__ADMIN__TOKEN then, and ROLLCALL__ACCESS__OPEN says which clients need no key: without it the node does not start.
+# ROLLCALL__ADMIN__TOKEN then, and ROLLCALL__ACCESS__OPEN says which clients need no key: without it a standalone node does not start.
+# For a cluster, set ROLLCALL__CLUSTER__META and ROLLCALL__CLUSTER__SECRET or ROLLCALL__CLUSTER__SECRET_FILE, the same on every node.
 ENV ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall \
     ROLLCALL__SESSION__LISTEN=0.0.0.0:9600 \
     ROLLCALL__SESSION__HTTP=0.0.0.0:9603 \
@@ -22,6 +23,6 @@ ENV ROLLCALL__NODE__DATA_DIR=/var/lib/rollcall \
     ROLLCALL__DATA__HTTP=0.0.0.0:9622 \
     ROLLCALL__NACOS__HTTP=0.0.0.0:8848 \
     ROLLCALL__NACOS__GRPC=0.0.0.0:9848
-EXPOSE 9600 9603 9615 9622 8848 9848
+EXPOSE 9600 9603 9614 9615 9622 8848 9848
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/rollcall"]

@@ -1,0 +1,183 @@
+//! Files and values as editors, shells and container engines leave them.
+
+use std::fs;
+use std::time::Duration;
+
+use rollcall::config::{Config, ConfigErrors};
+
+use super::{parse, variable};
+
+const TOKEN: &str = "a-token-nobody-guesses";
+
+fn load(variables: &[(&str, &str)]) -> Result<Config, ConfigErrors> {
+    Config::load(
+        None,
+        variables.iter().map(|(name, value)| variable(name, value)),
+        [],
+    )
+}
+
+/// The text as UTF-8 and UTF-16 with a byte order mark, and with Windows line breaks.
+fn saved(text: &str) -> [Vec<u8>; 3] {
+    let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    [
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+        marked.into_bytes(),
+    ]
+}
+
+#[test]
+fn the_file_the_token_and_the_secret_are_read_in_any_encoding_and_from_any_directory() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let secret = tempfile::NamedTempFile::new_in(&folder).expect("a private file");
+    let name = secret.path().file_name().expect("a name");
+    let text = format!("[admin]\ntoken_file = \"the.token\"\n[cluster]\nsecret_file = {name:?}\n");
+    let file = folder.path().join("rollcall.toml");
+    let expected = load(&[("ROLLCALL__CLUSTER__SECRET", TOKEN)]).expect("valid");
+
+    for (text, token) in saved(&text).into_iter().zip(saved(&format!("{TOKEN}\n"))) {
+        fs::write(&file, text).expect("a file of ours");
+        fs::write(folder.path().join("the.token"), &token).expect("a file of ours");
+        fs::write(&secret, &token).expect("a file of ours");
+
+        let config = Config::load(Some(&file), [], []).expect("valid");
+
+        assert!(config.admin.token.is_some_and(|it| it.matches(TOKEN)));
+        assert!(config.cluster.secret == expected.cluster.secret);
+    }
+}
+
+#[test]
+fn a_token_overrides_the_token_file_of_an_earlier_source_only() {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(&file, "[admin]\ntoken_file = \"missing\"").expect("a file of ours");
+    let token = ("ROLLCALL__ADMIN__TOKEN", TOKEN);
+
+    let overridden = Config::load(Some(file.path()), [variable(token.0, token.1)], []);
+    let both = load(&[token, ("ROLLCALL__ADMIN__TOKEN_FILE", "missing")]);
+
+    assert!(overridden.is_ok());
+    assert!(
+        both.expect_err("a conflict")
+            .to_string()
+            .contains("are both set")
+    );
+}
+
+#[test]
+fn whitespace_quotes_and_the_syntax_of_the_file_do_not_change_a_variable() {
+    for (name, plain, saved, warnings) in [
+        (
+            "ROLLCALL__ADMIN__TOKEN",
+            TOKEN,
+            "a-token-nobody-guesses\n",
+            0,
+        ),
+        ("ROLLCALL__NODE__ZONE", "east", "\"east\"\r", 1),
+        ("ROLLCALL__NODE__DATA_DIR", "/data", "'/data'", 1),
+        ("ROLLCALL__SESSION__GRACE_MS", "5000", "\"5s\"", 1),
+        (
+            "ROLLCALL__ACCESS__OPEN",
+            "bolt,nacos",
+            "[\"bolt\", \"nacos\"]",
+            0,
+        ),
+        ("ROLLCALL__ACCESS__OPEN", "", "[]", 0),
+        ("ROLLCALL__NACOS__CONFIG_API", "false", "False", 0),
+    ] {
+        let mut config = load(&[(name, saved)]).expect(saved);
+
+        assert_eq!(
+            std::mem::take(&mut config.input_warnings).len(),
+            warnings,
+            "{saved}"
+        );
+        assert_eq!(Ok(config), load(&[(name, plain)]), "{saved}");
+    }
+}
+
+#[test]
+fn quotes_that_a_running_cluster_depends_on_keep_working() {
+    let quoted = format!("\"{TOKEN}\"");
+    let variables = [
+        ("ROLLCALL__ADMIN__TOKEN", &*quoted),
+        ("ROLLCALL__CLUSTER__NAME", "\"prod\""),
+    ];
+
+    let config = load(&variables).expect("valid");
+
+    assert_eq!(config.cluster.name(), "\"prod\"");
+    assert!(config.input_warnings[0].contains("part of the name"));
+    assert!(
+        config
+            .admin
+            .token
+            .is_some_and(|it| it.matches(TOKEN) && it.matches(&quoted))
+    );
+}
+
+#[test]
+fn a_misspelled_variable_is_named_and_those_of_others_are_ignored() {
+    for (name, intended) in [
+        ("ROLLCALL_NODE_ZONE", "ROLLCALL__NODE__ZONE"),
+        ("ROLLCALL_ADMIN__TOKN", "ROLLCALL__ADMIN__TOKEN"),
+        ("ROLLCALL_TOKEN", "ROLLCALL__ADMIN__TOKEN"),
+        ("ROLLCALL_DATA_DIR", "ROLLCALL__NODE__DATA_DIR"),
+        ("ROLCALL__NODE__BIND", "ROLLCALL__NODE__BIND"),
+        ("rollcall__node__bind", "ROLLCALL__NODE__BIND"),
+        ("ROLLCALL_CONFG", "ROLLCALL_CONFIG"),
+        ("ROLLCALL_ADDR", "ROLLCALL_HTTP"),
+    ] {
+        let warnings = load(&[(name, "x")]).expect(name).warnings();
+
+        assert_eq!(
+            warnings,
+            [format!(
+                "the variable {name} is ignored; did you mean {intended}?"
+            )]
+        );
+    }
+    let others = load(&[
+        ("ROLLCALL_SERVICE_HOST", "10.0.0.1"),
+        ("ROLLCALL_SERVICE_PORT_HTTP", "9603"),
+        ("ROLLCALL_PORT", "tcp://10.0.0.1:9600"),
+        ("ROLLCALL_HTTP_PORT", "tcp://10.0.0.1:9603"),
+        ("ROLLCALL_PORT_9600_TCP_ADDR", "10.0.0.1"),
+        ("ROLLCALL_BIN", "x"),
+        ("ROLLCALL_BINARY", "x"),
+        ("ROLLCALL_TEST_SLOTS", "64"),
+        ("ROLLCALL_VERSION", "1"),
+        ("ROLLCALL_HTTP", "x"),
+        ("ROLLCALL_ZONE", "east"),
+        ("ROLLCALL__NODE__ZONE", "east"),
+    ]);
+    assert_eq!(others.expect("valid").warnings(), [""; 0]);
+}
+
+#[test]
+fn durations_and_sizes_take_units() {
+    let text =
+        "[session]\ndrain_ms = \"1m30s\"\npublished_bytes_max = \"4GiB\"\n[dns]\nttl_s = \"1m\"";
+
+    let config = parse("file", text).expect("valid");
+
+    assert_eq!(config.session.drain, Duration::from_secs(90));
+    assert_eq!(
+        (config.session.published_bytes_max, config.dns.ttl_s),
+        (4 << 30, 60)
+    );
+    for (text, cause) in [
+        ("dns.ttl_s = \"500ms\"", "whole number of seconds"),
+        ("session.drain_ms = \"1h\"", "600000 or less"),
+        ("session.drain_ms = \"4GiB\"", "must be a duration"),
+        ("session.published_bytes_max = \"4G\"", "ambiguous"),
+        ("session.connections_max = \"5s\"", "whole number"),
+    ] {
+        assert!(
+            parse("file", text).expect_err(text)[0].contains(cause),
+            "{text}"
+        );
+    }
+}
