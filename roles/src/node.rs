@@ -100,10 +100,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
     let assignments = assign_cores(&config)?;
     // Held until the process ends.
-    let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
-    let is_member = directory.path().join(membership::node_id::FILE).exists();
-    keys::keep_undecoded_secret(&mut config, directory.path(), is_member)
-        .map_err(StartError::unavailable)?;
+    let directory = lock_directory(&mut config)?;
     let (store, admin_state) = open_settings(&config, &directory)?;
     let settings_lost = store.is_new() && directory.was_used();
     log_directory_problems(&directory, settings_lost);
@@ -166,6 +163,15 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(served?);
     join_all(cores)
+}
+
+/// Locks the data directory, and selects the cluster secret with which it was used.
+fn lock_directory(config: &mut Config) -> Result<DataDirectory, StartError> {
+    let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
+    let is_member = directory.path().join(membership::node_id::FILE).exists();
+    keys::keep_undecoded_secret(config, directory.path(), is_member)
+        .map_err(StartError::unavailable)?;
+    Ok(directory)
 }
 
 fn listening_addresses(ports: &BoundPorts) -> Vec<SocketAddr> {

@@ -13,6 +13,7 @@ mod big_lists;
 mod centers;
 mod claims;
 mod closes;
+mod commands;
 mod config_admin;
 mod config_api;
 mod config_store;
