@@ -135,17 +135,8 @@ impl ClientResponse {
                 kind,
                 register_id,
                 version,
-            } => register_id.with_text(|register_id| {
-                let response = RegisterResponse {
-                    success: true,
-                    regist_id: Some(Cow::Borrowed(register_id)),
-                    version: *version,
-                    refused: false,
-                    message: Some(Cow::Borrowed(kind.success_message())),
-                };
-                write(reply_to, register_response::CLASS, out, |out| {
-                    response.encode(out)
-                });
+            } => write(reply_to, register_response::CLASS, out, |out| {
+                register_response::write_success(register_id, *version, kind.success_message(), out)
             }),
             Self::Refused(refused) => {
                 let is_permanent = refused.refusal.is_permanent();

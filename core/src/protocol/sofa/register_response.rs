@@ -10,6 +10,7 @@ use std::fmt::Display;
 use super::MessageError;
 use super::fields::{read_message, read_name};
 use crate::encoding::hessian::{Writer, definition, definition_len};
+use crate::model::names::RegisterId;
 use crate::protocol::bolt::{Frame, Head, Kind, Status};
 
 /// The Java class name.
@@ -64,6 +65,21 @@ impl<'a> RegisterResponse<'a> {
     }
 }
 
+/// Appends the content of a success, as [`RegisterResponse::encode`] does. `message` is ASCII.
+pub(crate) fn write_success(id: &RegisterId, version: i64, message: &str, out: &mut Vec<u8>) {
+    let mut writer = Writer::new(out);
+    writer.raw(&DEFINITION);
+    writer.object(0);
+    writer.boolean(true);
+    match id {
+        RegisterId::Uuid(uuid) => writer.ascii(&uuid.text()),
+        RegisterId::Text(text) => writer.text(text),
+    }
+    writer.long(version);
+    writer.boolean(false);
+    writer.ascii(message.as_bytes());
+}
+
 /// Appends the response frame that permanently refuses a request. Appends nothing for a one-way
 /// request.
 pub fn write_refusal(out: &mut Vec<u8>, request: &Frame<'_>, reason: &dyn Display) {
@@ -115,6 +131,21 @@ mod tests {
         RegisterResponse {
             message: Some("Publisher register failed!Type:REGISTER".into()),
             ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_success_is_written_as_any_other_response() {
+        for id in ["6ed653d2-e57c-4947-a14d-f8d1319bf4d4", "né"] {
+            let (mut out, message) = (Vec::new(), "Publisher register success!");
+            write_success(&RegisterId::new(id), 1, message, &mut out);
+
+            let regist_id = Some(id.into());
+            let expected = RegisterResponse {
+                regist_id,
+                ..accepted()
+            };
+            assert_eq!(out, encoded(&expected));
         }
     }
 
