@@ -1,5 +1,8 @@
-//! Benchmarks of the state machines without I/O: storing a registration, and delivering a change to
-//! 1,000 subscribers.
+//! Benchmarks of the state machines without I/O: storing a registration on one node and on three,
+//! and delivering a change to 1,000 subscribers.
+
+#[path = "machines/three_nodes.rs"]
+mod three_nodes;
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -146,20 +149,25 @@ struct BenchCore {
 }
 
 impl BenchCore {
-    fn with_subscribers(count: usize) -> Self {
-        let session = Session::new(SessionIdentity::new(ME, 1, 1), SEED);
+    fn on_node(node: NodeId) -> Self {
+        let me = NodeCore { node, ..ME };
+        let session = Session::new(SessionIdentity::new(me, 1, 1), SEED);
         let data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
         let options = EngineOptions {
-            me: ME,
+            me,
             cores: 1,
             seed: SEED,
         };
-        let mut core = Self {
+        Self {
             engine: Engine::new(options, now(1), session, data, NoObserver),
             effects: Vec::new(),
             out: Vec::with_capacity(64 << 10),
             changes: 0,
-        };
+        }
+    }
+
+    fn with_subscribers(count: usize) -> Self {
+        let mut core = Self::on_node(NODE);
         (0..=count).for_each(|slot| core.open(slot));
         for slot in 1..=count {
             core.send_request(slot, subscription(registration(2, slot, 1)));
@@ -332,15 +340,6 @@ fn fan_out(c: &mut Criterion) {
 /// subscriptions. `bench/instructions` sets their numbers in `ROLLCALL_COUNTED_AT`.
 fn among_others(c: &mut Criterion) {
     let counted_at = std::env::var("ROLLCALL_COUNTED_AT").ok();
-    let count = |switch: &str| {
-        if counted_at.is_some() {
-            let this = format!("--pid={}", std::process::id());
-            let status = Command::new("vgdb")
-                .args([&this, "instrumentation", switch])
-                .status();
-            assert!(status.is_ok_and(|it| it.success()), "valgrind runs this");
-        }
-    };
     let mut core = BenchCore::with_subscribers(BATCH);
     let mut batches = (0..)
         .map(|batch| batch * BATCH..(batch + 1) * BATCH)
@@ -359,13 +358,24 @@ fn among_others(c: &mut Criterion) {
             b.iter(|| assert_eq!(core.change(), BATCH))
         });
         let batch = batches.next().expect("there is no last");
-        count("on");
+        set_counting("on");
         for version in [1, 2] {
             let others = core.background_publishers(batch.clone(), version);
             counted(Box::new(|| core.publish(others)));
         }
         counted(Box::new(|| assert_eq!(core.change(), BATCH)));
-        count("off");
+        set_counting("off");
+    }
+}
+
+/// Turns Callgrind's instrumentation `on` or `off`, if `bench/instructions` runs this.
+fn set_counting(switch: &str) {
+    if std::env::var_os("ROLLCALL_COUNTED_AT").is_some() {
+        let this = format!("--pid={}", std::process::id());
+        let status = Command::new("vgdb")
+            .args([&this, "instrumentation", switch])
+            .status();
+        assert!(status.is_ok_and(|it| it.success()), "valgrind runs this");
     }
 }
 
@@ -375,5 +385,11 @@ fn counted(work: Box<dyn FnOnce() + '_>) {
     work();
 }
 
-criterion_group!(benches, datum_put, fan_out, among_others);
+criterion_group!(
+    benches,
+    datum_put,
+    fan_out,
+    among_others,
+    three_nodes::three_nodes
+);
 criterion_main!(benches);

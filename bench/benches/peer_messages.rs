@@ -97,7 +97,7 @@ fn encode_and_decode(c: &mut Criterion) {
         println!("{name}: {} bytes each", bytes / PUBLISHERS as usize);
         let mut group = c.benchmark_group(name);
         group.throughput(Throughput::Elements(PUBLISHERS));
-        group.bench_function("say", |b| {
+        group.bench_function("encode", |b| {
             let (mut encoder, mut out) = (PeerEncoder::default(), Vec::new());
             b.iter(|| {
                 for messages in messages.chunks(PER_FRAME) {
@@ -108,12 +108,12 @@ fn encode_and_decode(c: &mut Criterion) {
                 }
             });
         });
-        group.bench_function("hear", |b| {
+        group.bench_function("decode", |b| {
             b.iter(|| {
                 let mut decoder = PeerDecoder::default();
                 for frame in &frames {
                     let read = decoder.decode(frame, |message| drop(black_box(message)));
-                    read.expect("they were just said");
+                    read.expect("they were just encoded");
                 }
             });
         });

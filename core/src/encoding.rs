@@ -4,3 +4,4 @@ pub(crate) mod delta;
 pub mod hessian;
 pub mod pem;
 pub mod saved_text;
+pub(crate) mod varint;

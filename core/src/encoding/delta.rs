@@ -59,6 +59,10 @@ impl DeltaBase {
         if head > tail_at {
             return None;
         }
+        if head + delta.between.len() == tail_at {
+            base[head..tail_at].copy_from_slice(delta.between);
+            return Some(base);
+        }
         let mut tail = [0; u8::MAX as usize];
         let tail = &mut tail[..tail_len];
         tail.copy_from_slice(&base[tail_at..]);
