@@ -19,7 +19,7 @@ mod output;
 
 use std::sync::Arc;
 
-use crate::cluster::peer_message::PeerMessage;
+use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::slots::SlotTable;
 use crate::data::{self, Data};
 use crate::limits;
@@ -221,7 +221,17 @@ impl<O: Observer> Engine<O> {
     }
 
     /// Takes a message from a peer about a slot of this core.
-    pub fn on_peer_message(&mut self, node: NodeId, message: Box<PeerMessage>) {
+    pub fn on_peer_message(&mut self, node: NodeId, mut message: Box<PeerMessage>) {
+        if let PeerPayload::RetainedEntries {
+            attempt,
+            after,
+            to,
+            ref entries,
+        } = message.content
+            && let Some(puts) = self.session.retained_puts()
+        {
+            message.content = PeerPayload::ToReplica(puts.expand(attempt, (after, to), entries));
+        }
         if message.content.is_for_session() {
             self.enqueue(session::Event::FromNode { node, message });
         } else {

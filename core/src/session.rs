@@ -26,6 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::link::PeerProtocols;
+use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
 use crate::machine::{Instant, Machine, Now};
@@ -105,6 +106,11 @@ impl Session {
     /// Records the protocol version of the link to a peer.
     pub(crate) fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
         self.context.protocols.set(node, protocol);
+    }
+
+    /// The registrations in flight that this node's replicas will need. `None` on a standalone node.
+    pub(crate) fn retained_puts(&self) -> Option<&RetainedPuts> {
+        self.service_side.retained_puts()
     }
 
     /// Sets the nodes that this isolated node cannot reach, and with them the degraded slots.

@@ -60,6 +60,8 @@ impl Fence<'_> {
                 self.check_at_previous_replica(row, from, message)
             }
             PeerPayload::RecoveryResponse(_) => self.check_from_replica(row, from, message),
+            // The engine expands these before they get here.
+            PeerPayload::RetainedEntries { .. } => FenceVerdict::Dropped,
         }
     }
 

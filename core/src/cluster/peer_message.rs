@@ -3,8 +3,13 @@
 //! Messages within a node need no envelope: a service's home core and its owner shard are the same
 //! core there, and see each slot table at the same time.
 
+mod compact;
 mod consistency;
+mod retained;
+#[cfg(test)]
+mod samples;
 mod stream;
+mod whole;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +21,8 @@ use crate::cluster::slots::{Epoch, Slot, TableVersion};
 use crate::model::names::Incarnation;
 use crate::model::version::DatumVersion;
 
+pub use retained::RetainedEntry;
+pub(crate) use retained::RetainedPuts;
 pub use stream::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
 
 /// A message between two nodes. Messages from one node to another about one slot arrive in order.
@@ -94,6 +101,18 @@ pub enum PeerPayload {
         /// The node's limit in bytes, if it is exceeded.
         exceeded_limit: Option<usize>,
     },
+    /// Owner to replica: [`ToReplica::Entries`] whose publishers the replica's own session retains.
+    /// The receiving engine expands it before the fence sees it.
+    RetainedEntries {
+        /// The replication attempt.
+        attempt: u64,
+        /// The position before these entries.
+        after: Position,
+        /// The position after these entries.
+        to: Position,
+        /// The changed entries.
+        entries: Vec<RetainedEntry>,
+    },
 }
 
 impl PeerPayload {
@@ -111,7 +130,7 @@ impl PeerPayload {
             | Self::Sealed { .. }
             | Self::RecoveryRequest { .. }
             | Self::RecoveryResponse(_) => 1,
-            Self::MemoryStatus { .. } => 5,
+            Self::MemoryStatus { .. } | Self::RetainedEntries { .. } => 5,
         }
     }
 
@@ -121,7 +140,7 @@ impl PeerPayload {
         None
     }
 
-    /// Returns the class of similar payloads, for delta encoding.
+    /// Returns the class of similar payloads, for the delta encoding of protocols 1 to 4.
     fn kind(&self) -> usize {
         match self {
             Self::ToData(ToData::Put { .. }) => 0,
@@ -129,12 +148,7 @@ impl PeerPayload {
             Self::ToSession(ToSession::Done { .. }) => 2,
             Self::ToSession(_) | Self::ResyncRequest => 3,
             Self::ToReplica(_) => 4,
-            Self::ReplicaAck { .. }
-            | Self::ReplicaGap(_)
-            | Self::Sealed { .. }
-            | Self::RecoveryRequest { .. }
-            | Self::MemoryStatus { .. }
-            | Self::RecoveryResponse(_) => 5,
+            _ => 5,
         }
     }
 

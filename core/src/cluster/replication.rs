@@ -89,6 +89,30 @@ pub struct ReplicatedRegistration {
     pub claims: Vec<ReplicatedClaim>,
 }
 
+impl ReplicatedRegistration {
+    /// The usual state: one listed claim, and no tombstone.
+    pub(crate) fn of(publisher: Arc<Publisher>) -> Self {
+        Self {
+            register_id: publisher.register_id.clone(),
+            tombstone: None,
+            claims: vec![ReplicatedClaim {
+                publisher,
+                is_superseded: false,
+                is_held: false,
+            }],
+        }
+    }
+
+    /// The publisher, if this is the state that [`Self::of`] returns.
+    pub(crate) fn sole_publisher(&self) -> Option<&Arc<Publisher>> {
+        let [claim] = &*self.claims else {
+            return None;
+        };
+        let is_plain = self.tombstone.is_none() && !claim.is_superseded && !claim.is_held;
+        (is_plain && claim.publisher.register_id == self.register_id).then_some(&claim.publisher)
+    }
+}
+
 /// One session's claim to a registration id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename = "CopiedClaim")]

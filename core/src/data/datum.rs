@@ -332,6 +332,14 @@ impl Datum {
     ) -> (Option<Arc<Publisher>>, Option<Arc<Publisher>>) {
         // A replica checks no limit. It counts the list if it becomes the owner.
         self.meter = ListMeter::default();
+        if let [claim] = &*replicated
+            && self.extras.is_none()
+            && self.awaited_count == 0
+            && !(claim.is_superseded || claim.is_held || claim.publisher.awaits_client())
+        {
+            let old = self.publishers.put(Arc::clone(&claim.publisher));
+            return (old, replicated.into_iter().next().map(|it| it.publisher));
+        }
         let old = self.publishers.remove(register_id);
         if let Some(extras) = &mut self.extras {
             extras.hidden.remove(register_id);

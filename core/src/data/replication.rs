@@ -11,10 +11,12 @@
 //! | `ReplicaWriter` | applies an owner's snapshots and changes |
 //! | `DigestChecker` | detects divergence between a session and the owner |
 
+mod acks;
 mod apply;
 mod backlog;
 pub(super) mod cluster;
 mod digests;
+mod dirty;
 mod gated;
 mod memory;
 mod ownership;
@@ -29,6 +31,7 @@ mod unreplicated;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::cluster::exchange::ToData;
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::ToReplica;
@@ -46,6 +49,7 @@ use super::{Effect, ShardState, ShardWriter};
 use apply::ReplicaWriter;
 use cluster::ShardCluster;
 use digests::DigestChecker;
+use dirty::RetainedPut;
 use ownership::SessionInput;
 use replica::{ReplicaProgress, ReplicaUpdate};
 use streams::StreamSender;
@@ -165,10 +169,7 @@ impl<'a> Replicator<'a> {
         let (slot, core) = (message.slot, self.cluster.identity.me.core);
         let session = NodeCore { node, core };
         match message.content {
-            PeerPayload::ToData(request) => {
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Request(request), out);
-            }
+            PeerPayload::ToData(request) => self.on_request(now, slot, session, request, out),
             PeerPayload::Resync(resync) => {
                 self.takeover()
                     .on_input(now, slot, session, SessionInput::Resync(resync), out);
@@ -202,12 +203,33 @@ impl<'a> Replicator<'a> {
                 let memory = &mut self.cluster.memory;
                 memory.on_status(now.monotonic, node, message.incarnation, exceeded_limit);
             }
+            // The fence drops these.
+            PeerPayload::RetainedEntries { .. } => {}
             PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
                 debug_assert!(
                     false,
                     "{slot:?}: a message for a session reached the data role"
                 );
             }
+        }
+    }
+
+    /// Handles the request of a session on another node.
+    fn on_request(
+        &mut self,
+        now: Now,
+        slot: Slot,
+        session: NodeCore,
+        request: ToData,
+        out: &mut Vec<Effect>,
+    ) {
+        let retained = RetainedPut::of(session.node, &request);
+        self.takeover()
+            .on_input(now, slot, session, SessionInput::Request(request), out);
+        if let Some(put) = retained
+            && let Some(owned) = self.cluster.owned_mut(slot)
+        {
+            owned.on_retained(put);
         }
     }
 
@@ -254,6 +276,9 @@ impl<'a> Replicator<'a> {
             ReplicaUpdate::Changes(steps) => {
                 for step in steps {
                     self.replica().apply(now.monotonic, step);
+                }
+                if !acks::is_awaited(self.cluster, slot, epoch, table_version) {
+                    return;
                 }
                 ack()
             }
@@ -332,6 +357,7 @@ impl<'a> Replicator<'a> {
                 self.replica().drop_slot(slot);
             }
             self.takeover().apply_row(now, slot, previous_version, out);
+            out.extend(previous.and_then(|it| acks::after_promotion(self.cluster, slot, it)));
         }
         if !self.state.journal.is_complete() && self.cluster.check_recovered() {
             self.state.journal.mark_complete();

@@ -1,5 +1,7 @@
 //! Tests of the engine's batching.
 
+mod traffic;
+
 use crate::data::journal::Journal;
 use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;

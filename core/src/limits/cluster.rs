@@ -67,6 +67,9 @@ pub const SLOT_SNAPSHOT_ENTRY_BYTES: usize = 256;
 pub const SLOT_SNAPSHOT_PART_ENTRIES: usize = 256;
 /// A part of a slot snapshot ends when its published strings reach this size.
 pub const SLOT_SNAPSHOT_PART_BYTES: usize = 256 << 10;
+/// Maximum number of unconfirmed registrations that a session core retains for its node's replicas.
+/// The owner sends the records of further ones back in full.
+pub const RETAINED_PUTS_MAX: usize = 1 << 14;
 /// Maximum number of data cores per node.
 pub const CORES_MAX: usize = 256;
 /// How often a node whose memory budget is full tells the owners so. They accept new publishers again

@@ -400,7 +400,12 @@ impl ClusterWorld {
                         to: position,
                         ..
                     },
-                ),
+                )
+                | PeerPayload::RetainedEntries {
+                    attempt,
+                    to: position,
+                    ..
+                },
             ) => PeerPayload::ReplicaAck {
                 attempt: *attempt,
                 position: *position,

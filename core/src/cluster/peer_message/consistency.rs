@@ -48,6 +48,7 @@ impl PeerMessage {
             | PeerPayload::ReplicaAck { .. }
             | PeerPayload::ReplicaGap(_)
             | PeerPayload::Sealed { .. }
+            | PeerPayload::RetainedEntries { .. }
             | PeerPayload::RecoveryRequest { .. } => true,
         }
     }

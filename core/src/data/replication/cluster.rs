@@ -343,10 +343,11 @@ impl Topology for ShardCluster {
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {
         let slot = self.table.slot_of(data_info_id);
         if let Some(owned) = self.owned_mut(slot).filter(|it| it.is_complete()) {
-            owned
-                .dirty
-                .insert((data_info_id.clone(), register_id.cloned()));
-            self.dirty.insert(slot);
+            let is_first = owned.dirty.is_empty();
+            owned.dirty.insert(data_info_id, register_id);
+            if is_first {
+                self.dirty.insert(slot);
+            }
         }
     }
 

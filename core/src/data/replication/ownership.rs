@@ -18,9 +18,10 @@ use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
+use super::dirty::{DirtyEntries, DirtyEntry, RetainedPut};
 use super::previous_replicas::PreviousReplicaQuery;
 use super::survivors::SurvivorReports;
 use super::unreplicated::UnreplicatedMessages;
@@ -68,7 +69,7 @@ pub(super) struct Ownership {
     /// The current position of the replication stream.
     position: Position,
     /// The registrations and service versions that changed since that position.
-    pub(super) dirty: BTreeSet<(DataInfoId, Option<RegisterId>)>,
+    pub(super) dirty: DirtyEntries,
     pub(super) streams: ReplicaStreams,
     /// Session input that waits until the owner is complete.
     queued_input: VecDeque<(NodeCore, SessionInput)>,
@@ -124,7 +125,7 @@ impl Ownership {
                 None => OwnerPhase::resyncing(now),
             },
             position: Position::default(),
-            dirty: BTreeSet::new(),
+            dirty: DirtyEntries::default(),
             streams: ReplicaStreams::default(),
             queued_input: VecDeque::new(),
             reports: SurvivorReports::default(),
@@ -188,10 +189,18 @@ impl Ownership {
     }
 
     /// Advances the position. Returns the previous position, and what changed since then.
-    pub(super) fn advance(&mut self) -> (Position, BTreeSet<(DataInfoId, Option<RegisterId>)>) {
+    pub(super) fn advance(&mut self) -> (Position, Vec<DirtyEntry>) {
         let after = self.position;
         self.position = after.next();
-        (after, std::mem::take(&mut self.dirty))
+        (after, self.dirty.take())
+    }
+
+    /// Notes that a session retains the request that has just been handled. It does so until the
+    /// response arrives, so that only helps if the response waits for the next position.
+    pub(super) fn on_retained(&mut self, put: RetainedPut) {
+        if self.is_complete() && !self.streams.is_replicated(self.position.next()) {
+            self.dirty.attach(put);
+        }
     }
 
     /// Returns the message if it may be sent at once. Otherwise queues it until the replicas have
@@ -439,7 +448,7 @@ mod tests {
     }
 
     fn change(owned: &mut Ownership) {
-        owned.dirty.insert((DataInfoId::new("s", "", ""), None));
+        owned.dirty.insert(&DataInfoId::new("s", "", ""), None);
     }
 
     fn ack(owned: &mut Ownership, node: NodeId) {

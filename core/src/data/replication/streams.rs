@@ -2,6 +2,9 @@
 //! every turn. Acknowledgements release the messages to sessions that waited for the replica.
 
 use std::collections::VecDeque;
+use std::iter;
+
+use smallvec::SmallVec;
 
 use crate::cluster::peer_message::PeerPayload;
 use crate::cluster::replication::{
@@ -15,6 +18,7 @@ use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
 
 use super::cluster::ShardCluster;
+use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::store::DatumStore;
@@ -71,20 +75,39 @@ impl<'a> StreamSender<'a> {
         };
         let (after, dirty) = owned.advance();
         let (to, epoch) = (owned.position(), owned.epoch);
-        let streams: Vec<ReplicaStream> = owned.streams.active().copied().collect();
+        let streams: SmallVec<[ReplicaStream; 4]> = owned.streams.active().copied().collect();
         if streams.is_empty() {
             return;
         }
-        let steps: Vec<ReplicationEntry> = dirty
-            .into_iter()
-            .map(|(data_info_id, register_id)| self.export(data_info_id, register_id))
-            .collect();
+        let (count, mut retained) = (dirty.len(), RetainedEntries::default());
+        let mut entries = Vec::with_capacity(count);
+        for changed in dirty {
+            let entry = self.export(changed.data_info_id, changed.register_id);
+            if let Some(put) = &changed.retained {
+                retained.add(put, &entry);
+            }
+            entries.push(entry);
+        }
+        let mut in_full = SmallVec::<[ReplicaStream; 4]>::new();
         for stream in streams {
+            let Some(entries) = retained.take_for((stream.node, stream.incarnation), count) else {
+                in_full.push(stream);
+                continue;
+            };
+            let content = PeerPayload::RetainedEntries {
+                attempt: stream.attempt,
+                after,
+                to,
+                entries,
+            };
+            out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
+        }
+        for (stream, entries) in in_full.iter().zip(iter::repeat_n(entries, in_full.len())) {
             let content = PeerPayload::ToReplica(ToReplica::Entries {
                 attempt: stream.attempt,
                 after,
                 to,
-                entries: steps.clone(),
+                entries,
             });
             out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }

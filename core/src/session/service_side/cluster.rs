@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
-use crate::cluster::peer_message::{PeerMessage, PeerPayload};
+use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable, TableVersion};
 use crate::limits;
@@ -45,6 +45,8 @@ pub(super) struct SessionCluster {
     departed: DepartedPublishers,
     /// Messages that wait for a newer slot table.
     held: VecDeque<(NodeId, PeerMessage)>,
+    /// The registrations in flight that this node's replicas will need.
+    pub(super) retained: RetainedPuts,
     digests: DigestCursor,
     digests_due: Instant,
 }
@@ -75,6 +77,7 @@ impl SessionCluster {
             removed: Tombstones::new(seed),
             departed: DepartedPublishers::new(seed),
             held: VecDeque::new(),
+            retained: RetainedPuts::default(),
             digests: DigestCursor::default(),
             digests_due: Instant::default(),
         }
@@ -155,7 +158,10 @@ impl SessionClusterHandler<'_> {
         };
         match fence.check(node, &message) {
             FenceVerdict::Accepted => match message.content {
-                PeerPayload::ToSession(content) => {
+                PeerPayload::ToSession(mut content) => {
+                    if let ToSession::Done { token, .. } = &mut content {
+                        *token = self.cluster.retained.release(*token);
+                    }
                     let newest = &mut self.cluster.owner_table_version;
                     *newest = message.table_version.max(*newest);
                     return Some(content);
@@ -193,6 +199,20 @@ impl SessionClusterHandler<'_> {
                 removed.insert(self.now, data_info_id, register_id, removal.precedence);
         }
         let slot = self.context.identity.slot(message.data_info_id());
+        if let ToData::Put {
+            data_info_id,
+            token,
+            publisher,
+        } = &mut message
+        {
+            let (me, row) = (self.context.identity.me.node, self.cluster.table.row(slot));
+            if row.has_replica_on(me) && self.context.protocols.supports(row.owner, 5) {
+                *token = self
+                    .cluster
+                    .retained
+                    .retain(*token, data_info_id, publisher);
+            }
+        }
         self.send(slot, PeerPayload::ToData(message));
     }
 
@@ -245,6 +265,7 @@ impl SessionClusterHandler<'_> {
         if self.cluster.digests_due <= self.now {
             self.cluster.digests_due = self.now + limits::DIGEST_INTERVAL;
             self.send_digests();
+            self.cluster.retained.expire();
         }
         self.cluster.removed.expire(self.now);
         self.cluster.departed.expire(self.now);

@@ -1,6 +1,7 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
 use crate::auth::AccessKey;
+use crate::cluster::peer_message::RetainedPuts;
 use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};
 use crate::model::memory::{self, SessionMemory};
@@ -95,6 +96,10 @@ impl ServiceSide {
 
     pub(in crate::session) fn set_incarnation(&mut self, incarnation: u64) {
         self.registrations.set_incarnation(incarnation);
+    }
+
+    pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {
+        Some(&self.cluster.as_ref()?.retained)
     }
 
     pub(in crate::session) fn drain(&mut self) {
