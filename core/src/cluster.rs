@@ -3,8 +3,11 @@
 pub mod digest;
 pub mod exchange;
 pub mod fence;
+pub mod handshakes;
 pub mod link;
 pub mod peer_message;
 pub mod replication;
+pub(crate) mod resend;
 pub mod resync;
+pub mod send_queue;
 pub mod slots;

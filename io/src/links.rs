@@ -11,12 +11,12 @@ mod checks;
 mod cluster_id;
 mod cut;
 mod dial;
+mod errors;
 mod inbox;
 mod link;
 mod liveness;
 mod local;
 mod peer_messages;
-mod pending;
 mod probe;
 mod relay;
 mod table;
@@ -31,7 +31,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::cluster::link::{DialTarget, LinkPurpose, LinkTopic, Peer, Roles};
-use rollcall_core::cluster::peer_message::{MalformedPeerFrame, PeerDecoder, PeerEncoder};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
+use rollcall_core::cluster::send_queue::{Backlog, Overload};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -40,11 +41,12 @@ use crate::clock::Clock;
 use crate::executor::rt;
 
 use dial::Dialer;
+use errors::LinkEnd;
 use inbox::{AcceptedLink, LinkInbox, LinkMail};
-use link::{LinkEnd, NodeLink};
+use link::NodeLink;
 
 pub use acceptor::PeerListener;
-pub use link::{LinkRequestError, SendError};
+pub use errors::{LinkRequestError, SendError, StreamError};
 pub use local::LinkEndpoint;
 pub use peer_messages::{PeerArrival, PeerMessenger};
 pub use probe::{PeerPort, refuses_connections};
@@ -64,9 +66,21 @@ pub trait LinkService: 'static {
     /// Handles a message that has no reply.
     fn on_notice(&self, from: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>);
 
-    /// Appends the next part of this link's stream, using the link's encoder state. If it appends
-    /// nothing, it is called again after [`Links::wake_writer`].
-    fn write_stream(&self, _to: &Peer, _link: u64, _encoder: &mut PeerEncoder, _out: &mut Vec<u8>) {
+    /// Appends the next part of this link's stream, using the link's encoder state, and returns the
+    /// number of its messages. If it appends nothing, it is called again after [`Links::wake_writer`].
+    fn write_stream(
+        &self,
+        _to: &Peer,
+        _link: u64,
+        _encoder: &mut PeerEncoder,
+        _out: &mut Vec<u8>,
+    ) -> u64 {
+        0
+    }
+
+    /// Measures what waits for this link's stream. An error closes the link.
+    fn check_stream(&self, _to: &Peer, _link: u64, _sent_bytes: u64) -> Result<Backlog, Overload> {
+        Ok(Backlog::default())
     }
 
     /// Handles the next part of a stream, using the link's decoder state. The link number is the
@@ -77,8 +91,8 @@ pub trait LinkService: 'static {
         _link: u64,
         _decoder: &mut PeerDecoder,
         _bytes: &[u8],
-    ) -> Result<(), MalformedPeerFrame> {
-        Err(MalformedPeerFrame)
+    ) -> Result<(), StreamError> {
+        Err(StreamError::Malformed)
     }
 
     /// Whether more input is accepted. If not, reading pauses until [`Links::resume_reading`], and the data
@@ -180,7 +194,8 @@ impl Links {
 
     /// Closes the link used for sending to `node`. Messages in flight are lost, and both sides
     /// start over.
-    pub fn reset(&self, node: NodeId) {
+    #[cfg(test)]
+    fn reset(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
             link.end(LinkEnd::Reset);
         }
@@ -198,6 +213,13 @@ impl Links {
     pub fn wake_writer(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
             link.wake_writer();
+        }
+    }
+
+    /// Signals that the backlog of the stream to `node` has grown.
+    fn check_backlog(&self, node: NodeId) {
+        if let Some(link) = self.link_to(node) {
+            link.check_backlog();
         }
     }
 

@@ -145,8 +145,8 @@ impl PeerSocket {
         let socket = self.socket.borrow();
         let socket = SockRef::from(&*socket);
         let tuned = socket.set_tcp_nodelay(true);
-        if let Err(error) =
-            tuned.and_then(|()| socket.set_tcp_user_timeout(Some(limits::LINK_STALL_TIMEOUT)))
+        let tuned = tuned.and(socket.set_tcp_notsent_lowat(limits::LINK_UNSENT_BYTES_MAX));
+        if let Err(error) = tuned.and(socket.set_tcp_user_timeout(Some(limits::LINK_STALL_TIMEOUT)))
         {
             tracing::debug!(target: "rollcall_io::wire", %error, "cannot set socket options on a peer link");
         }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::NodeId;
+use rollcall_core::model::names::{NodeCore, NodeId};
 
 use crate::world::{SimWorld, node_id, node_index};
 
@@ -69,22 +69,27 @@ impl SimWorld {
             while let Some(link) = self.links.get_mut(&(sender, node))
                 && let Some((_, item)) = link.in_flight.pop_front_if(|(at, _)| *at <= now)
             {
-                self.deliver(node, node_id(peer), item);
+                let from = NodeCore {
+                    node: node_id(peer),
+                    core: core_id,
+                };
+                self.deliver(node, from, item);
             }
         }
     }
 
-    fn deliver(&mut self, node: usize, from: NodeId, item: LinkItem) {
+    fn deliver(&mut self, node: usize, from: NodeCore, item: LinkItem) {
         match item {
             LinkItem::Linked => {
                 for core in 0..self.size.cores {
-                    self.engine(self.core_index(node, core)).on_linked(from);
+                    self.engine(self.core_index(node, core))
+                        .on_linked_from(from);
                 }
             }
             LinkItem::Message(bytes) => {
                 let message: Box<PeerMessage> = bincode::deserialize(&bytes).expect("decodes");
                 let core = self.core_index(node, message.slot.core(self.size.cores).0);
-                self.engine(core).on_peer_message(from, message);
+                self.engine(core).on_peer_message(from.node, message);
             }
         }
     }

@@ -55,6 +55,23 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         }
     }
 
+    /// Builds the responses to all pending requests. They wait for the next journal write.
+    pub(super) fn answer_pending(&mut self, now: Now, out: &mut Vec<Effect>) {
+        for interest in std::mem::take(&mut self.writer.state.outbox.interests) {
+            let state = &mut *self.writer.state;
+            if state.datums.get(&interest.data_info_id).is_some() {
+                state
+                    .outbox
+                    .gated
+                    .extend(interest.answer(&mut state.datums));
+            } else {
+                // The request waited for a takeover that did not bring its service. The session
+                // does not ask again.
+                self.on_interest(now, interest, out);
+            }
+        }
+    }
+
     pub(super) fn on_no_interest(
         &mut self,
         now: Instant,

@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_core::cluster::handshakes::{PendingHandshakes, Vacancy};
 use rollcall_core::cluster::link::{
     DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
     NodeIdentity, Peer, TlsMismatch,
@@ -16,7 +17,6 @@ use rollcall_core::limits;
 use super::dial::PeerRoute;
 use super::inbox::AcceptedLink;
 use super::local::LinkEndpoint;
-use super::pending::{PendingHandshake, PendingHandshakes};
 use super::relay;
 use crate::clock::Clock;
 use crate::executor::rt;
@@ -27,6 +27,9 @@ use crate::stream::canonical;
 /// The listening side of a node. It stays open until the process ends.
 #[derive(Debug)]
 pub struct PeerListener(());
+
+/// The handshakes in progress on all listeners, each with its remote address and socket.
+type Handshakes = RefCell<PendingHandshakes<(SocketAddr, Rc<PeerSocket>)>>;
 
 /// Why a handshake failed.
 pub(super) enum HandshakeFailure {
@@ -53,7 +56,7 @@ impl PeerListener {
 async fn accept_all(
     local: Arc<LinkEndpoint>,
     listener: runtime::TcpListener,
-    pending: Rc<RefCell<PendingHandshakes>>,
+    pending: Rc<Handshakes>,
 ) {
     loop {
         let stream = match listener.accept().await {
@@ -70,15 +73,9 @@ async fn accept_all(
             continue;
         };
         let socket = Rc::new(PeerSocket::new(stream));
-        let (number, evicted) = pending.borrow_mut().insert(PendingHandshake {
-            from,
-            socket: Rc::clone(&socket),
-        });
-        if let Some(other) = evicted {
-            let why = "too many handshakes are in progress";
-            local.report_refusal(other.from, LinkRefusalReason::Full, why);
-            other.socket.end();
-        }
+        wait_for_place(&local, &pending).await;
+        let (now, connection) = (Clock::monotonic(), (from, Rc::clone(&socket)));
+        let number = pending.borrow_mut().insert(now, from.ip(), connection);
         let (local, pending) = (Arc::clone(&local), Rc::clone(&pending));
         rt::spawn(async move {
             let outcome = accept_handshake(&local, &socket, from).await;
@@ -87,11 +84,38 @@ async fn accept_all(
                 Ok((peer, unread)) if peer.hello.purpose == LinkPurpose::RELAY => {
                     relay::serve(&local, socket, peer, unread, from).await;
                 }
-                Ok((peer, unread)) => admit(&local, &socket, peer, unread, from),
+                Ok((peer, unread)) => {
+                    wait_until_served(&local, peer.hello.purpose).await;
+                    admit(&local, &socket, peer, unread, from);
+                }
                 Err(why) if was_pending => reject(&local, &socket, from, &why),
                 Err(_) => {}
             }
         });
+    }
+}
+
+/// Waits until another handshake may start. Further connections stay in the listen backlog.
+async fn wait_for_place(local: &LinkEndpoint, pending: &Handshakes) {
+    loop {
+        let vacancy = pending.borrow_mut().make_room(Clock::monotonic());
+        match vacancy {
+            Vacancy::Free => return,
+            Vacancy::Evicted((from, socket)) => {
+                let why = "too many handshakes are in progress";
+                local.report_refusal(from, LinkRefusalReason::Full, why);
+                return socket.end();
+            }
+            Vacancy::None => rt::sleep(limits::LINK_ACCEPT_POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Gives the cores of a joining node a moment to get their first slot table and take data links.
+async fn wait_until_served(local: &LinkEndpoint, purpose: LinkPurpose) {
+    let deadline = Clock::monotonic() + limits::LINK_FIRST_TABLE_TIMEOUT;
+    while purpose.data_core().is_some() && !local.serves(purpose) && Clock::monotonic() < deadline {
+        rt::sleep(limits::LINK_ACCEPT_POLL_INTERVAL).await;
     }
 }
 

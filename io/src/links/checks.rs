@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rollcall_core::machine::Instant;
 
-use super::link::{LinkEnd, NodeLink};
+use super::errors::LinkEnd;
+use super::link::NodeLink;
 use super::liveness::{SILENCE_MAX, heartbeat_interval};
 use super::{Links, cluster_id, cut};
 use crate::clock::Clock;
@@ -37,6 +38,7 @@ pub(super) async fn run(links: Links) {
             link.liveness().excuse(stall, now.monotonic);
             apply_decisions(&link);
             check_liveness(&link, now.monotonic);
+            link.check_backlog();
             next_deadline = next_deadline.min(link.liveness().next_deadline(now.monotonic));
             if is_heartbeat_due {
                 link.send_heartbeat();

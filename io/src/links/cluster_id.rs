@@ -15,7 +15,8 @@ use rollcall_core::limits;
 
 use super::acceptor::identity_handshake;
 use super::dial::{DialError, connect, peer_addresses, resolve};
-use super::link::{LinkEnd, NodeLink};
+use super::errors::LinkEnd;
+use super::link::NodeLink;
 use super::local::LinkEndpoint;
 use crate::executor::rt;
 

@@ -20,7 +20,8 @@ use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
 use super::acceptor::{HandshakeFailure, dial_handshake, identity_handshake};
-use super::link::{LinkEnd, NodeLink};
+use super::errors::LinkEnd;
+use super::link::NodeLink;
 use super::local::LinkEndpoint;
 use super::table::{Direction, LinkInfo};
 use super::{Links, cluster_id, relay};

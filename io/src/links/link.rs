@@ -19,6 +19,7 @@ use rollcall_core::limits;
 
 use super::cluster_id::ClusterIds;
 use super::dial::PeerRoute;
+use super::errors::{LinkEnd, LinkRequestError, SendError, StreamError};
 use super::inbox::AcceptedLink;
 use super::liveness::Liveness;
 use super::local::LinkEndpoint;
@@ -30,93 +31,6 @@ use crate::peer_socket::PeerSocket;
 
 /// The reader yields to other tasks after this many bytes.
 const READ_PER_TURN_BYTES: usize = 256 << 10;
-
-/// Why a message was not sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
-    /// No link is up.
-    #[error("no link to that node is up")]
-    NotConnected,
-    /// The send queue for that peer is full.
-    #[error("the send queue for that node is full")]
-    Full,
-    /// The message exceeds the frame limit.
-    #[error("frame of {bytes} bytes: limit is {max}", max = limits::LINK_FRAME_BYTES_MAX)]
-    TooLong {
-        /// Its length.
-        bytes: usize,
-    },
-}
-
-/// Why a request got no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LinkRequestError {
-    /// It was not sent.
-    #[error("{0}")]
-    Unsent(SendError),
-    /// The request timed out. It may have been carried out.
-    #[error("the request timed out")]
-    TimedOut,
-    /// The link ended before the reply came. The request may have been carried out.
-    #[error("the link closed before the response arrived")]
-    Ended,
-    /// The peer does not handle such requests, or has no reply.
-    #[error("the peer cannot handle the request")]
-    Unserved,
-}
-
-impl From<SendError> for LinkRequestError {
-    fn from(error: SendError) -> Self {
-        Self::Unsent(error)
-    }
-}
-
-/// Why a link ended.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum LinkEnd {
-    /// The other side closed it.
-    #[error("closed by the peer")]
-    Closed,
-    /// A socket error.
-    #[error("{0}")]
-    Broken(String),
-    /// An invalid frame arrived.
-    #[error("{0}")]
-    InvalidFrame(LinkFrameError),
-    /// The peer sent nothing for this long.
-    #[error("no heartbeat for {} s", .0.as_secs())]
-    Silent(Duration),
-    /// The peer read nothing for too long.
-    #[error("the peer read nothing for {} s", limits::LINK_QUEUE_FULL_TIMEOUT.as_secs())]
-    Full,
-    /// The peer refused the link after the handshake.
-    #[error("refused by the peer: {0}")]
-    Refused(LinkRefusalReason),
-    /// This node has stopped dialing the peer.
-    #[error("no longer needed")]
-    Released,
-    /// The link was relayed, and a direct connection is available again.
-    #[error("replaced by a direct link")]
-    Direct,
-    /// The dialed address leads to another node than the one on this link.
-    #[error("its address leads to another node")]
-    Misdirected,
-    /// A message was dropped, so the stream must start over.
-    #[error("closed because a message could not be queued")]
-    Reset,
-    /// The peer is reachable through a relay, but not directly.
-    #[error("the direct path is cut")]
-    Cut,
-    /// The peer and this node are in different clusters.
-    #[error("the peer belongs to another cluster")]
-    ForeignCluster,
-    /// Only another handshake can show the peer's cluster id.
-    #[error("closed to check the peer's cluster id")]
-    Unverified,
-    /// This node requires a later protocol version than the link has.
-    #[error("the peer runs an older release that cannot read this cluster's state: upgrade it")]
-    Outdated,
-}
 
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 
@@ -139,6 +53,7 @@ pub(super) struct NodeLink {
     queue: RefCell<Vec<u8>>,
     /// Bytes that the writer has taken from the queue but not yet written.
     in_flight: Cell<usize>,
+    sent_bytes: Cell<u64>,
     writer: RefCell<Option<Waker>>,
     waiting: RefCell<BTreeMap<u64, ReplySender>>,
     next_number: Cell<u64>,
@@ -209,11 +124,13 @@ impl NodeLink {
             hello: peer.hello.clone(),
             direction,
             purpose: links.purpose,
+            protocol: peer.protocol,
             address,
             relay,
             is_tls: socket.is_tls(),
             age: Duration::ZERO,
             queue_bytes: 0,
+            queue_age: Duration::ZERO,
         });
         let entry = entry.map_err(|refused| {
             let (reason, failed) = match refused {
@@ -236,16 +153,17 @@ impl NodeLink {
                 Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
                 None => limits::LINK_FRAME_BYTES_MAX,
             },
+            encoder: RefCell::new(PeerEncoder::new(peer.protocol)),
+            decoder: RefCell::new(PeerDecoder::new(peer.protocol)),
             peer: Rc::new(peer),
             direction,
             entry: RefCell::new(Some(entry)),
             socket,
             service: Rc::clone(&links.service),
             unread: RefCell::new(unread),
-            encoder: RefCell::default(),
-            decoder: RefCell::default(),
             queue: RefCell::default(),
             in_flight: Cell::default(),
+            sent_bytes: Cell::default(),
             writer: RefCell::default(),
             waiting: RefCell::default(),
             next_number: Cell::new(1),
@@ -283,6 +201,24 @@ impl NodeLink {
     fn report_queue(&self, bytes: usize) {
         if let Some(entry) = &*self.entry.borrow() {
             entry.set_queue_bytes(bytes);
+        }
+    }
+
+    /// Publishes the backlog of the link's stream, and closes the link if it exceeds a limit.
+    pub(super) fn check_backlog(&self) {
+        let entry = self.entry.borrow();
+        let Some(entry) = entry.as_ref().filter(|_| !self.has_ended()) else {
+            return;
+        };
+        match self
+            .service
+            .check_stream(&self.peer, self.number, self.sent_bytes.get())
+        {
+            Ok(backlog) => entry.set_backlog(backlog),
+            Err(overload) => {
+                entry.count_overload();
+                self.end(LinkEnd::Overloaded(overload));
+            }
         }
     }
 
@@ -480,11 +416,15 @@ impl NodeLink {
                 self.append_stream(&mut stream);
                 batch.append(&mut stream);
             }
+            if self.has_ended() {
+                return Poll::Ready(false);
+            }
             if batch.is_empty() {
                 self.writer.replace(Some(context.waker().clone()));
                 return Poll::Pending;
             }
             self.in_flight.set(batch.len());
+            self.report_queue(batch.len());
             Poll::Ready(true)
         })
         .await
@@ -494,10 +434,15 @@ impl NodeLink {
     fn append_stream(&self, batch: &mut Vec<u8>) {
         batch.resize(HEADER_BYTES, 0);
         let encoder = &mut *self.encoder.borrow_mut();
-        self.service
+        let messages = self
+            .service
             .write_stream(&self.peer, self.number, encoder, batch);
+        self.check_backlog();
         if batch.len() == HEADER_BYTES {
             return batch.clear();
+        }
+        if let Some(entry) = &*self.entry.borrow() {
+            entry.count_sent_messages(messages);
         }
         let frame = LinkFrame {
             number: self.number,
@@ -509,6 +454,7 @@ impl NodeLink {
     /// Records that `bytes` were written and `left` bytes of the batch remain.
     fn on_written(&self, bytes: usize, left: usize) {
         self.in_flight.set(left);
+        self.sent_bytes.set(self.sent_bytes.get() + bytes as u64);
         let queued = self.queue.borrow().len() + left;
         if let Some(entry) = &*self.entry.borrow() {
             entry.count_sent(bytes);
@@ -592,8 +538,11 @@ impl NodeLink {
             LinkFrameKind::Stream => {
                 let (service, decoder) = (&self.service, &mut *self.decoder.borrow_mut());
                 let taken = service.read_stream(&self.peer, number, decoder, frame.body);
-                taken.map_err(|_| {
-                    LinkEnd::InvalidFrame(LinkFrameError::Body(LinkFrameKind::Stream))
+                taken.map_err(|error| match error {
+                    StreamError::Malformed => {
+                        LinkEnd::InvalidFrame(LinkFrameError::Body(LinkFrameKind::Stream))
+                    }
+                    StreamError::Superseded => LinkEnd::Superseded,
                 })?;
             }
             LinkFrameKind::Refusal => {

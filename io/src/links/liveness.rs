@@ -7,7 +7,7 @@ use rollcall_core::cluster::link::{LinkPurpose, SilenceTimer};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
-use super::link::LinkEnd;
+use super::errors::LinkEnd;
 
 /// The heartbeat timeout for a peer that does no long-running work.
 pub(super) const SILENCE_MAX: Duration = limits::LINK_CHECK_INTERVAL.saturating_mul(3);

@@ -153,6 +153,11 @@ impl LinkEndpoint {
         }
     }
 
+    /// Whether an executor takes the links of this purpose.
+    pub(super) fn serves(&self, purpose: LinkPurpose) -> bool {
+        lock(&self.inboxes).contains_key(&purpose)
+    }
+
     pub(super) fn dial(&self, hello: Hello, out: &mut Vec<u8>) -> Handshake {
         Handshake::dial(hello, self.secret.clone(), random_bytes(), out)
     }

@@ -9,24 +9,23 @@
 //! Lease messages use the same links. They are notices outside the stream, and may be lost.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::cluster::link::{DialTarget, Hello, LinkPurpose, LinkTopic, Peer, PeerSilence};
-use rollcall_core::cluster::peer_message::{
-    MalformedPeerFrame, PeerDecoder, PeerEncoder, PeerMessage,
-};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
+use rollcall_core::cluster::send_queue::{Backlog, Overload, SendQueue};
 use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, NodeId};
+use rollcall_core::model::names::{CoreId, NodeCore, NodeId};
 
 use super::{
     Direction, LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, NullLinkService,
-    ReplyFuture,
+    ReplyFuture, StreamError,
 };
 use crate::clock::Clock;
 use crate::executor::WakeHandle;
@@ -34,8 +33,11 @@ use crate::executor::WakeHandle;
 /// An event from another node.
 #[derive(Debug)]
 pub enum PeerArrival {
-    /// A link in this direction is up. Messages sent before it may have been lost.
-    Linked(NodeId, Direction),
+    /// This core's link to a node is up, with this protocol version. Messages sent before it may
+    /// have been lost.
+    Linked(NodeId, u8),
+    /// The link from a core of another node is up. That core's earlier messages may have been lost.
+    LinkedFrom(NodeCore),
     /// A message arrived.
     Message(NodeId, Box<PeerMessage>),
     /// A message about a lease arrived.
@@ -67,11 +69,11 @@ struct PeerQueues {
     protocols: RefCell<BTreeMap<NodeId, u8>>,
 }
 
-/// The messages for a node on one link. They are encoded only when the link has room, so a backlog
-/// is cheap.
+/// The messages for a node on one link. They are encoded only when the link has room, so that a
+/// backlog can be merged.
 struct PeerOutbox {
     link: u64,
-    messages: VecDeque<Box<PeerMessage>>,
+    messages: SendQueue,
 }
 
 #[derive(Default)]
@@ -178,25 +180,33 @@ impl PeerMessenger {
         newest.into_values().collect()
     }
 
-    /// Queues a message. Without a link it is dropped, and the caller is notified when the next
+    /// Queues messages. One without a link is dropped, and the caller is notified when the next
     /// link is up.
-    pub fn send(&mut self, node: NodeId, message: Box<PeerMessage>) {
+    pub fn send(&mut self, messages: impl IntoIterator<Item = (NodeId, Box<PeerMessage>)>) {
+        let (now, mut behind) = (Clock::monotonic(), Vec::new());
         let mut outboxes = self.queues.outboxes.borrow_mut();
-        let Some(outbox) = outboxes.get_mut(&node) else {
-            return;
-        };
-        if outbox.messages.len() >= limits::PEER_OUTBOX_MESSAGES_MAX {
-            outboxes.remove(&node);
-            let node_id = format!("{:016x}", node.0);
-            let link = self.links.link_to(node);
-            let peer = link.as_ref().map(|link| &*link.peer().hello.identity.name);
-            tracing::warn!(target: "rollcall_io::links::parcels", node = node_id, peer, "closing peer link: send queue full");
-            return self.links.reset(node);
+        for (node, message) in messages {
+            let Some(outbox) = outboxes.get_mut(&node) else {
+                continue;
+            };
+            if outbox.messages.is_empty() {
+                self.links.wake_writer(node);
+            }
+            outbox.messages.push(now, message);
+            if outbox.messages.is_merging() && !behind.contains(&node) {
+                behind.push(node);
+            }
         }
-        outbox.messages.push_back(message);
-        if outbox.messages.len() == 1 {
-            self.links.wake_writer(node);
+        drop(outboxes);
+        for node in behind {
+            self.links.check_backlog(node);
         }
+    }
+
+    /// The memory that only the send queues hold.
+    pub fn memory_bytes(&self) -> usize {
+        let outboxes = self.queues.outboxes.borrow();
+        outboxes.values().map(|it| it.messages.memory_bytes()).sum()
     }
 
     /// Queues a lease message. Returns false if no link is up that can carry it.
@@ -284,15 +294,27 @@ impl LinkService for PeerQueues {
         self.wake_handle.wake_if_asleep();
     }
 
-    fn write_stream(&self, to: &Peer, link: u64, encoder: &mut PeerEncoder, out: &mut Vec<u8>) {
+    fn write_stream(
+        &self,
+        to: &Peer,
+        link: u64,
+        encoder: &mut PeerEncoder,
+        out: &mut Vec<u8>,
+    ) -> u64 {
         let mut outboxes = self.outboxes.borrow_mut();
         let outbox = outboxes.get_mut(&to.hello.identity.node);
-        let Some(outbox) = outbox.filter(|it| it.link == link && !it.messages.is_empty()) else {
-            return;
+        let Some(outbox) = outbox.filter(|it| it.link == link) else {
+            return 0;
         };
+        outbox.messages.on_written();
+        if outbox.messages.is_empty() {
+            return 0;
+        }
+        let mut count = 0;
         while out.len() < limits::LINK_BATCH_BYTES
-            && let Some(message) = outbox.messages.pop_front()
+            && let Some(message) = outbox.messages.pop()
         {
+            count += 1;
             let before = out.len();
             encoder.encode(&message, out);
             if out.len() > limits::LINK_STREAM_FRAME_BYTES_MAX {
@@ -307,9 +329,24 @@ impl LinkService for PeerQueues {
             }
         }
         encoder.end(out);
-        if outbox.messages.is_empty() && outbox.messages.capacity() > limits::CORE_BATCH_REUSE_MAX {
-            outbox.messages = VecDeque::new();
+        count
+    }
+
+    fn check_stream(&self, to: &Peer, link: u64, sent_bytes: u64) -> Result<Backlog, Overload> {
+        let (mut outboxes, identity) = (self.outboxes.borrow_mut(), &to.hello.identity);
+        let Some(outbox) = outboxes
+            .get_mut(&identity.node)
+            .filter(|it| it.link == link)
+        else {
+            return Ok(Backlog::default());
+        };
+        let checked = outbox.messages.check(Clock::monotonic(), sent_bytes);
+        if let Err(why) = checked {
+            outboxes.remove(&identity.node);
+            let (node, peer) = (format!("{:016x}", identity.node.0), &*identity.name);
+            tracing::warn!(target: "rollcall_io::links::parcels", node, peer, %why, "closing peer link: send queue full");
         }
+        checked
     }
 
     fn read_stream(
@@ -318,11 +355,11 @@ impl LinkService for PeerQueues {
         link: u64,
         decoder: &mut PeerDecoder,
         bytes: &[u8],
-    ) -> Result<(), MalformedPeerFrame> {
+    ) -> Result<(), StreamError> {
         let node = from.hello.identity.node;
         let inbox = &mut *self.inbox.borrow_mut();
         if !inbox.is_newest(from, link) {
-            return Ok(());
+            return Err(StreamError::Superseded);
         }
         inbox.bytes += bytes.len();
         let read = decoder.decode(bytes, |message| {
@@ -330,7 +367,7 @@ impl LinkService for PeerQueues {
             inbox.arrivals.push(arrival);
         });
         self.wake_handle.wake_if_asleep();
-        read
+        read.map_err(|_| StreamError::Malformed)
     }
 
     fn has_room(&self) -> bool {
@@ -350,17 +387,21 @@ impl LinkObserver for Rc<PeerQueues> {
             self.protocols.borrow_mut().insert(node, highest);
             let outbox = PeerOutbox {
                 link: link.number,
-                messages: VecDeque::new(),
+                messages: SendQueue::default(),
             };
             self.outboxes.borrow_mut().insert(node, outbox);
         }
         let mut inbox = self.inbox.borrow_mut();
-        if link.direction == Direction::In {
+        if link.direction == Direction::Out {
+            inbox
+                .arrivals
+                .push(PeerArrival::Linked(node, link.protocol));
+        } else if let Some(core) = link.hello.purpose.data_core() {
             inbox.supersede_previous(&link.hello);
+            inbox
+                .arrivals
+                .push(PeerArrival::LinkedFrom(NodeCore { node, core }));
         }
-        inbox
-            .arrivals
-            .push(PeerArrival::Linked(node, link.direction));
         self.wake_handle.wake_if_asleep();
     }
 

@@ -115,6 +115,8 @@ pub(super) async fn serve(
         is_tls: near.is_tls(),
         age: Duration::ZERO,
         queue_bytes: 0,
+        queue_age: Duration::ZERO,
+        protocol: peer.protocol,
     });
     if let Ok(_entry) = entry
         && let Some(far) = on_first_frame(local, &near, &peer, &mut unread).await

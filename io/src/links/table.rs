@@ -10,6 +10,7 @@ use std::time::Duration;
 use rollcall_core::cluster::link::{
     DialTarget, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason, NodeIdentity,
 };
+use rollcall_core::cluster::send_queue::Backlog;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -46,6 +47,8 @@ pub struct LinkInfo {
     pub direction: Direction,
     /// What the link is used for.
     pub purpose: LinkPurpose,
+    /// The negotiated protocol version.
+    pub protocol: u8,
     /// The socket's remote address, which is the relay's if there is one.
     pub address: SocketAddr,
     /// The relaying node, if there is one.
@@ -54,8 +57,10 @@ pub struct LinkInfo {
     pub is_tls: bool,
     /// How long it has been up.
     pub age: Duration,
-    /// Bytes waiting to be sent.
+    /// Bytes waiting to be sent, encoded or not.
     pub queue_bytes: usize,
+    /// How long the oldest unsent peer message has waited.
+    pub queue_age: Duration,
 }
 
 /// Link counters since the process started.
@@ -65,10 +70,14 @@ pub struct LinkCounts {
     pub reconnects: u64,
     /// Bytes sent to other nodes, including over links that have ended.
     pub sent_bytes: u64,
+    /// Messages that data cores have sent to other nodes, after merging.
+    pub sent_messages: u64,
     /// Bytes received from other nodes.
     pub received_bytes: u64,
     /// Links closed because of an undecodable message.
     pub unreadable: u64,
+    /// Links closed because their send queue exceeded a limit.
+    pub overloads: u64,
     /// Connections that this node refused, by reason.
     pub refused: BTreeMap<&'static str, u64>,
     /// Connections that a peer refused, by reason.
@@ -81,8 +90,10 @@ pub struct LinkTable {
     links: Mutex<ActiveLinks>,
     reconnects: AtomicU64,
     sent_bytes: AtomicU64,
+    sent_messages: AtomicU64,
     received_bytes: AtomicU64,
     unreadable: AtomicU64,
+    overloads: AtomicU64,
     refused: [AtomicU64; LinkRefusalReason::ALL.len()],
     refused_by_peer: [AtomicU64; LinkRefusalReason::ALL.len()],
 }
@@ -99,7 +110,12 @@ struct ActiveLinks {
 struct LinkRecord {
     info: LinkInfo,
     since: Instant,
+    /// The encoded bytes that are not written yet.
     queue_bytes: AtomicUsize,
+    /// The size of the peer messages that are not encoded yet.
+    backlog_bytes: AtomicUsize,
+    /// When the oldest unsent one was queued, as an [`Instant`]; the maximum if there is none.
+    backlog_since: AtomicU64,
     /// When something was last received, as an [`Instant`].
     received_at: AtomicU64,
     /// Either side dialed it through a relay.
@@ -169,8 +185,10 @@ impl LinkTable {
         LinkCounts {
             reconnects: self.reconnects.load(Ordering::Relaxed),
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
+            sent_messages: self.sent_messages.load(Ordering::Relaxed),
             received_bytes: self.received_bytes.load(Ordering::Relaxed),
             unreadable: self.unreadable.load(Ordering::Relaxed),
+            overloads: self.overloads.load(Ordering::Relaxed),
             refused: by_reason(&self.refused),
             refused_by_peer: by_reason(&self.refused_by_peer),
         }
@@ -205,6 +223,8 @@ impl LinkTable {
             since: now,
             received_at: AtomicU64::new(now.0),
             queue_bytes: AtomicUsize::new(0),
+            backlog_bytes: AtomicUsize::new(0),
+            backlog_since: AtomicU64::new(u64::MAX),
         });
         links.up.insert(number, Arc::clone(&record));
         Ok(LinkTableEntry {
@@ -264,9 +284,12 @@ impl LinkRecord {
     }
 
     fn info(&self) -> LinkInfo {
+        let now = Clock::monotonic();
+        let backlog_bytes = self.backlog_bytes.load(Ordering::Relaxed);
         LinkInfo {
-            age: Clock::monotonic().since(self.since),
-            queue_bytes: self.queue_bytes.load(Ordering::Relaxed),
+            age: now.since(self.since),
+            queue_bytes: self.queue_bytes.load(Ordering::Relaxed) + backlog_bytes,
+            queue_age: now.since(Instant(self.backlog_since.load(Ordering::Relaxed))),
             ..self.info.clone()
         }
     }
@@ -323,9 +346,25 @@ impl LinkTableEntry {
         self.record.queue_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    pub(super) fn set_backlog(&self, backlog: Backlog) {
+        let (record, since) = (&self.record, backlog.since.map_or(u64::MAX, |it| it.0));
+        record.backlog_bytes.store(backlog.bytes, Ordering::Relaxed);
+        record.backlog_since.store(since, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_overload(&self) {
+        self.table.overloads.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(super) fn count_sent(&self, bytes: usize) {
         let sent = &self.table.sent_bytes;
         sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_sent_messages(&self, messages: u64) {
+        self.table
+            .sent_messages
+            .fetch_add(messages, Ordering::Relaxed);
     }
 
     pub(super) fn count_received(&self, bytes: usize, now: Instant) {

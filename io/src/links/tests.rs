@@ -294,7 +294,7 @@ fn a_closed_link_fails_its_requests_and_is_redialed() {
         rt::sleep(Duration::from_millis(20)).await;
 
         let lost = one.links.link_to(NodeId(2)).expect("up");
-        lost.end(link::LinkEnd::Released);
+        lost.end(errors::LinkEnd::Released);
         until(|| *outcome.borrow() == Some(Err(LinkRequestError::Ended))).await;
         until(|| one.local.link_table().counts().reconnects == 1).await;
         one.reaches(2).await;
@@ -407,20 +407,15 @@ fn silent_connections_cannot_lock_out_a_node() {
     run(|| async {
         let (one, two) = (TestLinkNode::start(1), TestLinkNode::start(2));
         let connect = || TcpStream::connect(two.address).expect("it listens");
-        let silent: Vec<_> = (0..2 * limits::LINK_HANDSHAKES_MAX)
+        let silent: Vec<_> = (0..limits::LINK_HANDSHAKES_MAX + 16)
             .map(|_| connect())
             .collect();
-        let too_many = limits::LINK_HANDSHAKES_MAX as u64;
-        until(|| two.refused(LinkRefusalReason::Full) >= too_many).await;
+        until(|| two.refused(LinkRefusalReason::Full) >= 16).await;
 
         one.connect_to(&two);
 
         one.reaches(2).await;
-        assert_eq!(
-            two.refused(LinkRefusalReason::Timeout),
-            0,
-            "nobody had to wait for that"
-        );
+        assert_eq!(one.local.link_table().counts().reconnects, 0);
         drop(silent);
     });
 }

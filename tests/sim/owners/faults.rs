@@ -19,6 +19,7 @@ impl ClusterWorld {
         if self.storm_at.take_if(|at| *at <= now).is_some() {
             self.crash_all();
         }
+        self.run_slow_path();
         for node in 0..self.processes.len() {
             self.note_silence(node);
             let Some(down) = &mut self.down[node] else {
@@ -226,6 +227,7 @@ impl ClusterWorld {
             15..20 if self.is_safe_to_lose() => self.block(node, next, 800),
             20..22 => self.set_clock(node),
             22..25 if self.scenario.has_disk_faults => self.break_disk(node),
+            25..30 if self.scenario.has_slow_links => self.slow_down(node),
             _ => {}
         }
         if self.random.chance(4) && nodes > 1 && self.is_safe_to_lose() {

@@ -3,32 +3,78 @@
 //!
 //! As in production, each core sends over links that it dialed, to the incarnation of the peer in
 //! its slot table. Messages sent without a link are lost, and both ends are notified of the next
-//! link. Messages of different cores may overtake each other.
+//! link. Messages of different cores may overtake each other. Each link has the production send
+//! queue and codec.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rollcall_core::cluster::link::{Backoff, PeerSilence};
-use rollcall_core::cluster::peer_message::PeerMessage;
+use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
+use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
+use rollcall_core::cluster::send_queue::SendQueue;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
+use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
+use super::resends::{ResendCauses, SentRequests};
+use super::slow_links::{QueuedLists, SlowPath};
 use super::workers::CoreInput;
 use super::{NEVER, NODES_MAX};
 
 /// How long the kernel may keep sending the data of a process that has exited.
 const LINGER_MS_MAX: u64 = 5_000;
 
-/// An encoded message, or without bytes the start of a new link.
+/// A link, by sending node, sending core and receiving node.
+pub(super) type LinkId = (usize, CoreId, usize);
+
+/// A message, or without one the start of a new link.
 pub(super) struct InFlight {
     pub(super) arrives_at: Instant,
     pub(super) sender: NodeId,
-    pub(super) bytes: Option<Vec<u8>>,
+    pub(super) message: Option<Box<PeerMessage>>,
+}
+
+/// The sender's state of a link that is up.
+pub(super) struct LinkConnection {
+    pub(super) protocol: u8,
+    pub(super) queue: SendQueue,
+    /// When the link has written all that it took from the queue.
+    pub(super) free_at: Instant,
+    pub(super) sent_bytes: u64,
+    pub(super) requests: SentRequests,
+    pub(super) lists: QueuedLists,
+    encoder: PeerEncoder,
+    decoder: PeerDecoder,
+}
+
+impl LinkConnection {
+    fn new(protocol: u8) -> Self {
+        Self {
+            protocol,
+            queue: SendQueue::default(),
+            free_at: Instant::default(),
+            sent_bytes: 0,
+            requests: SentRequests::default(),
+            lists: QueuedLists::default(),
+            encoder: PeerEncoder::new(protocol),
+            decoder: PeerDecoder::new(protocol),
+        }
+    }
+
+    /// Passes a message through the codec. Returns its size, and what the peer decodes.
+    fn write(&mut self, message: &PeerMessage) -> (u64, Vec<PeerMessage>) {
+        let (mut frame, mut decoded) = (Vec::with_capacity(256), Vec::new());
+        self.encoder.encode(message, &mut frame);
+        self.encoder.end(&mut frame);
+        let read = self.decoder.decode(&frame, |it| decoded.push(it));
+        read.expect("it decodes");
+        self.sent_bytes += frame.len() as u64;
+        (frame.len() as u64, decoded)
+    }
 }
 
 /// The link from one core to another node.
@@ -36,7 +82,8 @@ pub(super) struct InFlight {
 struct ClusterLink {
     /// The peer to connect to. `None` if the slot table does not list it.
     target: Option<(NodeId, Incarnation)>,
-    is_up: bool,
+    /// `None` while the link is down.
+    connection: Option<Box<LinkConnection>>,
     /// When the link last went up or down.
     changed_at: Instant,
     /// When the link is dialed, if it is down.
@@ -54,22 +101,35 @@ pub(super) struct ClusterLinks {
     arrives_at: [Instant; NODES_MAX],
     /// Messages that arrive out of order, with their receivers.
     pub(super) reordered: Vec<(usize, InFlight)>,
+    pub(super) slow_path: Option<SlowPath>,
+    /// By node.
+    pub(super) causes: [ResendCauses; NODES_MAX],
+}
+
+impl ClusterLink {
+    fn is_up(&self) -> bool {
+        self.connection.is_some()
+    }
 }
 
 impl ClusterLinks {
+    pub(super) fn connection(&mut self, (from, core, to): LinkId) -> Option<&mut LinkConnection> {
+        self.get(from, core, to).connection.as_deref_mut()
+    }
+
     fn get(&mut self, from: usize, core: CoreId, to: usize) -> &mut ClusterLink {
         &mut self.all[from][core.index()][to]
     }
 
     /// Closes a link, and dials it again at the given time.
-    fn close(&mut self, now: Instant, (from, core, to): (usize, CoreId, usize), dials_at: Instant) {
+    fn close(&mut self, now: Instant, (from, core, to): LinkId, dials_at: Instant) {
         let link = self.get(from, core, to);
-        (link.is_up, link.changed_at) = (false, now);
+        (link.connection, link.changed_at) = (None, now);
         (link.dials_at, link.backoff) = (dials_at, Backoff::default());
         self.dials_at[from] = self.dials_at[from].min(dials_at);
     }
 
-    fn push(&mut self, (from, core, to): (usize, CoreId, usize), mut item: InFlight) {
+    fn push(&mut self, (from, core, to): LinkId, mut item: InFlight) {
         self.arrives_at[to] = self.arrives_at[to].min(item.arrives_at);
         let in_flight = &mut self.get(from, core, to).in_flight;
         if let Some(last) = in_flight.back() {
@@ -82,6 +142,7 @@ impl ClusterLinks {
 impl ClusterWorld {
     /// Points the links of a core at the incarnations that this table lists.
     pub(super) fn update_links(&mut self, from: usize, core: CoreId, table: &SlotTable) {
+        self.links.causes[from].on_restart(self.now.monotonic);
         let mut targets = [None; NODES_MAX];
         // A node that replaces another has the higher id.
         for node in table.nodes() {
@@ -107,14 +168,14 @@ impl ClusterWorld {
         for core in self.cores_of(from) {
             for to in 0..self.processes.len() {
                 let link = self.links.get(from, core, to);
-                if link.is_up || link.target.is_none() {
+                if link.is_up() || link.target.is_none() {
                     continue;
                 }
                 if link.dials_at <= now && self.paused_since(from, core).is_none() {
                     self.dial_link(from, core, to);
                 }
                 let link = self.links.get(from, core, to);
-                if !link.is_up {
+                if !link.is_up() {
                     next = next.min(link.dials_at);
                 }
             }
@@ -136,18 +197,24 @@ impl ClusterWorld {
         if self.paused_since(to, core).is_some() {
             return;
         }
+        let is_older = self.scenario.has_older_node && (from == 0 || to == 0);
+        let protocol = ProtocolRange::SUPPORTED.highest - u8::from(is_older);
         let link = self.links.get(from, core, to);
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
-        link.is_up = true;
+        link.connection = Some(Box::new(LinkConnection::new(protocol)));
         link.in_flight.retain(|item| item.arrives_at <= now);
         self.has_been_silent |= down_for > Duration::from_secs(2);
         let linked = InFlight {
             arrives_at: self.later(60),
             sender: self.node_ids[from],
-            bytes: None,
+            message: None,
         };
         self.links.push((from, core, to), linked);
-        self.post(from, core, CoreInput::Linked(self.node_ids[to]));
+        let peer = self.node_ids[to];
+        let engine = &mut self.process_mut(from).worker(core).engine;
+        engine.set_peer_protocol(peer, protocol);
+        self.links.causes[from].on_restart(now);
+        self.post(from, core, CoreInput::Linked(peer));
     }
 
     pub(super) fn send(&mut self, from: usize, core: CoreId, to: NodeId, message: &PeerMessage) {
@@ -156,25 +223,60 @@ impl ClusterWorld {
             return;
         }
         let link = self.links.get(from, core, index);
-        if link.is_up && link.target.is_some_and(|(id, _)| id == to) {
-            let arrives_at = self.later(60);
-            let item = self.encode(from, arrives_at, message);
-            self.links.push((from, core, index), item);
+        let is_target = link.target.is_some_and(|(id, _)| id == to);
+        if let Some(connection) = link.connection.as_mut().filter(|_| is_target) {
+            connection.lists.on_queued(message);
+            connection
+                .queue
+                .push(self.now.monotonic, Box::new(message.clone()));
+            self.check_resend((from, core, index), message);
+            self.write_queued((from, core, index));
         }
     }
 
-    pub(super) fn encode(
+    /// Sends as much of a link's queue as its bandwidth allows.
+    pub(super) fn write_queued(&mut self, id: LinkId) {
+        let now = self.now.monotonic;
+        let path = self.links.slow_path.filter(|it| it.carries(id));
+        while let Some(link) = self.links.connection(id)
+            && (link.free_at <= now || path.is_none())
+        {
+            link.queue.on_written();
+            let is_merging = link.queue.is_merging();
+            let Some(message) = link.queue.pop() else {
+                return;
+            };
+            let outdated = link
+                .lists
+                .on_sent(&message, is_merging, link.queue.is_empty());
+            let (bytes, decoded) = link.write(&message);
+            let duration = path.map_or(Duration::ZERO, |it| it.duration_of(bytes));
+            link.free_at = now + duration;
+            if let Err(what) = outdated {
+                self.report(what);
+            }
+            for message in decoded {
+                let item = InFlight {
+                    arrives_at: self.later(60) + duration,
+                    sender: self.node_ids[id.0],
+                    message: Some(Box::new(message)),
+                };
+                self.links.push(id, item);
+            }
+        }
+    }
+
+    /// A message that bypasses its link.
+    pub(super) fn in_flight(
         &self,
         from: usize,
         arrives_at: Instant,
         message: &PeerMessage,
     ) -> InFlight {
-        let mut bytes = Vec::with_capacity(256);
-        bincode::serialize_into(&mut bytes, message).expect("it encodes");
         InFlight {
             arrives_at,
             sender: self.node_ids[from],
-            bytes: Some(bytes),
+            message: Some(Box::new(message.clone())),
         }
     }
 
@@ -212,13 +314,18 @@ impl ClusterWorld {
     }
 
     fn deliver(&mut self, node: usize, sending_core: CoreId, item: InFlight) {
-        if let Some(bytes) = item.bytes {
-            let message = bincode::deserialize(&bytes).expect("it decodes");
+        if let Some(message) = item.message {
+            self.links.causes[node].on_message(self.now.monotonic, &message);
             return self.on_peer_message(node, item.sender, message);
         }
+        self.links.causes[node].on_restart(self.now.monotonic);
+        let sender = NodeCore {
+            node: item.sender,
+            core: sending_core,
+        };
         // Any core may have lost messages from the sending core.
         for core in self.cores_of(node) {
-            self.post(node, core, CoreInput::Linked(item.sender));
+            self.post(node, core, CoreInput::LinkedFrom(sender));
         }
         // A node that reaches this one is probably reachable, so the accepting core dials at once.
         if let Some(process) = &self.processes[node] {
@@ -259,7 +366,7 @@ impl ClusterWorld {
             for (is_outbound, peer_core, link) in inbound.chain([(true, core, outbound)]) {
                 let silent_since = self.silent_since(peer, node, (peer, peer_core));
                 let heard_at = last_heartbeat(link.changed_at, silent_since.unwrap_or(now));
-                if is_blind || link.is_up && id == self.node_ids[peer] {
+                if is_blind || link.is_up() && id == self.node_ids[peer] {
                     silences.push(PeerSilence {
                         node: id,
                         is_outbound,
@@ -283,7 +390,7 @@ impl ClusterWorld {
         let link = self.links.get(from, core, to);
         let kept = self.random.index(link.in_flight.len() + 1);
         link.in_flight.truncate(kept);
-        if link.is_up {
+        if link.is_up() {
             let dials_at = self.later(300);
             self.links
                 .close(self.now.monotonic, (from, core, to), dials_at);
@@ -299,11 +406,11 @@ impl ClusterWorld {
                 self.links.close(now, (other, core, node), now);
                 self.links.get(other, core, node).in_flight.clear();
                 let link = self.links.get(node, core, other);
-                (link.target, link.is_up) = (None, false);
+                (link.target, link.connection) = (None, None);
                 if self.random.chance(300) {
                     let arrives_at = now + Duration::from_millis(self.random.below(LINGER_MS_MAX));
                     let last = std::mem::take(&mut link.in_flight).into_iter();
-                    let messages = last.filter(|item| item.bytes.is_some());
+                    let messages = last.filter(|item| item.message.is_some());
                     let late = messages.map(|item| (other, InFlight { arrives_at, ..item }));
                     self.links.reordered.extend(late);
                 }

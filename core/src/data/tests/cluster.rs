@@ -7,6 +7,7 @@ use std::time::Duration;
 
 mod invalid;
 mod lost_copies;
+mod repairs;
 mod sessions;
 
 use super::journal::{JournaledShard, ShardTestDisk, replay};

@@ -62,7 +62,8 @@ impl TestDataNode {
     fn take(&mut self) {
         for (core, arrivals) in self.cores.iter_mut().zip(&mut self.arrivals) {
             arrivals.extend(core.take().into_iter().map(|arrival| match arrival {
-                PeerArrival::Linked(_, direction) => TestArrival::Linked(direction),
+                PeerArrival::Linked(..) => TestArrival::Linked(Direction::Out),
+                PeerArrival::LinkedFrom(_) => TestArrival::Linked(Direction::In),
                 PeerArrival::Message(_, message) => TestArrival::Message(message.epoch.0),
                 PeerArrival::Lease(message) => panic!("unexpected {message:?}"),
             }));
@@ -122,10 +123,10 @@ fn publisher(bytes: usize) -> Arc<Publisher> {
     })
 }
 
-/// A registration that carries this publisher.
+/// A registration of this publisher, for a service of its own.
 fn put(number: u64, publisher: &Arc<Publisher>) -> Box<PeerMessage> {
     let content = ToData::Put {
-        data_info_id: DataInfoId::new("com.example.Orders", "", ""),
+        data_info_id: DataInfoId::new(&format!("com.example.Orders{number}"), "", ""),
         token: Token(number),
         publisher: Arc::clone(publisher),
     };
@@ -168,7 +169,7 @@ fn messages_of_a_core_arrive_in_order_at_one_remote_core() {
 
         for number in 0..1_000 {
             for core in &mut one.borrow_mut().cores {
-                core.send(NodeId(2), numbered_message(number));
+                core.send([(NodeId(2), numbered_message(number))]);
             }
         }
         until(|| {
@@ -215,9 +216,9 @@ fn both_sides_report_the_link_that_follows_a_reset() {
         link(&one, &other, 1).await;
 
         one.borrow().cores[0].links.reset(NodeId(2));
-        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(1));
+        one.borrow_mut().cores[0].send([(NodeId(2), numbered_message(1))]);
         link(&one, &other, 2).await;
-        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(2));
+        one.borrow_mut().cores[0].send([(NodeId(2), numbered_message(2))]);
         until(|| {
             let mut other = other.borrow_mut();
             other.take();
@@ -226,6 +227,23 @@ fn both_sides_report_the_link_that_follows_a_reset() {
         .await;
 
         assert_eq!(other.borrow().received(0), [2]);
+    });
+}
+
+#[test]
+fn a_link_that_arrives_before_the_first_slot_table_is_not_refused() {
+    run(|| async {
+        let (mut one, mut other) = (TestDataNode::start(1, 1), TestDataNode::start(2, 0));
+        one.connect_to(&other);
+        until(|| one.cores[0].links.is_up(NodeId(2))).await;
+
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        let core = PeerMessenger::start(&other.local, CoreId(0), 1, wake_handle);
+        other.cores.push(core.expect("a descriptor"));
+
+        until(|| !other.cores[0].is_quiet()).await;
+        let refused = other.local.link_table().counts().refused;
+        assert_eq!(refused[LinkRefusalReason::Unserved.as_str()], 0);
     });
 }
 
@@ -287,8 +305,8 @@ fn a_list_of_any_length_arrives_whole() {
         };
         let list = about(1, PeerPayload::ToSession(list));
 
-        one.borrow_mut().cores[0].send(NodeId(2), list.clone());
-        one.borrow_mut().cores[0].send(NodeId(2), numbered_message(2));
+        one.borrow_mut().cores[0].send([(NodeId(2), list.clone())]);
+        one.borrow_mut().cores[0].send([(NodeId(2), numbered_message(2))]);
         until(|| !other.borrow().cores[0].is_quiet()).await;
         let arrived = other.borrow_mut().cores[0].take();
 
@@ -302,7 +320,7 @@ fn a_list_of_any_length_arrives_whole() {
 }
 
 #[test]
-fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
+fn messages_after_a_reset_arrive_in_order() {
     const MESSAGE_COUNT: u64 = 4_000;
     run(|| async {
         let (one, other) = pair((1, 1));
@@ -312,14 +330,10 @@ fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
 
         let publisher = publisher(128 << 10);
         for number in 0..MESSAGE_COUNT {
-            one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
+            one.borrow_mut().cores[0].send([(NodeId(2), put(number, &publisher))]);
         }
-        let longest = Cell::new(0);
         until(|| {
             other.borrow_mut().take();
-            let links = one.borrow().local.link_table().links();
-            let queued = links.iter().map(|link| link.queue_bytes).sum();
-            longest.set(longest.get().max(queued));
             other.borrow().received(0).len() as u64 == MESSAGE_COUNT
         })
         .await;
@@ -327,7 +341,6 @@ fn messages_after_a_reset_arrive_in_order_and_are_encoded_lazily() {
         let other = other.borrow();
         assert_eq!(other.received(0), (0..MESSAGE_COUNT).collect::<Vec<_>>());
         assert_eq!(other.linked(0, Direction::In), 2);
-        assert!(longest.get() < 1 << 20, "{} bytes queued", longest.get());
         let sent = one.borrow().local.link_table().counts().sent_bytes;
         let received = other.local.link_table().counts().received_bytes;
         assert!(sent >= MESSAGE_COUNT * (128 << 10) && received >= MESSAGE_COUNT * (128 << 10));
@@ -342,17 +355,23 @@ fn a_paused_receiver_loses_nothing_and_buffers_little() {
         link(&one, &other, 1).await;
         let publisher = publisher(128 << 10);
         for number in 0..MESSAGE_COUNT {
-            one.borrow_mut().cores[0].send(NodeId(2), put(number, &publisher));
+            one.borrow_mut().cores[0].send([(NodeId(2), put(number, &publisher))]);
         }
 
         rt::sleep(Duration::from_secs(5)).await;
         let held = other.borrow().cores[0].queues.inbox.borrow().bytes;
+        let backlog = || {
+            let link = one.borrow().local.link_table().links().remove(0);
+            (link.queue_bytes, link.queue_age)
+        };
+        until(|| backlog().0 > 8 << 20 && backlog().1 >= Duration::from_secs(5)).await;
         until(|| {
             other.borrow_mut().take();
             other.borrow().received(0).len() as u64 == MESSAGE_COUNT
         })
         .await;
 
+        until(|| backlog() == (0, Duration::ZERO)).await;
         assert!(held <= limits::PEER_INBOX_BYTES_MAX + (256 << 10));
         assert!(held >= limits::PEER_INBOX_BYTES_MAX);
         let other = other.borrow();
@@ -371,10 +390,11 @@ impl LinkService for GarbageSender {
 
     fn on_notice(&self, _: &Rc<Peer>, _: LinkTopic, _: Vec<u8>) {}
 
-    fn write_stream(&self, _: &Peer, _: u64, _: &mut PeerEncoder, out: &mut Vec<u8>) {
+    fn write_stream(&self, _: &Peer, _: u64, _: &mut PeerEncoder, out: &mut Vec<u8>) -> u64 {
         if !self.0.replace(true) {
             out.extend(b"rubbish");
         }
+        0
     }
 }
 
@@ -432,6 +452,9 @@ fn late_messages_of_an_old_link_are_dropped() {
         send(2, &mut newest, 21),
     ];
 
-    assert_eq!(output, [Ok(()); 4]);
+    assert_eq!(
+        output,
+        [Ok(()), Ok(()), Err(StreamError::Superseded), Ok(())]
+    );
     assert_eq!(queues.inbox.borrow().arrivals.len(), 3);
 }

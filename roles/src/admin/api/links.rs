@@ -50,5 +50,6 @@ fn link(link: &LinkInfo) -> Value {
         "tls": link.is_tls,
         "ageMs": u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX),
         "queueBytes": link.queue_bytes,
+        "queueAgeMs": u64::try_from(link.queue_age.as_millis()).unwrap_or(u64::MAX),
     })
 }

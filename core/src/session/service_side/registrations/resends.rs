@@ -1,8 +1,9 @@
 //! Resends the changes that an owner has not confirmed, and answers the clients that wait too long.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::cluster::exchange::{ToData, Token};
+use crate::cluster::exchange::{Denial, ToData, Token};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
@@ -28,14 +29,15 @@ impl SessionRegistrations {
 
     /// Handles a change that the owner has not confirmed in time.
     ///
-    /// The change is resent only if no owner has confirmed anything recently: resending to a busy
-    /// owner would double its load. After `RESEND_DEFERRALS_MAX` timeouts it is resent anyway, in
-    /// case it was lost. Changes in a degraded slot are resent when it heals.
+    /// The change is resent only after `resend_after`, and if no owner has confirmed anything
+    /// recently: resending to a busy owner would double its load. After `RESEND_DEFERRALS_MAX`
+    /// timeouts that is no reason any more. Changes in a degraded slot are resent when it heals.
     pub(super) fn on_overdue(
         &mut self,
         now: Instant,
         token: Token,
         is_degraded: impl Fn(&DataInfoId) -> bool,
+        resend_after: impl Fn(&DataInfoId) -> Duration,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let is_crowded = self.changes.len() > limits::UNCONFIRMED_CHANGES_MAX;
@@ -54,17 +56,41 @@ impl SessionRegistrations {
             return;
         }
         change.timeouts = change.timeouts.saturating_add(1);
-        let is_due = now >= self.busy_until || change.timeouts >= limits::RESEND_DEFERRALS_MAX;
+        let waited = limits::RESEND_AFTER * change.timeouts;
+        let is_due = (change.is_retry || waited >= resend_after(&change.data_info_id))
+            && (now >= self.busy_until || change.timeouts >= limits::RESEND_DEFERRALS_MAX);
         if is_degraded && change.pending.is_some() {
             actions.push(RegistrationAction::AnswerWhenVisible {
                 data_info_id: change.data_info_id.clone(),
                 token,
             });
         } else if !is_degraded && is_due {
-            change.timeouts = 0;
+            (change.timeouts, change.is_retry) = (0, false);
             actions.extend(message.map(RegistrationAction::ToOwner));
         }
         self.changes.retry_at(now + limits::RESEND_AFTER, token);
+    }
+
+    /// Gives a registration and its unconfirmed predecessors the result of the change that replaced
+    /// it. An owner answers in order, so the send queue has merged them into that change.
+    #[cold]
+    pub(super) fn on_merged(
+        &mut self,
+        last: Token,
+        refused: Option<Denial>,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let (mut merged, mut next) = (Vec::new(), Some(last));
+        while let Some(token) = next
+            && let Some(change) = self.changes.find(token)
+            && matches!(change.change, ChangeKind::Put(_))
+        {
+            next = change.predecessor.take();
+            merged.push(token);
+        }
+        for token in merged.into_iter().rev() {
+            self.on_done(token, refused, actions);
+        }
     }
 
     /// Answers the client of an overdue change if the owner has confirmed a later registration of

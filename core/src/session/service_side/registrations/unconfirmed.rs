@@ -24,10 +24,14 @@ pub(super) struct UnconfirmedChange {
     pub(super) change: ChangeKind,
     /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
+    /// The registration that this change replaced before the owner answered it.
+    pub(super) predecessor: Option<Token>,
     /// The request that waits for the confirmation.
     pub(super) pending: Option<PendingResponse>,
     /// The number of timeouts since the change was last sent.
     pub(super) timeouts: u32,
+    /// The owner had no room for the change, so it is sent at its next timeout.
+    pub(super) is_retry: bool,
 }
 
 /// The content of a change.
@@ -91,8 +95,10 @@ impl UnconfirmedChanges {
             register_id,
             change,
             next: None,
+            predecessor: None,
             pending,
             timeouts: 0,
+            is_retry: false,
         });
         self.sent.push(token);
     }

@@ -1,0 +1,48 @@
+//! Records what a shard has dropped or may be missing, until `RepairHandler` has asked for it again.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::slots::{Epoch, Slot, TableVersion};
+use crate::machine::Instant;
+use crate::model::names::NodeId;
+
+/// The possible losses of one shard.
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// The sessions whose requests or responses were dropped. Bounded by slots times nodes.
+    pub(super) dropped: BTreeMap<(Slot, NodeId), DroppedInput>,
+    /// The takeovers that wait for other nodes.
+    pub(super) takeovers: BTreeMap<(Slot, Epoch), TakeoverWait>,
+    pub(super) checks_at: Instant,
+}
+
+/// What was dropped from one session's stream.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DroppedInput {
+    /// The table that the shard needs before it can accept the input.
+    pub(super) table_version: TableVersion,
+    /// It includes a resync, which a takeover may be waiting for.
+    pub(super) has_resync: bool,
+}
+
+/// How long a takeover has waited.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct TakeoverWait {
+    pub(super) since: Option<Instant>,
+    pub(super) has_queried_again: bool,
+}
+
+impl Losses {
+    /// Records that a full queue has dropped a request of a session, or the response to one.
+    #[cold]
+    pub(super) fn on_dropped(&mut self, slot: Slot, session: NodeId, input: DroppedInput) {
+        let dropped = self.dropped.entry((slot, session)).or_default();
+        dropped.table_version = dropped.table_version.max(input.table_version);
+        dropped.has_resync |= input.has_resync;
+    }
+
+    /// A takeover needs no timeout here, because it has its own.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        (!self.dropped.is_empty()).then_some(self.checks_at)
+    }
+}
