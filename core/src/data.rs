@@ -347,7 +347,11 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             Event::Seal => self.state.journal.seal(),
             // `Replicator` handles these, and a single node ignores them.
-            Event::Resync { .. } | Event::FromNode { .. } | Event::Table(_) | Event::Linked(_) => {}
+            Event::Resync { .. }
+            | Event::FromNode { .. }
+            | Event::Table(_)
+            | Event::Linked(_)
+            | Event::LinkedFrom(_) => {}
         }
     }
 
@@ -576,7 +580,9 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     fn flush(&mut self, now: Now, out: &mut Vec<Effect>) {
         if self.state.journal.is_gate_open() {
             self.send_gated(out);
-            self.state.outbox.answer_interests(&mut self.state.datums);
+            if !self.state.outbox.interests.is_empty() {
+                self.interests().answer_pending(now, out);
+            }
             self.build_notices();
         }
         let state = &mut *self.state;

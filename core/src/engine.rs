@@ -246,12 +246,21 @@ impl<O: Observer> Engine<O> {
         self.session.set_peer_protocol(node, protocol);
     }
 
-    /// The link to a peer was established, so messages that were in flight before may be lost.
+    /// This core's link to a peer was established, so its earlier messages to that peer may be lost.
     pub fn on_linked(&mut self, node: NodeId) {
         self.settle();
         self.handle_data_event(data::Event::Linked(node));
         self.route_data_effects();
         self.enqueue(session::Event::Linked(node));
+    }
+
+    /// The link from a core of a peer was established, so that core's earlier messages may be lost.
+    /// The driver calls it on every core.
+    pub fn on_linked_from(&mut self, sender: NodeCore) {
+        self.settle();
+        self.handle_data_event(data::Event::LinkedFrom(sender));
+        self.route_data_effects();
+        self.enqueue(session::Event::LinkedFrom(sender));
     }
 
     /// Sets the nodes that this isolated node cannot reach. The slots that depend on them are served
@@ -279,6 +288,14 @@ impl<O: Observer> Engine<O> {
                     self.output.disk.push((queue, operation))
                 }
                 data::Effect::Report(report) => self.output.reports.push(report),
+                // The shard asks its own session for a resync.
+                data::Effect::ToNode { node, message } if node == self.options.me.node => {
+                    if message.content.is_for_session() {
+                        let event = session::Event::FromNode { node, message };
+                        self.session
+                            .handle(self.now, event, &mut self.session_effects);
+                    }
+                }
                 data::Effect::ToNode { node, message } => self.output.peers.push((node, message)),
                 data::Effect::ToMeta(report) => self.output.owner_reports.push(report),
             }

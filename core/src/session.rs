@@ -556,6 +556,7 @@ impl Machine for Session {
             }
             Event::Table(table) => self.services(now, out).on_table(table),
             Event::Linked(node) => self.services(now, out).on_reconnected(node),
+            Event::LinkedFrom(sender) => self.services(now, out).on_linked_from(sender),
             Event::FromCenter(list) => self.services(now, out).on_center_list(list),
             Event::Congested { core, is_full } => self.service_side.on_congestion(core, is_full),
             Event::Meta(command) => self.on_meta_command(now, command, out),

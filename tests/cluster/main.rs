@@ -51,6 +51,7 @@ mod restart;
 mod runtime;
 mod rust_client;
 mod separate_roles;
+mod slow_links;
 mod slow_raft;
 mod sofa_operators;
 mod standstill;

@@ -367,6 +367,11 @@ fn journals_on_failing_disks_lose_no_live_publisher() {
 }
 
 #[test]
+fn slow_links_carry_only_the_newest_lists_and_no_repeated_request() {
+    clusters_hold_with(6, |it| it.has_slow_links && it.nodes > 1);
+}
+
+#[test]
 fn an_orderly_stop_drops_no_live_publisher() {
     clusters_hold_with(8, |it| it.has_stops && it.nodes > 1);
 }

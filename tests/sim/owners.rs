@@ -2,7 +2,7 @@
 //! all roles and of the membership, a model log in place of Raft, and clients that know what they
 //! published.
 //!
-//! Peer messages arrive in order, late or not at all, and a link may fail in one direction only.
+//! Peer messages arrive in order, late or not at all, and a link may be slow or fail in one direction.
 //! Clocks are skewed and get reset. Nodes crash, freeze, stop, are declared dead while alive, and
 //! return with or without their disks. Operators change the membership. Some worlds also have one
 //! lasting outage. The invariants are checked at every push and every second, and in the end the
@@ -24,9 +24,11 @@ mod outages;
 mod processes;
 mod pushes;
 mod remote_center;
+mod resends;
 mod rust_client;
 mod scenario;
 mod serving;
+mod slow_links;
 mod sockets;
 mod workers;
 

@@ -40,8 +40,11 @@ pub enum Event {
     },
     /// A newer slot table. A core's data shard receives it before the core's session does.
     Table(Arc<SlotTable>),
-    /// The link to this node was established. Messages in flight before that may be lost.
+    /// This core's link to a node was established. Its earlier messages to that node may be lost.
     Linked(NodeId),
+    /// The link from a core of another node was established. That core's earlier messages may be
+    /// lost.
+    LinkedFrom(NodeCore),
     /// A disk operation has completed.
     Disk {
         /// The disk queue that ran the operation.

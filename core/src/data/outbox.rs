@@ -36,13 +36,6 @@ impl SessionOutbox {
         !self.changed.is_empty() || !self.interests.is_empty()
     }
 
-    /// Builds the responses to all pending requests. They wait for the next journal write.
-    pub(super) fn answer_interests(&mut self, datums: &mut DatumStore) {
-        for interest in std::mem::take(&mut self.interests) {
-            self.gated.extend(interest.answer(datums));
-        }
-    }
-
     /// Discards everything about the services of a slot.
     pub(super) fn discard_slot(&mut self, slot: Slot, table: &SlotTable) {
         let is_in_slot = |id: &DataInfoId| table.slot_of(id) == slot;

@@ -9,6 +9,7 @@
 //! | `Reconciler` | merges resyncs and newer lists from other nodes into the datums |
 //! | `StreamSender` | sends snapshots and changes to replicas |
 //! | `ReplicaWriter` | applies an owner's snapshots and changes |
+//! | `RepairHandler` | makes up for the messages that a cut link or a full queue has lost |
 //! | `DigestChecker` | detects divergence between a session and the owner |
 
 mod acks;
@@ -18,10 +19,12 @@ pub(super) mod cluster;
 mod digests;
 mod dirty;
 mod gated;
+mod losses;
 mod memory;
 mod ownership;
 mod previous_replicas;
 mod reconcile;
+mod repairs;
 mod replica;
 mod streams;
 mod survivors;
@@ -35,6 +38,7 @@ use crate::cluster::exchange::ToData;
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::ToReplica;
+use crate::cluster::resend;
 use crate::cluster::resync::VisibleList;
 use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::limits;
@@ -50,7 +54,9 @@ use apply::ReplicaWriter;
 use cluster::ShardCluster;
 use digests::DigestChecker;
 use dirty::RetainedPut;
+use losses::DroppedInput;
 use ownership::SessionInput;
+use repairs::RepairHandler;
 use replica::{ReplicaProgress, ReplicaUpdate};
 use streams::StreamSender;
 use takeover::TakeoverHandler;
@@ -87,6 +93,10 @@ impl<'a> Replicator<'a> {
         StreamSender::new(self.state, self.cluster)
     }
 
+    fn repairs(&mut self) -> RepairHandler<'_> {
+        RepairHandler::new(self.state, self.cluster)
+    }
+
     fn replica(&mut self) -> ReplicaWriter<'_> {
         ReplicaWriter::new(self.state)
     }
@@ -95,24 +105,24 @@ impl<'a> Replicator<'a> {
         match event {
             Event::FromSession { session, message } => {
                 let slot = self.cluster.table.slot_of(message.data_info_id());
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Request(message), out);
+                self.on_input(now, slot, session, SessionInput::Request(message), out);
             }
             Event::Resync {
                 session,
                 slot,
                 resync,
             } => {
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Resync(*resync), out);
+                self.on_input(now, slot, session, SessionInput::Resync(*resync), out);
             }
             Event::FromNode { node, message } => self.on_peer_message(now, node, *message, out),
             Event::Table(table) => self.on_table(now, table, out),
             Event::Linked(node) => {
-                // Messages in flight may be lost, so every stream to that node starts again.
-                for slot in self.cluster.local_slots() {
-                    self.sender().restart_stream(node, slot, out);
-                }
+                let slots = self.cluster.local_slots();
+                self.repairs().on_linked(node, slots, out);
+            }
+            Event::LinkedFrom(sender) => {
+                let slots = resend::slots_of_link(&self.cluster.table, sender);
+                self.repairs().on_linked(sender.node, slots, out);
             }
             event => self.writer().on_event(now, event, out),
         }
@@ -123,6 +133,7 @@ impl<'a> Replicator<'a> {
         self.writer().restart().on_timeout(now, out);
         self.end_grace_periods(now, out);
         self.takeover().on_timeout(now, out);
+        self.repairs().on_timeout(now.monotonic, out);
         protection::end_holds(&mut self.writer(), now);
         self.writer().restart().renew_uncertain(now);
         self.sender().flush(now.monotonic, out);
@@ -156,11 +167,7 @@ impl<'a> Replicator<'a> {
             FenceVerdict::Accepted => self.dispatch(now, node, message, out),
             // Meta sends every table to every node, so the side that is behind catches up unasked.
             FenceVerdict::Dropped | FenceVerdict::Refused => {}
-            FenceVerdict::Held => {
-                if cluster.deferred.len() < limits::HELD_PEER_MESSAGES_MAX {
-                    cluster.deferred.push_back((node, message));
-                }
-            }
+            FenceVerdict::Held => self.repairs().hold(node, message, out),
         }
     }
 
@@ -171,12 +178,11 @@ impl<'a> Replicator<'a> {
         match message.content {
             PeerPayload::ToData(request) => self.on_request(now, slot, session, request, out),
             PeerPayload::Resync(resync) => {
-                self.takeover()
-                    .on_input(now, slot, session, SessionInput::Resync(resync), out);
+                self.on_input(now, slot, session, SessionInput::Resync(resync), out);
             }
             PeerPayload::Digests(digests) if digests.is_only_for(slot) => {
                 let digest = SessionInput::Digest(digests.get(slot));
-                self.takeover().on_input(now, slot, session, digest, out);
+                self.on_input(now, slot, session, digest, out);
             }
             PeerPayload::Digests(digests) => {
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
@@ -224,13 +230,32 @@ impl<'a> Replicator<'a> {
         out: &mut Vec<Effect>,
     ) {
         let retained = RetainedPut::of(session.node, &request);
-        self.takeover()
-            .on_input(now, slot, session, SessionInput::Request(request), out);
+        self.on_input(now, slot, session, SessionInput::Request(request), out);
         if let Some(put) = retained
             && let Some(owned) = self.cluster.owned_mut(slot)
         {
             owned.on_retained(put);
         }
+    }
+
+    /// Passes a session's input to the owner of the slot, and records it if it may be dropped there.
+    fn on_input(
+        &mut self,
+        now: Now,
+        slot: Slot,
+        session: NodeCore,
+        input: SessionInput,
+        out: &mut Vec<Effect>,
+    ) {
+        let owned = self.cluster.owned(slot);
+        if let Some(owned) = owned.filter(|it| it.is_input_full()) {
+            let dropped = DroppedInput {
+                has_resync: owned.is_following() && matches!(input, SessionInput::Resync(_)),
+                ..DroppedInput::default()
+            };
+            self.cluster.losses.on_dropped(slot, session.node, dropped);
+        }
+        self.takeover().on_input(now, slot, session, input, out);
     }
 
     /// Applies a message from the owner of a slot that this node replicates, and acknowledges it.

@@ -26,17 +26,17 @@ pub const REPORTS_PER_CHANGE_MAX: usize = 1_024;
 /// How long a node may be down before its replicas are rebuilt on other nodes, for slots that at
 /// least two nodes still have.
 pub const REFILL_AFTER: Duration = Duration::from_secs(600);
-/// Maximum number of session messages held per slot while its owner is taking over. Sessions resend
-/// the excess.
+/// Maximum number of session messages held per slot while its owner is taking over. The owner asks
+/// for the excess again.
 pub const HELD_PER_SLOT_MAX: usize = 4096;
-/// Maximum number of responses per slot that wait for the first replica. Sessions resend the
-/// requests of the excess.
+/// Maximum number of responses per slot that wait for the first replica. The owner asks for the
+/// requests of the excess again.
 pub const UNREPLICATED_PER_SLOT_MAX: usize = 64 << 10;
 /// From this number of waiting responses on, a slot drops those that repeat another. A replica that
 /// is up rarely lets so many accumulate.
 pub const UNREPLICATED_COMPACTION_MIN: usize = 128;
-/// Maximum number of peer messages per core that wait for a newer slot table. Senders resend the
-/// excess.
+/// Maximum number of peer messages per core that wait for a newer slot table. The excess is asked
+/// for again.
 pub const HELD_PEER_MESSAGES_MAX: usize = 16 << 10;
 /// Maximum number of previous replicas recorded per slot; more than the replica count.
 pub const PREVIOUS_REPLICAS_MAX: usize = 4;
@@ -46,7 +46,7 @@ pub const PREVIOUS_REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 /// Membership that has not changed for this long is stable: any node that died with the others has
 /// long been detected.
 pub const MEMBERSHIP_STABLE_AFTER: Duration = Duration::from_secs(60);
-/// Interval at which an owner repeats its resync request to a session that has not responded.
+/// Interval at which an owner that waits for resyncs checks its deadlines.
 pub const RESYNC_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an owner that was first replica waits for the resync of a session that is up but
 /// silent.

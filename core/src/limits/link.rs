@@ -44,8 +44,16 @@ pub const LINK_ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub const LINK_EXIT_PROBE_DELAY: Duration = LINK_RETRY_MIN.saturating_mul(2);
 /// Maximum number of probes after a link has dropped. After that, the node's lease decides.
 pub const LINK_EXIT_PROBES_MAX: usize = 10;
-/// Maximum number of concurrent incoming handshakes. A further connection is refused.
-pub const LINK_HANDSHAKES_MAX: usize = 64;
+/// Maximum number of concurrent incoming handshakes. A further connection waits for a place.
+pub const LINK_HANDSHAKES_MAX: usize = 256;
+/// A handshake that has taken this long loses its place to a waiting connection. That connection
+/// then still has time for its own handshake.
+pub const LINK_HANDSHAKE_GRACE: Duration = Duration::from_millis(2_500);
+/// How long an accepted data link waits for the first slot table of this node. The other nodes get
+/// that table at about the same time, and dial at once.
+pub const LINK_FIRST_TABLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval at which an accepted connection checks whether it has to wait any longer.
+pub const LINK_ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum number of links per node, over all its executors: a few for each core of each other
 /// node.
 pub const LINKS_MAX: usize = 16 << 10;
@@ -65,8 +73,12 @@ pub const LINK_QUEUE_FULL_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_REQUESTS_MAX: usize = 16 << 10;
 /// Maximum number of one peer's requests being handled at a time. Beyond it, the link is not read.
 pub const LINK_INBOUND_REQUESTS_MAX: usize = 1 << 10;
-/// Maximum number of accepted links that wait for their executor to take them over.
-pub const LINK_HANDOFFS_MAX: usize = 1 << 10;
+/// Maximum number of accepted links that wait for their executor to take them over. One core may
+/// get the links of all cores of all other nodes at once.
+pub const LINK_HANDOFFS_MAX: usize = LINKS_MAX;
+/// Maximum bytes that the kernel holds for a link and has not sent yet. The rest waits in the send
+/// queue, where it is merged and measured.
+pub const LINK_UNSENT_BYTES_MAX: u32 = 128 << 10;
 /// Size of a batch of peer messages in one frame; a larger message is sent alone. Small enough for
 /// a pooled buffer, and large enough to amortize a header and a write.
 pub const LINK_BATCH_BYTES: usize = POOLED_BUFFER_BYTES_MAX / 2;
@@ -78,6 +90,25 @@ pub const LINK_STREAM_FRAME_BYTES_MAX: usize = u32::MAX as usize;
 /// everything is resynchronized. A resync sends a few messages per service on the core, and must
 /// fit.
 pub const PEER_OUTBOX_MESSAGES_MAX: usize = 4 * SERVICES_PER_CORE_MAX;
+/// Maximum bytes that one core queues for a node beyond one copy of the current state, such as
+/// removals. Beyond it, the link is closed.
+pub const PEER_OUTBOX_OBSOLETE_BYTES_MAX: usize = 32 << 20;
+/// The messages for a node are merged once one of them has waited this long.
+pub const PEER_OUTBOX_MERGE_AFTER: Duration = Duration::from_millis(50);
+/// A link is closed when a message has waited this long without progress of the link.
+pub const PEER_OUTBOX_AGE_MAX: Duration = Duration::from_secs(30);
+/// The bytes that a link must send to make progress. Heartbeats alone are too few.
+pub const PEER_OUTBOX_PROGRESS_BYTES_MIN: u64 = 32 << 10;
+/// Delay before an unanswered request is sent again over a link that was not cut. Such a link
+/// loses nothing, so this only limits the damage of a bug.
+pub const PEER_RESEND_AFTER: Duration = Duration::from_secs(300);
+/// The same for a node below protocol 5, which drops requests from its full queues without notice.
+pub const OLDER_PEER_RESEND_AFTER: Duration = Duration::from_secs(10);
+/// Delay before a previous replica below protocol 5 is queried a second time, which leaves it time
+/// to answer before the takeover ends.
+pub const OLDER_PEER_QUERY_AFTER: Duration = Duration::from_secs(5);
+/// Interval at which a shard checks whether it can ask again for what it has dropped.
+pub const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum bytes of received peer messages that a core has not processed yet. Beyond it, no link is
 /// read.
 pub const PEER_INBOX_BYTES_MAX: usize = 16 << 20;

@@ -94,7 +94,8 @@ pub const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// A renewal raises a version by at least this much time. Versions that are ahead of the clock
 /// advance by one millisecond per degraded list.
 pub const RENEWAL_STEP_MS: u64 = 64;
-/// Delay before an unconfirmed change or an unanswered interest is resent to the owner.
+/// Interval at which an unconfirmed change or an unanswered interest is checked. A single node
+/// resends it then; a cluster node waits for `PEER_RESEND_AFTER`.
 pub const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// After this many resend intervals, a change is resent even while owners are confirming other
 /// changes.

@@ -12,7 +12,7 @@ use crate::meta::overrides::Ending;
 use crate::meta::{MetaCommand, MetaState};
 use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 use crate::query::AdminCommand;
 
@@ -88,8 +88,11 @@ pub enum Event {
     FromCenter(CenterList),
     /// A newer slot table. The core's data shard must receive it before the session.
     Table(Arc<SlotTable>),
-    /// The link to a node was established, so earlier messages in either direction may be lost.
+    /// This core's link to a node was established. Its earlier messages to that node may be lost.
     Linked(NodeId),
+    /// The link from a core of another node was established. That core's earlier messages may be
+    /// lost.
+    LinkedFrom(NodeCore),
     /// The channel to another core became full, or has room again.
     Congested {
         /// The receiving core.

@@ -9,6 +9,7 @@ mod centers;
 mod cluster;
 mod degraded;
 mod interests;
+mod list_requests;
 mod overrides;
 mod prefetch;
 mod queries;
@@ -25,9 +26,10 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::data::Data;
 use crate::gateway::Revocation;
+use crate::limits;
 use crate::machine::Now;
 use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId, RegisterId};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
@@ -154,6 +156,7 @@ impl ServiceHandler<'_> {
                 publishers,
             } => {
                 if let Some(mut cluster) = self.cluster() {
+                    cluster.on_list_answer(&data_info_id);
                     cluster.record_missing(&data_info_id, version, &publishers);
                 }
                 let side = &mut *self.side;
@@ -168,6 +171,10 @@ impl ServiceHandler<'_> {
                 }
             }
             ToSession::Unchanged { data_info_id, .. } => {
+                if let Some(mut cluster) = self.cluster() {
+                    cluster.on_list_answer(&data_info_id);
+                }
+                let side = &mut *self.side;
                 side.interests
                     .on_unchanged(data_info_id, &mut side.interest_actions);
             }
@@ -277,9 +284,16 @@ impl ServiceHandler<'_> {
         self.perform_interest_actions(None);
     }
 
-    /// Restarts the streams to a node after messages to or from it may have been lost.
+    /// Restarts the streams to a node after messages to it may have been lost.
     pub(super) fn on_reconnected(&mut self, node: NodeId) {
         if let Some(slots) = self.cluster().map(|mut it| it.resync_with(node)) {
+            self.resume_streams(&slots);
+        }
+    }
+
+    /// Repeats the requests whose responses or notices a peer's link may have lost.
+    pub(super) fn on_linked_from(&mut self, sender: NodeCore) {
+        if let Some(slots) = self.cluster().map(|mut it| it.follow_link(sender)) {
             self.resume_streams(&slots);
         }
     }
@@ -292,13 +306,21 @@ impl ServiceHandler<'_> {
 
     pub(super) fn handle_timeout(&mut self) {
         let now = self.now;
-        if let Some(mut cluster) = self.cluster() {
-            cluster.handle_timeout();
+        if let Some(resynced) = self.cluster().map(|mut it| it.handle_timeout()) {
+            self.repeat_requests(&resynced);
         }
-        let side = &mut *self.side;
+        let (side, context) = (&mut *self.side, &*self.context);
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
-        side.registrations
-            .handle_timeout(now, is_degraded, &mut side.registration_actions);
+        let resend_after = |id: &DataInfoId| match &side.cluster {
+            Some(cluster) => cluster.resend_after(context, id),
+            None => limits::RESEND_AFTER,
+        };
+        side.registrations.handle_timeout(
+            now,
+            is_degraded,
+            resend_after,
+            &mut side.registration_actions,
+        );
         self.perform_registration_actions();
         let side = &mut *self.side;
         let is_degraded = |id: &DataInfoId| side.degraded.slots.contains(id);
@@ -513,12 +535,8 @@ impl ServiceHandler<'_> {
         if slots.is_empty() {
             return;
         }
+        self.repeat_requests(slots);
         let count = self.context.identity.slot_count();
-        let is_selected = |id: &DataInfoId| slots.contains(&count.slot_of(id.ring_hash()));
-        self.side
-            .registrations
-            .resend_unconfirmed(is_selected, &mut self.side.registration_actions);
-        self.perform_registration_actions();
         // Interests go last: an owner that is already serving would answer without those changes.
         let now = self.now.monotonic;
         let (interests, actions) = self.interests_in(None);
@@ -526,6 +544,22 @@ impl ServiceHandler<'_> {
             interests.resend_interests(now, count.hashes(slot), actions);
         }
         self.perform_interest_actions(None);
+    }
+
+    /// Resends the unconfirmed changes of these slots, and lets the unanswered requests for their
+    /// lists be repeated.
+    fn repeat_requests(&mut self, slots: &BTreeSet<Slot>) {
+        if slots.is_empty() {
+            return;
+        }
+        let (side, count) = (&mut *self.side, self.context.identity.slot_count());
+        let is_selected = |id: &DataInfoId| slots.contains(&count.slot_of(id.ring_hash()));
+        if let Some(cluster) = &mut side.cluster {
+            cluster.list_requests.forget(is_selected);
+        }
+        side.registrations
+            .resend_unconfirmed(is_selected, &mut side.registration_actions);
+        self.perform_registration_actions();
     }
 
     fn perform_registration_actions(&mut self) {

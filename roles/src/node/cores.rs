@@ -262,8 +262,10 @@ async fn prepare_core(
     );
     let net = net.map_err(|error| listener_failed("Bolt", assignment, &error))?;
     let links = plan.local.as_ref();
-    let links =
-        links.map(|local| CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone()));
+    let links = links.map(|local| {
+        let charge = plan.setup.session_options.memory.charge();
+        CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone(), charge)
+    });
     let data_center = &plan.setup.session_options.data_center;
     let federation = Federation::new(
         assignment.wake_handle.clone(),

@@ -321,7 +321,7 @@ impl Worker {
                 engine.enqueue(session::Event::FromCore { core, message })
             }
             (_, MeshMessage::FromNode(node, message)) => engine.on_peer_message(node, message),
-            (_, MeshMessage::Linked(node)) => engine.on_linked(node),
+            (_, MeshMessage::LinkedFrom(sender)) => engine.on_linked_from(sender),
             (_, MeshMessage::Lease(message)) => {
                 apis.gateway.on_lease_event(LeaseEvent::Message(message))
             }

@@ -21,7 +21,7 @@ use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::meta::config::ConfigCommand;
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::{Form, InstanceFilter};
@@ -38,8 +38,8 @@ pub(crate) enum MeshMessage {
     Session(CoreMessage),
     /// Between data cores: a peer's message about a slot of the receiving core.
     FromNode(NodeId, Box<PeerMessage>),
-    /// Between data cores: this peer reconnected, so its earlier messages may be lost.
-    Linked(NodeId),
+    /// Between data cores: this core of a peer reconnected, so its earlier messages may be lost.
+    LinkedFrom(NodeCore),
     /// Between data cores: a request or a response about a lease.
     Lease(Box<LeaseMessage>),
     /// Between data cores: a poll of a Nacos client with UDP pushes, or its response.

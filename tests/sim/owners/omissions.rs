@@ -115,7 +115,9 @@ impl Observer for OmittingObserver {
     fn on_data_event(&mut self, now: Now, _data: &Data, event: &mut data::Event) -> bool {
         self.trace(now, "data receives", event);
         match event {
-            data::Event::Linked(_) => return self.omitted != Some(OmittedRule::ReplicatedAgain),
+            data::Event::Linked(_) | data::Event::LinkedFrom(_) => {
+                return self.omitted != Some(OmittedRule::ReplicatedAgain);
+            }
             data::Event::FromSession { message, .. } => self.omit_from_request(message),
             data::Event::Resync { resync, .. } => self.omit_from_resync(resync),
             data::Event::FromNode {
@@ -232,7 +234,7 @@ impl ClusterWorld {
             }
             (Some(OmittedRule::OneStream), PeerPayload::Resync(_)) => {
                 let at = self.later(1_000);
-                let late = self.encode(from, at, peer_message);
+                let late = self.in_flight(from, at, peer_message);
                 self.links.reordered.push((to, late));
                 true
             }
@@ -292,7 +294,7 @@ impl ClusterWorld {
                     }),
                     ..peer_message.clone()
                 };
-                let late = self.encode(from, at, &over);
+                let late = self.in_flight(from, at, &over);
                 self.links.reordered.push((to, late));
             }
             _ => {}

@@ -71,6 +71,10 @@ pub(crate) struct Scenario {
     pub(crate) has_stops: bool,
     /// Whether the disks of the journals fill up, freeze, tear writes and lose power.
     pub(crate) has_disk_faults: bool,
+    /// Whether the data links between two nodes have little bandwidth at times.
+    pub(crate) has_slow_links: bool,
+    /// Whether the links of the first node use the previous protocol version.
+    pub(crate) has_older_node: bool,
     pub(crate) has_remote_center: bool,
     /// Whether half of the clients use the Rust client.
     pub(crate) has_rust_clients: bool,
@@ -103,6 +107,8 @@ impl Scenario {
             has_operators: seed % 8 == 7,
             has_stops: random.chance(200),
             has_disk_faults: random.chance(200) && !has_remote_center,
+            has_slow_links: seed % 3 == 1,
+            has_older_node: seed % 5 == 2,
             has_remote_center,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),

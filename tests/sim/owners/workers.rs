@@ -10,7 +10,7 @@ use rollcall_core::data;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::Event;
-use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
+use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::session;
 
 use super::journals::JournalDisk;
@@ -25,8 +25,10 @@ const ACKNOWLEDGEMENT_DELAY_MAX: Duration = Duration::from_millis(60);
 pub(super) enum CoreInput {
     Session(session::Event),
     FromNode(NodeId, Box<PeerMessage>),
-    /// A link to or from this node is up.
+    /// The core's link to this node is up.
     Linked(NodeId),
+    /// The link from this core of another node is up.
+    LinkedFrom(NodeCore),
     Table {
         table: Arc<SlotTable>,
         incarnation: Incarnation,
@@ -201,7 +203,11 @@ impl ClusterWorld {
             CoreInput::Linked(other) if omitted == Some(OmittedRule::ResentAfterLink) => {
                 engine.handle_data_event(data::Event::Linked(other));
             }
+            CoreInput::LinkedFrom(other) if omitted == Some(OmittedRule::ResentAfterLink) => {
+                engine.handle_data_event(data::Event::LinkedFrom(other));
+            }
             CoreInput::Linked(other) => engine.on_linked(other),
+            CoreInput::LinkedFrom(other) => engine.on_linked_from(other),
             CoreInput::Table {
                 table,
                 incarnation,

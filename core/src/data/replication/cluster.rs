@@ -9,6 +9,7 @@ use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::replication::Position;
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
+use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
@@ -16,6 +17,7 @@ use crate::support::budget::MemoryBudget;
 
 use super::backlog::SnapshotBacklog;
 use super::gated::GatedSlots;
+use super::losses::{DroppedInput, Losses};
 use super::memory::ClusterMemory;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
 use super::replica::ReplicaProgress;
@@ -61,6 +63,8 @@ pub(in crate::data) struct ShardCluster {
     pub(super) gated: GatedSlots,
     /// Peer messages that wait for a newer table.
     pub(super) deferred: VecDeque<(NodeId, PeerMessage)>,
+    /// What was dropped from a full queue, and has to be asked for again.
+    pub(super) losses: Losses,
     /// Slots whose replica data arrived before the table that assigns them to this node.
     pub(super) replicated_early: BTreeSet<Slot>,
     /// Slots that this node does not need any more, but may still have data of.
@@ -109,6 +113,7 @@ impl ShardCluster {
             backlog: SnapshotBacklog::default(),
             gated: GatedSlots::default(),
             deferred: VecDeque::new(),
+            losses: Losses::default(),
             replicated_early: BTreeSet::new(),
             released: BTreeSet::new(),
             resyncing: BTreeSet::new(),
@@ -160,6 +165,7 @@ impl ShardCluster {
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
         let timeouts = retries.chain(graces).chain(snapshots);
+        let timeouts = timeouts.chain(self.losses.next_timeout());
         timeouts.chain(self.memory.next_timeout()).min()
     }
 
@@ -277,7 +283,7 @@ impl ShardCluster {
         Effect::ToNode { node, message }
     }
 
-    /// Asks the session on another node to resync a slot, unless it is down.
+    /// Asks a session to resync a slot and to repeat its unanswered requests, unless it is down.
     pub(super) fn request_resync(&self, slot: Slot, node: NodeId) -> Option<Effect> {
         let incarnation = self.table.session(node)?;
         let epoch = self.table.row(slot).epoch;
@@ -398,7 +404,13 @@ impl Topology for ShardCluster {
         };
         match owned.send_or_queue(session, message) {
             Some(message) => out.extend(self.to_session(slot, session, message)),
-            None => self.backlog.prioritize(slot),
+            None => {
+                if owned.unreplicated_count() >= limits::UNREPLICATED_PER_SLOT_MAX {
+                    self.losses
+                        .on_dropped(slot, session.node, DroppedInput::default());
+                }
+                self.backlog.prioritize(slot);
+            }
         }
     }
 

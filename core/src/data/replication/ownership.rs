@@ -34,7 +34,7 @@ pub(super) enum OwnerPhase {
     Resyncing {
         /// The sessions that have resynced, with their incarnations.
         resynced: BTreeMap<NodeId, Incarnation>,
-        /// When the others are asked again.
+        /// When the deadlines are checked next.
         retry_at: Instant,
         /// From then on, an owner that has everything ever sent stops waiting for them.
         deadline: Instant,
@@ -164,10 +164,15 @@ impl Ownership {
         matches!(self.phase, OwnerPhase::Following { .. })
     }
 
-    /// Queues session input until the owner is complete. Input beyond the limit is dropped, and the
-    /// session resends it.
+    /// Whether further session input would be dropped instead of queued.
+    pub(super) fn is_input_full(&self) -> bool {
+        self.queued_input.len() >= limits::HELD_PER_SLOT_MAX
+    }
+
+    /// Queues session input until the owner is complete, unless the queue is full.
     pub(super) fn queue_input(&mut self, session: NodeCore, input: SessionInput) {
-        if self.queued_input.len() < limits::HELD_PER_SLOT_MAX {
+        if !self.is_input_full() {
+            // Bounded by `is_input_full`.
             self.queued_input.push_back((session, input));
         }
     }

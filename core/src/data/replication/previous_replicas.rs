@@ -52,9 +52,9 @@ impl PreviousReplicaQuery {
         due
     }
 
-    /// Allows all nodes to be queried again, because a request may be lost.
-    pub(super) fn reset_queried(&mut self) {
-        self.queried.clear();
+    /// Allows a node to be queried again, because the request or its response may be lost.
+    pub(super) fn reset_queried(&mut self, node: NodeId) {
+        self.queried.retain(|queried| *queried != node);
     }
 
     pub(super) fn on_response(&mut self, node: NodeId) {

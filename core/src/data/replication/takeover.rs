@@ -233,7 +233,7 @@ impl<'a> TakeoverHandler<'a> {
     }
 
     /// Asks each previous replica that is up for the lists that are newer than this node's.
-    fn query_previous_replicas(&mut self, slot: Slot, out: &mut Vec<Effect>) {
+    pub(super) fn query_previous_replicas(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let table = Arc::clone(&self.cluster.table);
         let Some(owned) = self.cluster.owned_mut(slot) else {
             return;
@@ -320,8 +320,7 @@ impl<'a> TakeoverHandler<'a> {
         }
     }
 
-    /// Repeats the requests to sessions and previous replicas that have not responded, and
-    /// completes the takeovers that may stop waiting for them.
+    /// Completes the takeovers that may stop waiting for sessions and previous replicas.
     pub(super) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
         let cluster = &mut *self.cluster;
         let (mut timed_out, mut retried) = (Vec::new(), Vec::new());
@@ -340,15 +339,9 @@ impl<'a> TakeoverHandler<'a> {
                 continue;
             }
             *retry_at = now.monotonic + limits::RESYNC_REQUEST_INTERVAL;
-            owned.previous_replicas.reset_queried();
             retried.push(slot);
-            let owned = cluster.owned(slot).into_iter();
-            let pending = owned.flat_map(|owned| owned.phase.pending_sessions(&cluster.table));
-            let remote = pending.filter(|&node| node != cluster.identity.me.node);
-            out.extend(remote.filter_map(|node| cluster.request_resync(slot, node)));
         }
         for slot in retried {
-            self.query_previous_replicas(slot, out);
             self.complete_if_resynced(now, slot, out);
         }
         for slot in timed_out {

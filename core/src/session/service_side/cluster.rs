@@ -10,16 +10,18 @@ mod digests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
+use crate::cluster::resend;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
-use crate::model::names::{DataInfoId, Incarnation, NodeId};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::publisher::Publisher;
 use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
@@ -29,6 +31,7 @@ use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use super::interests::Interests;
+use super::list_requests::{ListRequest, ListRequests};
 use super::registrations::SessionRegistrations;
 use departed::{DepartedPublishers, DepartureRecorder};
 use digests::DigestCursor;
@@ -47,6 +50,9 @@ pub(super) struct SessionCluster {
     held: VecDeque<(NodeId, PeerMessage)>,
     /// The registrations in flight that this node's replicas will need.
     pub(super) retained: RetainedPuts,
+    /// The slots whose owners have asked for a resync in this turn.
+    resyncs_due: BTreeSet<Slot>,
+    pub(super) list_requests: ListRequests,
     digests: DigestCursor,
     digests_due: Instant,
 }
@@ -78,6 +84,8 @@ impl SessionCluster {
             departed: DepartedPublishers::new(seed),
             held: VecDeque::new(),
             retained: RetainedPuts::default(),
+            resyncs_due: BTreeSet::new(),
+            list_requests: ListRequests::default(),
             digests: DigestCursor::default(),
             digests_due: Instant::default(),
         }
@@ -85,7 +93,20 @@ impl SessionCluster {
 
     /// Tombstones need no timer of their own, because digests are due often enough.
     pub(super) fn next_timeout(&self) -> Instant {
-        self.digests_due
+        if self.resyncs_due.is_empty() {
+            self.digests_due
+        } else {
+            Instant::default()
+        }
+    }
+
+    /// How long a request about a service stays unanswered before it counts as lost.
+    pub(super) fn resend_after(&self, context: &SessionContext, id: &DataInfoId) -> Duration {
+        resend::timeout(&context.protocols, self.owner_of(id))
+    }
+
+    fn owner_of(&self, id: &DataInfoId) -> NodeId {
+        self.table.row(self.table.slot_of(id)).owner
     }
 
     /// The fraction of the slots that `node` does not own, from 0 to 1.
@@ -147,6 +168,16 @@ impl SessionClusterHandler<'_> {
         slots
     }
 
+    /// Restarts the streams of the slots whose owner sends over this link, and returns these slots.
+    /// The owner has received everything, so a digest replaces a resync that it may have asked for.
+    pub(super) fn follow_link(&mut self, sender: NodeCore) -> BTreeSet<Slot> {
+        let table = &self.cluster.table;
+        let carried = resend::slots_of_link(table, sender);
+        let slots = self.local_slots(carried.filter(|&it| table.row(it).owner == sender.node));
+        self.follow_owners(&slots);
+        slots
+    }
+
     /// Checks a peer message against the table. Returns its content if it is a current message from
     /// the owner of a service.
     pub(super) fn receive(&mut self, node: NodeId, message: PeerMessage) -> Option<ToSession> {
@@ -166,7 +197,9 @@ impl SessionClusterHandler<'_> {
                     *newest = message.table_version.max(*newest);
                     return Some(content);
                 }
-                PeerPayload::ResyncRequest => self.resync([message.slot]),
+                PeerPayload::ResyncRequest => {
+                    self.cluster.resyncs_due.insert(message.slot);
+                }
                 _ => debug_assert!(
                     false,
                     "{node:?}: a message for an owner reached the session role"
@@ -174,6 +207,7 @@ impl SessionClusterHandler<'_> {
             },
             // Meta sends every table to every node, so the side that is behind catches up by itself.
             FenceVerdict::Dropped | FenceVerdict::Refused => {}
+            // The excess is not missed: the table that makes it valid also restarts its stream.
             FenceVerdict::Held => {
                 if self.cluster.held.len() < limits::HELD_PEER_MESSAGES_MAX {
                     self.cluster.held.push_back((node, message));
@@ -198,6 +232,11 @@ impl SessionClusterHandler<'_> {
             removal.precedence =
                 removed.insert(self.now, data_info_id, register_id, removal.precedence);
         }
+        match &message {
+            ToData::Interest { data_info_id, have } if !self.may_ask(data_info_id, *have) => return,
+            ToData::NoInterest { data_info_id } => self.cluster.list_requests.cancel(data_info_id),
+            _ => {}
+        }
         let slot = self.context.identity.slot(message.data_info_id());
         if let ToData::Put {
             data_info_id,
@@ -214,6 +253,23 @@ impl SessionClusterHandler<'_> {
             }
         }
         self.send(slot, PeerPayload::ToData(message));
+    }
+
+    /// Records a request for a list. Returns false if the same request is under way.
+    fn may_ask(&mut self, id: &DataInfoId, have: DatumVersion) -> bool {
+        let viewed = self.interests.version(id).unwrap_or(DatumVersion::UNKNOWN);
+        let request = ListRequest {
+            owner: self.cluster.owner_of(id),
+            above: (have > viewed).then_some(have),
+            timeout: self.cluster.resend_after(self.context, id),
+        };
+        self.cluster.list_requests.admit(self.now, id, request)
+    }
+
+    /// The owner has answered a request for a list.
+    pub(super) fn on_list_answer(&mut self, id: &DataInfoId) {
+        let owner = self.cluster.owner_of(id);
+        self.cluster.list_requests.on_answer(self.now, id, owner);
     }
 
     /// Records the publishers that a notice removes from the view of version `from`. A standalone
@@ -260,8 +316,11 @@ impl SessionClusterHandler<'_> {
         }
     }
 
-    /// Sends the digests that are due, and expires the tombstones that an owner would expire.
-    pub(super) fn handle_timeout(&mut self) {
+    /// Sends the resyncs and digests that are due, and expires the tombstones that an owner would
+    /// expire. Returns the slots that were resynced.
+    pub(super) fn handle_timeout(&mut self) -> BTreeSet<Slot> {
+        let resynced = std::mem::take(&mut self.cluster.resyncs_due);
+        self.resync(resynced.iter().copied());
         if self.cluster.digests_due <= self.now {
             self.cluster.digests_due = self.now + limits::DIGEST_INTERVAL;
             self.send_digests();
@@ -269,6 +328,7 @@ impl SessionClusterHandler<'_> {
         }
         self.cluster.removed.expire(self.now);
         self.cluster.departed.expire(self.now);
+        resynced
     }
 
     fn send_digests(&mut self) {

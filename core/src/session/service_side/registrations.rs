@@ -202,9 +202,11 @@ impl SessionRegistrations {
             }
             return None;
         }
+        let mut predecessor = None;
         let previous = previous.map(|(previous, sent)| {
             if let Some(before) = self.changes.find(sent) {
                 before.next = Some(token);
+                predecessor = Some(sent);
             }
             previous
         });
@@ -216,6 +218,11 @@ impl SessionRegistrations {
             ChangeKind::Put(previous),
             Some(pending),
         );
+        if predecessor.is_some()
+            && let Some(change) = self.changes.find(token)
+        {
+            change.predecessor = predecessor;
+        }
         Some(token)
     }
 
@@ -271,9 +278,21 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         self.has_confirmed = true;
+        // A rejected predecessor passes its rollback target to this change, so that must still exist.
+        if refused.is_some()
+            && let Some(last) = self
+                .changes
+                .find(token)
+                .and_then(|it| it.predecessor.take())
+        {
+            self.on_merged(last, refused, actions);
+        }
         let Some(change) = self.changes.take(token) else {
             return;
         };
+        if let Some(last) = change.predecessor.filter(|&it| self.changes.contains(it)) {
+            self.on_merged(last, refused, actions);
+        }
         match refused {
             None => actions.extend(change.pending.map(PendingResponse::accepted)),
             Some(Denial::Removed(removed)) => self.on_superseded(token, change, removed, actions),
@@ -324,6 +343,9 @@ impl SessionRegistrations {
             let change = ChangeKind::Put(None);
             self.changes
                 .insert(retry_token, &data_info_id, register_id, change, None);
+            if let Some(retry) = self.changes.find(retry_token) {
+                retry.is_retry = true;
+            }
         }
     }
 
@@ -540,11 +562,12 @@ impl SessionRegistrations {
     }
 
     /// Handles overdue changes and ends grace periods. `is_degraded` selects the services whose
-    /// owner cannot answer.
+    /// owner cannot answer, and `resend_after` gives the time after which a change counts as lost.
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
         is_degraded: impl Fn(&DataInfoId) -> bool,
+        resend_after: impl Fn(&DataInfoId) -> Duration,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let now = now.monotonic;
@@ -553,7 +576,7 @@ impl SessionRegistrations {
         }
         self.changes.end_turn(now);
         while let Some(token) = self.changes.pop_overdue(now) {
-            self.on_overdue(now, token, &is_degraded, actions);
+            self.on_overdue(now, token, &is_degraded, &resend_after, actions);
         }
         while let Some(&(at, connect_id)) = self.graces.front()
             && at <= now

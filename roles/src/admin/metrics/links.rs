@@ -1,6 +1,6 @@
 //! The peer link metrics of a cluster member.
 
-use rollcall_io::links::{Direction, LinkTable};
+use rollcall_io::links::{Direction, LinkCounts, LinkTable};
 
 use super::Exposition;
 
@@ -30,9 +30,35 @@ pub(super) fn write(text: &mut Exposition, register: &LinkTable) {
         "gauge",
     );
     text.sample("link_queue_bytes", "", queued);
-    let counts = register.counts();
+    let oldest = links.iter().map(|link| link.queue_age).max();
+    text.family(
+        "link_queue_age_seconds",
+        "How long the oldest message that is queued for a peer has waited.",
+        "gauge",
+    );
+    text.sample(
+        "link_queue_age_seconds",
+        "",
+        oldest.unwrap_or_default().as_secs_f64(),
+    );
+    write_counters(text, register.counts());
+}
+
+fn write_counters(text: &mut Exposition, counts: LinkCounts) {
+    text.family(
+        "link_overloads_total",
+        "Peer links closed because their send queue exceeded its size or age limit.",
+        "counter",
+    );
+    text.sample("link_overloads_total", "", counts.overloads);
     text.family("link_sent_bytes_total", "Bytes sent to peers.", "counter");
     text.sample("link_sent_bytes_total", "", counts.sent_bytes);
+    text.family(
+        "link_sent_messages_total",
+        "Messages about slots sent to peers.",
+        "counter",
+    );
+    text.sample("link_sent_messages_total", "", counts.sent_messages);
     text.family(
         "link_received_bytes_total",
         "Bytes received from peers.",

@@ -9,8 +9,9 @@ use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::homes::HomeCandidate;
 use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
+use rollcall_core::support::budget::MemoryCharge;
 use rollcall_io::executor::WakeHandle;
-use rollcall_io::links::{Direction, LinkEndpoint, PeerArrival, PeerMessenger};
+use rollcall_io::links::{LinkEndpoint, PeerArrival, PeerMessenger};
 use rollcall_io::mesh::MeshAddress;
 
 use crate::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
@@ -21,6 +22,8 @@ use super::{Worker, core_address};
 pub(crate) struct CoreLinks {
     local: Arc<LinkEndpoint>,
     wake_handle: WakeHandle,
+    /// The memory of the send queues.
+    charge: MemoryCharge,
     /// Started with the first slot table, because earlier messages could not be handled.
     pub(super) channels: Option<PeerMessenger>,
     /// The session nodes, which can be the homes of leases.
@@ -31,10 +34,15 @@ pub(crate) struct CoreLinks {
 
 impl CoreLinks {
     /// `wake_handle` wakes the core when a message arrives.
-    pub(crate) fn new(local: Arc<LinkEndpoint>, wake_handle: WakeHandle) -> Self {
+    pub(crate) fn new(
+        local: Arc<LinkEndpoint>,
+        wake_handle: WakeHandle,
+        charge: MemoryCharge,
+    ) -> Self {
         Self {
             local,
             wake_handle,
+            charge,
             channels: None,
             sessions: Vec::new(),
             unreachable: Vec::new(),
@@ -75,9 +83,13 @@ impl Worker {
 
     /// Answers the control executor's probe.
     pub(super) fn on_probe(&mut self) {
-        let links = self.transport.links.as_ref();
-        let channels = links.and_then(|links| links.channels.as_ref());
-        let silences = channels.map_or_else(Vec::new, PeerMessenger::silences);
+        let mut silences = Vec::new();
+        if let Some(links) = &mut self.transport.links
+            && let Some(channels) = &links.channels
+        {
+            silences = channels.silences();
+            links.charge.set(channels.memory_bytes());
+        }
         self.send_to_control(ToControl::Probed(self.core, silences));
     }
 
@@ -97,7 +109,8 @@ impl Worker {
         for arrival in channels.take() {
             match arrival {
                 // An outgoing link carries only this core's messages.
-                PeerArrival::Linked(node, Direction::Out) => {
+                PeerArrival::Linked(node, protocol) => {
+                    self.handler.engine.set_peer_protocol(node, protocol);
                     self.handler.engine.on_linked(node);
                     // The link shows whether the node has lease messages.
                     self.update_homes();
@@ -106,11 +119,11 @@ impl Worker {
                     let gateway = &self.frontends.apis.gateway;
                     gateway.on_lease_event(LeaseEvent::Message(message));
                 }
-                PeerArrival::Linked(node, Direction::In) => {
+                PeerArrival::LinkedFrom(sender) => {
                     for index in 0..self.transport.mesh.cores() {
                         self.transport
                             .mesh
-                            .send(core_address(index), MeshMessage::Linked(node));
+                            .send(core_address(index), MeshMessage::LinkedFrom(sender));
                     }
                 }
                 PeerArrival::Message(node, peer_message) => {
@@ -119,7 +132,7 @@ impl Worker {
                         self.handler.engine.on_peer_message(node, peer_message);
                     } else {
                         // Messages for this core take the channel too, to stay behind a pending
-                        // `Linked` notice.
+                        // `LinkedFrom` notice.
                         let message = MeshMessage::FromNode(node, peer_message);
                         self.transport.mesh.send(MeshAddress::Core(core), message);
                     }
@@ -147,11 +160,7 @@ impl Worker {
             .as_mut()
             .and_then(|links| links.channels.as_mut());
         match links {
-            Some(links) => {
-                for (node, peer_message) in output.peers.drain(..) {
-                    links.send(node, peer_message);
-                }
-            }
+            Some(links) => links.send(output.peers.drain(..)),
             // A new link triggers a resync, which covers these messages.
             None => output.peers.clear(),
         }
