@@ -78,7 +78,10 @@ pub fn register_id(instance: &Instance) -> RegisterId {
     let Instance {
         ip, port, cluster, ..
     } = instance;
-    RegisterId::new(&format!("{ip}#{port}#{cluster}"))
+    // `format!` would grow its string several times.
+    let mut id = String::with_capacity(ip.len() + "#65535#".len() + cluster.len());
+    id.extend([ip.as_str(), "#", &port.to_string(), "#", cluster]);
+    RegisterId::new(&id)
 }
 
 /// The registration id of an instance whose batch has had its address and cluster `repeat` times

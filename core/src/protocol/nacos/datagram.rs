@@ -53,7 +53,7 @@ pub fn encode_push(number: u32, service: &[u8]) -> Option<Vec<u8>> {
 /// The push number in an acknowledgement, or `None` if the datagram is something else.
 pub fn decode_acknowledgement(reply: &[u8]) -> Option<u32> {
     let reply: UdpAcknowledgement = serde_json::from_slice(reply).ok()?;
-    let number = reply.last_ref_time.0.parse().ok();
+    let number = reply.last_ref_time.text()?.parse().ok();
     number.filter(|_| reply.r#type == "push-ack")
 }
 

@@ -51,9 +51,9 @@ impl GrpcMessage {
     /// Encodes a message of type `kind` whose JSON is `text` followed by `shared`.
     pub(in crate::protocol) fn new(kind: &str, text: &[u8], shared: Bytes) -> Self {
         let json_len = text.len() + shared.len();
-        let body = 1 + encoded_len_varint(json_len as u64) + json_len;
-        let metadata = 1 + encoded_len_varint(kind.len() as u64) + kind.len();
-        let mut own = Vec::with_capacity(text.len() + kind.len() + 24);
+        let (metadata, body) = (field_bytes(kind.len()), field_bytes(json_len));
+        // A vector without spare capacity becomes `Bytes` without a second allocation.
+        let mut own = Vec::with_capacity(field_bytes(metadata) + field_bytes(body) - shared.len());
         write_field_header(2, metadata, &mut own);
         write_field_header(3, kind.len(), &mut own);
         own.extend_from_slice(kind.as_bytes());
@@ -69,6 +69,11 @@ impl GrpcMessage {
     pub fn len(&self) -> usize {
         self.own.len() + self.shared.len()
     }
+}
+
+/// The encoded length of a field with `len` bytes of content.
+fn field_bytes(len: usize) -> usize {
+    1 + encoded_len_varint(len as u64) + len
 }
 
 fn write_field_header(tag: u32, len: usize, out: &mut Vec<u8>) {

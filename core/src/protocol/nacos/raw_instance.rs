@@ -29,12 +29,12 @@ pub(super) struct RawInstance {
 impl RawInstance {
     /// Takes the host, the port and the cluster from the parameters where this lacks them.
     pub(super) fn at_address_in(self, form: &Form) -> Result<Self, String> {
-        let given = |it: Option<Scalar>| it.and_then(Scalar::text).map(Scalar);
+        let given = |it: Option<Scalar>| it.and_then(Scalar::text).map(Scalar::Text);
         let port = match given(self.port) {
             Some(port) => port,
             None => {
                 let port = form.number::<u16>("port")?;
-                Scalar(port.ok_or("parameter port is missing")?.to_string())
+                Scalar::Integer(port.ok_or("parameter port is missing")?.into())
             }
         };
         let cluster = given(self.cluster_name).or(given(self.cluster));
@@ -43,7 +43,8 @@ impl RawInstance {
             instance_id: None,
             ip: self.ip.or_else(|| form.value("ip").map(str::to_owned)),
             port: Some(port),
-            cluster_name: cluster.or_else(|| Some(Scalar(Instance::cluster_in(form)?.to_owned()))),
+            cluster_name: cluster
+                .or_else(|| Some(Scalar::Text(Instance::cluster_in(form)?.to_owned()))),
             cluster: None,
             ..self
         })
@@ -71,8 +72,12 @@ impl TryFrom<RawInstance> for Instance {
         let cluster = cluster.or(raw.cluster.and_then(Scalar::text));
         Ok(Self {
             id: raw.instance_id.and_then(Scalar::text),
-            ip: ip.to_owned(),
             has_brackets: ip.len() < sent.len(),
+            ip: if ip.len() < sent.len() {
+                ip.to_owned()
+            } else {
+                sent
+            },
             port: raw.port.map_or(Ok(None), Scalar::port)?.unwrap_or_default(),
             weight: weight.unwrap_or(1.0).clamp(0.0, WEIGHT_MAX),
             healthy: flag(raw.healthy, "healthy")?,

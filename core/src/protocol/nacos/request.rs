@@ -171,7 +171,6 @@ pub(in crate::protocol) struct RequestFields {
     pub(in crate::protocol) healthy_only: Option<bool>,
     pub(in crate::protocol) page_no: Option<i64>,
     pub(in crate::protocol) page_size: Option<i64>,
-    pub(in crate::protocol) result_code: Option<i64>,
     pub(in crate::protocol) labels: Option<BTreeMap<String, Option<String>>>,
     pub(in crate::protocol) client_version: Option<String>,
     pub(in crate::protocol) tenant: Option<String>,
@@ -182,6 +181,14 @@ pub(in crate::protocol) struct RequestFields {
 #[serde(rename_all = "camelCase")]
 struct RequestId {
     request_id: Option<String>,
+}
+
+/// What the server uses of a client's response. There is one for every push.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ResponseFields {
+    request_id: Option<String>,
+    result_code: Option<i64>,
 }
 
 impl NacosCall {
@@ -277,6 +284,14 @@ impl NacosStreamMessage {
     /// Decodes a message from a client's stream.
     pub fn decode(message: &[u8]) -> Result<Self, NacosRequestError> {
         let (Metadata { r#type: kind, .. }, body) = read(message)?;
+        if kind.ends_with("Response") {
+            let fields: ResponseFields = parse(&body)?;
+            return Ok(Self::Response {
+                request_id: fields.request_id.unwrap_or_default(),
+                // Some clients send `success=false` for a push that they accepted.
+                is_accepted: fields.result_code.is_none_or(|code| code == 200),
+            });
+        }
         let fields: RequestFields = parse(&body)?;
         if kind == "ConnectionSetupRequest" {
             let mut labels = fields.labels.unwrap_or_default();
@@ -293,13 +308,6 @@ impl NacosStreamMessage {
                 client_version: checked_name("clientVersion", fields.client_version)?,
                 labels: labels.filter(fits).take(limits::NACOS_LABELS_MAX).collect(),
                 wants_abilities: fields.ability_table.is_some(),
-            });
-        }
-        if kind.ends_with("Response") {
-            return Ok(Self::Response {
-                request_id: fields.request_id.unwrap_or_default(),
-                // Some clients send `success=false` for a push that they accepted.
-                is_accepted: fields.result_code.is_none_or(|code| code == 200),
             });
         }
         Err(NacosRequestError::UnknownType(kind))
@@ -374,7 +382,12 @@ fn parse<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, NacosRequestEr
     if body.is_empty() {
         return Ok(T::default());
     }
-    serde_json::from_slice(body).map_err(malformed)
+    // One check of the whole body costs a tenth of a check of each string.
+    match str::from_utf8(body) {
+        Ok(text) => serde_json::from_str(text).map_err(malformed),
+        // Invalid text in a field that is ignored does no harm.
+        Err(_) => serde_json::from_slice(body).map_err(malformed),
+    }
 }
 
 fn malformed(error: impl fmt::Display) -> NacosRequestError {
@@ -485,6 +498,16 @@ mod tests {
             assert!(NacosCall::decode(&whole[..end]).is_err(), "{end}");
         }
         assert!(NacosCall::decode(&whole).is_ok());
+    }
+
+    #[test]
+    fn invalid_utf8_is_an_error_only_in_a_field_that_is_used() {
+        let decode = |json: &[u8]| {
+            NacosCall::decode(&GrpcMessage::new("ServiceQueryRequest", json, Bytes::new()).own)
+        };
+
+        assert!(decode(b"{\"serviceName\":\"a\",\"other\":\"\xff\"}").is_ok());
+        assert!(decode(b"{\"serviceName\":\"\xff\"}").is_err());
     }
 
     #[test]

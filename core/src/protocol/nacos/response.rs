@@ -1,7 +1,8 @@
 //! Encodes the gRPC messages to Nacos clients. No field is ever null, because some clients fail on
 //! that.
-
-use std::collections::BTreeMap;
+//!
+//! The fields that all messages have are written as constant text, which takes a fraction of the
+//! time of serializing them.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -43,17 +44,17 @@ pub enum NacosResponse {
     },
 }
 
+/// The field that the response to a registration adds.
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ResponseBody<'a, T> {
-    result_code: u16,
-    error_code: u16,
-    success: bool,
-    message: &'a str,
-    request_id: &'a str,
-    #[serde(flatten)]
-    more: T,
+struct PublishedFields {
+    r#type: String,
 }
+
+/// `headers` is always empty, but the Rust client requires the field.
+const REQUEST_START: &[u8] = br#"{"headers":{},"requestId":"#;
+const SUCCESS_START: &[u8] = br#"{"resultCode":200,"errorCode":0,"success":true,"message":"""#;
+/// Holds a push or the response to a registration without growing.
+const TEXT_CAPACITY: usize = 128;
 
 /// The abilities that Nacos 3 clients check before they use a feature.
 const ABILITIES: [(&str, bool); 4] = [
@@ -80,7 +81,7 @@ impl NacosResponse {
                     true => "BatchInstanceResponse",
                     false => "InstanceResponse",
                 };
-                success(kind, id, &json!({"type": operation}))
+                success(kind, id, &PublishedFields { r#type: operation })
             }
             Self::Subscribed(service) => {
                 let text = encode_response(id, None, &());
@@ -127,21 +128,12 @@ pub fn server_request(
     unshared(kind, &encode_request(request_id, module, more))
 }
 
-/// A request that the server sends on a client's stream.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ServerRequestBody<'a, T> {
-    /// Always empty, but the Rust client requires the field.
-    headers: BTreeMap<&'a str, &'a str>,
-    request_id: &'a str,
-    module: &'a str,
-    #[serde(flatten)]
-    more: T,
-}
-
 /// Encodes the push of a service to a subscriber.
 pub fn notify(request_id: u32, service: Bytes) -> GrpcMessage {
-    let text = encode_request(&request_id.to_string(), "naming", &());
+    let mut text = start_text(REQUEST_START);
+    text.push(b'"');
+    append_json(&request_id, &mut text);
+    text.extend_from_slice(br#"","module":"naming"}"#);
     with_service("NotifySubscriberRequest", text, service)
 }
 
@@ -165,28 +157,47 @@ pub fn reset(host: &str, port: &str) -> GrpcMessage {
 }
 
 fn encode_response(request_id: &str, error: Option<(u16, &str)>, more: &impl Serialize) -> Vec<u8> {
-    let (error_code, message) = error.unwrap_or_default();
-    to_json(&ResponseBody {
-        result_code: if error.is_none() { 200 } else { 500 },
-        error_code,
-        success: error.is_none(),
-        message,
-        request_id,
-        more,
-    })
+    let mut text = start_text(SUCCESS_START);
+    if let Some((code, message)) = error {
+        text =
+            format!(r#"{{"resultCode":500,"errorCode":{code},"success":false,"message":"#).into();
+        append_json(message, &mut text);
+    }
+    text.extend_from_slice(br#","requestId":"#);
+    append_json(request_id, &mut text);
+    finish_text(text, more)
 }
 
 fn encode_request(request_id: &str, module: &str, more: &impl Serialize) -> Vec<u8> {
-    to_json(&ServerRequestBody {
-        headers: BTreeMap::new(),
-        request_id,
-        module,
-        more,
-    })
+    let mut text = start_text(REQUEST_START);
+    append_json(request_id, &mut text);
+    text.extend_from_slice(br#","module":"#);
+    append_json(module, &mut text);
+    finish_text(text, more)
 }
 
-fn to_json(body: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(body).expect("structs and maps with string keys always serialize to JSON")
+fn start_text(start: &[u8]) -> Vec<u8> {
+    let mut text = Vec::with_capacity(TEXT_CAPACITY);
+    text.extend_from_slice(start);
+    text
+}
+
+/// Appends the fields of `more` to an open object, and closes it.
+fn finish_text(mut text: Vec<u8>, more: &impl Serialize) -> Vec<u8> {
+    let start = text.len();
+    append_json(more, &mut text);
+    if text[start..].starts_with(b"{\"") {
+        text[start] = b',';
+    } else {
+        text.truncate(start);
+        text.push(b'}');
+    }
+    text
+}
+
+fn append_json(value: &(impl Serialize + ?Sized), text: &mut Vec<u8>) {
+    serde_json::to_writer(text, value)
+        .expect("structs and maps with string keys always serialize to JSON");
 }
 
 fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {
@@ -198,4 +209,44 @@ fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes) -> GrpcMessage {
     text.pop();
     text.extend_from_slice(b",\"serviceInfo\":");
     GrpcMessage::new(kind, &text, service)
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+    use crate::protocol::nacos::payload::Payload;
+
+    fn body(message: &GrpcMessage) -> Value {
+        let whole = [&message.own[..], &message.shared[..]].concat();
+        let payload = Payload::decode(&whole[..]).expect("a payload");
+        serde_json::from_slice(&payload.body.expect("a body").value).expect("JSON")
+    }
+
+    #[test]
+    fn a_response_has_the_common_fields_and_its_own() {
+        let accepted = json!({"resultCode": 200, "errorCode": 0, "success": true, "message": "", "requestId": "\""});
+        let refused = json!({"resultCode": 500, "errorCode": 403, "success": false, "message": "a\\", "requestId": "1", "more": {}});
+
+        assert_eq!(body(&success("Kind", "\"", &())), accepted);
+        assert_eq!(body(&success("Kind", "\"", &json!({}))), accepted);
+        assert_eq!(
+            body(&failure("Kind", "1", 403, "a\\", &json!({"more": {}}))),
+            refused
+        );
+    }
+
+    #[test]
+    fn a_push_is_a_server_request_with_the_service() {
+        let push = notify(u32::MAX, Bytes::from_static(b"[]}"));
+
+        let more = json!({"serviceInfo": []});
+        let expected = json!({"headers": {}, "requestId": "4294967295", "module": "naming", "serviceInfo": []});
+        assert_eq!(body(&push), expected);
+        assert_eq!(
+            body(&server_request("Kind", "4294967295", "naming", &more)),
+            expected
+        );
+    }
 }

@@ -7,17 +7,33 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
-/// The text of a scalar.
-pub(super) struct Scalar(pub(super) String);
+/// A scalar as it was sent. Most have the type that their field needs, and skip the text form.
+pub(super) enum Scalar {
+    Text(String),
+    Boolean(bool),
+    Integer(u64),
+    Float(f64),
+}
 
 impl Scalar {
     /// The text, unless it is blank.
     pub(super) fn text(self) -> Option<String> {
-        Some(self.0).filter(|text| !text.trim().is_empty())
+        let text = match self {
+            Self::Text(text) => text,
+            Self::Boolean(value) => value.to_string(),
+            Self::Integer(value) => value.to_string(),
+            Self::Float(value) => value.to_string(),
+        };
+        Some(text).filter(|text| !text.trim().is_empty())
     }
 
     /// The value as a number, unless it is blank. `field` names it in the error.
     pub(super) fn number(self, field: &str) -> Result<Option<f64>, String> {
+        match self {
+            Self::Integer(value) => return Ok(Some(value as f64)),
+            Self::Float(value) if !value.is_nan() => return Ok(Some(value)),
+            _ => {}
+        }
         let parse = |text: String| text.trim().parse().ok().filter(|it: &f64| !it.is_nan());
         let number = self.text().map(parse);
         let invalid = || format!("invalid {field}: expected a number");
@@ -36,7 +52,10 @@ impl Scalar {
 
     /// The value as a boolean, unless it is blank. `field` names it in the error.
     pub(super) fn boolean(self, field: &str) -> Result<Option<bool>, String> {
-        match self.0.trim() {
+        if let Self::Boolean(value) = self {
+            return Ok(Some(value));
+        }
+        match self.text().unwrap_or_default().trim() {
             "" => Ok(None),
             "true" | "True" | "TRUE" | "1" => Ok(Some(true)),
             "false" | "False" | "FALSE" | "0" => Ok(Some(false)),
@@ -61,22 +80,22 @@ impl Visitor<'_> for ScalarVisitor {
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Scalar, E> {
-        Ok(Scalar(value.to_string()))
+        Ok(Scalar::Boolean(value))
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<Scalar, E> {
-        Ok(Scalar(value.to_string()))
+        Ok(Scalar::Text(value.to_string()))
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<Scalar, E> {
-        Ok(Scalar(value.to_string()))
+        Ok(Scalar::Integer(value))
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Scalar, E> {
-        Ok(Scalar(value.to_string()))
+        Ok(Scalar::Float(value))
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Scalar, E> {
-        Ok(Scalar(value.to_owned()))
+        Ok(Scalar::Text(value.to_owned()))
     }
 }

@@ -2,13 +2,14 @@
 //! instances of that service.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
 use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
-use rollcall_core::protocol::nacos::{Instance, repeated_register_id};
+use rollcall_core::protocol::nacos::{Instance, register_id, repeated_register_id};
 use rollcall_io::executor::rt;
 
 use crate::session::gateway::GatewayConnection;
@@ -19,6 +20,8 @@ use super::Nacos;
 /// Upper bound for an encoded instance. With the names around it, it must fit in one journal record
 /// and in one frame between nodes.
 const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
+/// Holds most encoded instances without growing.
+const INSTANCE_CAPACITY: usize = 128;
 
 impl Nacos {
     /// Replaces the connection's instances of the grant's service.
@@ -78,6 +81,11 @@ impl Nacos {
 
 /// The published text of each distinct instance, by its registration id.
 fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, Refusal> {
+    if let [instance] = instances {
+        let (mut texts, text) = (BTreeMap::new(), encode_instance(instance)?);
+        texts.insert(register_id(instance), text);
+        return Ok(texts);
+    }
     let mut by_address = BTreeMap::<_, BTreeSet<_>>::new();
     let mut texts = BTreeMap::new();
     for instance in instances {
@@ -96,7 +104,9 @@ fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, 
 fn encode_instance(instance: &Instance) -> Result<String, Refusal> {
     check_name("ip", &instance.ip)?;
     check_name("clusterName", &instance.cluster)?;
-    let text = instance.to_string();
+    let mut text = String::with_capacity(INSTANCE_CAPACITY);
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{instance}");
     if text.len() > INSTANCE_BYTES_MAX {
         let message = format!(
             "instance takes {} bytes when encoded: limit is {INSTANCE_BYTES_MAX}; reduce its metadata",

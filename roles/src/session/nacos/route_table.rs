@@ -8,21 +8,34 @@ pub(super) struct Route<O> {
     method: &'static str,
     /// Starts with `/nacos`. The segment `*` matches any one segment.
     path: &'static str,
+    /// The length of `path` before its first `*`. Every request is compared with every route.
+    literal_bytes: usize,
     operation: O,
 }
 
 impl<O> Route<O> {
     pub(super) const fn new(method: &'static str, path: &'static str, operation: O) -> Self {
+        let mut literal_bytes = 0;
+        while literal_bytes < path.len() && path.as_bytes()[literal_bytes] != b'*' {
+            literal_bytes += 1;
+        }
         Self {
             method,
             path,
+            literal_bytes,
             operation,
         }
     }
 
     fn has_path(&self, path: &str) -> bool {
-        let mut given = path.split('/');
-        let mut expected = self.path.split('/');
+        if self.literal_bytes == self.path.len() {
+            return self.path == path;
+        }
+        let (literal, pattern) = self.path.split_at(self.literal_bytes);
+        let Some(rest) = path.strip_prefix(literal) else {
+            return false;
+        };
+        let (mut given, mut expected) = (rest.split('/'), pattern.split('/'));
         expected.all(|it| given.next().is_some_and(|given| it == given || it == "*"))
             && given.next().is_none()
     }
@@ -61,6 +74,19 @@ mod tests {
         assert_eq!(find(&ROUTES, "PUT", "/nacos/a/x/b"), Some(3));
         for path in ["/nacos", "/nacos/ab", "/nacos/a/x", "/nacos/a/x/b"] {
             assert_eq!(find(&ROUTES, "DELETE", path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_wildcard_matches_exactly_one_segment() {
+        assert_eq!(find(&ROUTES, "PUT", "/nacos/a/é/b"), Some(3));
+        for path in [
+            "/nacos/a/b",
+            "/nacos/a/x/y/b",
+            "/nacos/a/x/b/",
+            "/nacos/ax/b",
+        ] {
+            assert_eq!(find(&ROUTES, "PUT", path), None, "{path}");
         }
     }
 
