@@ -62,7 +62,7 @@ pub(crate) enum Scenario {
     /// Memory used by idle clients, and after they disconnect.
     Idle(Idle),
     /// Nacos clients: pushes, registrations, heartbeats and memory, optionally compared with
-    /// r-nacos.
+    /// r-nacos. With --target, loads any Nacos server.
     Nacos(Nacos),
     /// Latency from a change of a configuration entry to its listeners, compared with a naming push
     /// and a commit, on one node and on three.
@@ -110,6 +110,10 @@ pub(crate) struct Publish {
     /// Publish to every service from each connection, instead of one service per connection.
     #[arg(long)]
     pub(crate) spread: bool,
+    /// Give each publisher a random value, so that values have nothing in common that an encoding
+    /// could leave out.
+    #[arg(long)]
+    pub(crate) random: bool,
 }
 
 /// Options of `burst`.
@@ -164,6 +168,10 @@ pub(crate) struct Nacos {
     /// Also measure how soon an unresponsive client is removed (takes about 30 seconds).
     #[arg(long)]
     pub(crate) frozen: bool,
+    /// The HTTP port of the server whose gRPC address --target gives; by default the two ports are
+    /// 1000 apart, and --target may name either.
+    #[arg(long, value_name = "PORT")]
+    pub(crate) http_port: Option<u16>,
 }
 
 /// Options of `config`.

@@ -2,8 +2,10 @@
 
 pub(crate) mod clients;
 pub(crate) mod host;
+pub(crate) mod instructions;
 pub(crate) mod interrupt;
 pub(crate) mod kind;
+pub(crate) mod link_proxy;
 pub(crate) mod meter;
 pub(crate) mod netns;
 pub(crate) mod options;

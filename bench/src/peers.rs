@@ -35,6 +35,11 @@ pub(crate) trait PubSubProtocol {
     /// requests.
     fn ping(&mut self, out: &mut Vec<u8>);
 
+    /// Appends a ping on any connection, to keep it open.
+    fn ping_from(&mut self, _connection: usize, out: &mut Vec<u8>) {
+        self.ping(out);
+    }
+
     /// Whether the server closes connections that do not ping.
     fn must_ping(&self) -> bool {
         false
@@ -65,7 +70,7 @@ pub(crate) enum Received {
     Wrong,
 }
 
-/// The number of instances in the service that Rollcall's Nacos clients subscribe to.
+/// The number of instances in the service that Nacos clients subscribe to.
 const INSTANCES: usize = 10;
 
 /// Returns the client protocol for a server.
@@ -74,8 +79,9 @@ pub(crate) fn protocol_for(kind: Kind, subscribers: usize) -> Box<dyn PubSubProt
         Kind::Redis => Box::new(redis::Redis::default()),
         Kind::Etcd => Box::new(etcd::Etcd::default()),
         Kind::Zookeeper => Box::new(zookeeper::Zookeeper::default()),
-        Kind::Rnacos => Box::new(nacos::Nacos::new(1)),
-        Kind::ForNacos => Box::new(nacos::Nacos::new(INSTANCES)),
+        Kind::Rnacos => Box::new(nacos::Nacos::new(1, true)),
+        Kind::ForNacos => Box::new(nacos::Nacos::new(INSTANCES, true)),
+        Kind::RunningNacos => Box::new(nacos::Nacos::new(INSTANCES, false)),
         Kind::ForWatchers => Box::new(watchers::Watchers::default()),
         Kind::Nats => Box::new(nats::Nats::default()),
         _ => Box::new(bolt::Bolt::new(kind, subscribers)),

@@ -1,8 +1,9 @@
-//! Baseline servers that do only the unavoidable work, for comparison with Rollcall: raw io_uring,
-//! one thread, no registry.
+//! Baseline servers that do only the unavoidable work, for comparison with Rollcall. They have no
+//! registry.
 
 mod echo;
 mod floor;
+mod relay;
 mod ring;
 mod toy;
 
@@ -22,6 +23,7 @@ pub(crate) fn run(kind: Kind) -> io::Result<()> {
     eprintln!(r#"{{"message":"ready"}}"#);
     match kind {
         Kind::Floor | Kind::FloorAcks => ring::serve(&listener, floor::Floor::default()),
+        Kind::Relay => relay::serve(&listener),
         Kind::Toy => ring::serve(&listener, toy::Toy),
         _ => Err(io::Error::other(format!("{} is no yardstick", kind.name()))),
     }

@@ -3,8 +3,9 @@
 //! The load generator fails if a push is wrong or lost, a registration is refused, or a connection
 //! is closed.
 
+use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
 use serde_json::Value as Json;
@@ -82,6 +83,8 @@ fn registrations_are_answered_one_at_a_time_and_pipelined() {
         "--rounds",
         "2",
         "--subscriber",
+        "--payload",
+        "16",
         "--vs",
         "toy",
     ]);
@@ -382,7 +385,7 @@ fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
     let result = result(&["cluster", "--short", "--rounds", "1"]);
 
     let goals = result["goals"].as_array().expect("the numbers");
-    assert_eq!(goals.len(), 23);
+    assert_eq!(goals.len(), 39);
     assert!(
         goals.iter().all(|goal| goal["met"] != "missing"),
         "{goals:#?}"
@@ -392,10 +395,80 @@ fn every_cluster_goal_is_measured_and_clients_see_no_faults() {
         "cluster: a node is killed with its clients",
         "cluster: nodes are restarted one after the other",
         "cluster: all nodes are killed at once",
+        "cluster: replicas in zones",
     ] {
         let seen = &result["results"][title][0];
         let faults = ["shorter", "versions_back", "wrong"].map(|fault| &seen[fault]);
         assert_eq!(faults, [0, 0, 0], "{title}: {seen}");
+    }
+    let limited = &result["results"]["cluster: memory limit"][0];
+    assert_eq!(limited["lost"], 0, "{limited}");
+}
+
+#[test]
+fn an_unknown_cluster_step_is_an_error_that_lists_the_steps() {
+    let output = Command::new(env!("CARGO_BIN_EXE_rollcall-bench"))
+        .args(["cluster", "--check", "--only", "slow pear"])
+        .output()
+        .expect("the bench runs");
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && stderr.contains("; slow peer;"),
+        "{stderr}"
+    );
+}
+
+#[test]
+fn a_running_nacos_server_is_loaded_through_either_of_its_ports() {
+    // An address of its own, because the ports must be the usual ones.
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let ip = format!("127.253.{high}.{}", low.clamp(1, 254));
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut server = Command::new(binary());
+    server.args([
+        "--bind",
+        &ip,
+        "--cores",
+        "1",
+        "--log-format",
+        "json",
+        "--data-dir",
+    ]);
+    server.arg(folder.path()).stderr(Stdio::piped());
+    let mut server = Server(server.spawn().expect("the server starts"));
+    let mut log = BufReader::new(server.0.stderr.take().expect("it is piped")).lines();
+    assert!(log.any(|line| line.expect("text").contains("\"ready\"")));
+    std::thread::spawn(move || log.count());
+
+    for port in [8848, 9848] {
+        let target = format!("{ip}:{port}");
+        let sizes = [
+            "--subscribers",
+            "2",
+            "--connections",
+            "4",
+            "--round-ms",
+            "50",
+            "--rounds",
+            "1",
+        ];
+        let result = result(&[&["nacos", "--target", &target], &sizes[..]].concat());
+
+        let rates = &result["results"]["nacos: answers per second"];
+        let is_measured =
+            |row: usize| rates[row]["server"] == "nacos" && rates[row]["per_second"].is_number();
+        assert!(is_measured(0) && is_measured(1), "{rates}");
+    }
+}
+
+/// A server that is killed on drop.
+struct Server(Child);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
@@ -445,6 +518,8 @@ fn result(arguments: &[&str]) -> Json {
         .arg("--html")
         .arg(&html)
         .env("ROLLCALL_BINARY", binary())
+        // An unoptimized build takes half a minute to balance the usual number of slots.
+        .env("ROLLCALL_TEST_SLOTS", "64")
         .output()
         .expect("the bench runs");
 
@@ -464,11 +539,14 @@ fn result(arguments: &[&str]) -> Json {
     result
 }
 
-/// Builds the server once with this test's profile, so that tests do not wait for each other's
-/// cargo lock.
+/// Returns `ROLLCALL_BINARY`, or builds the server once with this test's profile, so that tests do
+/// not wait for each other's cargo lock.
 fn binary() -> &'static PathBuf {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
+        if let Some(binary) = std::env::var_os("ROLLCALL_BINARY") {
+            return binary.into();
+        }
         let bench = PathBuf::from(env!("CARGO_BIN_EXE_rollcall-bench"));
         let profile = bench.parent().expect("a folder of executables");
         let name = match profile.file_name().and_then(|name| name.to_str()) {

@@ -152,16 +152,28 @@ impl Clients {
             if number > 0 && number % CONNECTIONS_PER_SOURCE == 0 {
                 self.source = fresh_source();
             }
-            let stream = connect(self.source, server.socket)?;
-            epoll::add(&self.epoll, &stream, event_data(number), READ_INTEREST)?;
-            self.connections.push(Connection {
-                stream: Some(stream),
-                tls: server.is_tls.then(TlsClient::new).transpose()?,
-                partial: Vec::new(),
-                unsent: Vec::new(),
-            });
+            let connection = self.open(server, number)?;
+            self.connections.push(connection);
         }
         Ok(first..first + count)
+    }
+
+    /// Replaces a connection with a new one that has the same index.
+    pub(crate) fn reconnect(&mut self, connection: usize, server: Address) -> io::Result<()> {
+        let _netns = server.netns_pid.map(NetnsGuard::enter).transpose()?;
+        self.connections[connection] = self.open(server, connection)?;
+        Ok(())
+    }
+
+    fn open(&self, server: Address, number: usize) -> io::Result<Connection> {
+        let stream = connect(self.source, server.socket)?;
+        epoll::add(&self.epoll, &stream, event_data(number), READ_INTEREST)?;
+        Ok(Connection {
+            stream: Some(stream),
+            tls: server.is_tls.then(TlsClient::new).transpose()?,
+            partial: Vec::new(),
+            unsent: Vec::new(),
+        })
     }
 
     /// Returns the local addresses, by which the server identifies the connections.

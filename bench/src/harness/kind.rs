@@ -36,6 +36,12 @@ pub(crate) enum Kind {
     FloorAcks,
     /// Baseline for registrations: only decodes each request and responds.
     Toy,
+    /// Baseline for a change in a cluster: only passes bytes on to the next hop.
+    #[value(hide = true)]
+    Relay,
+    /// Any Nacos server, which `nacos --target` names.
+    #[value(skip)]
+    RunningNacos,
     /// Redis pub/sub.
     Redis,
     /// NATS.
@@ -66,6 +72,8 @@ impl Kind {
             Self::Floor => "floor",
             Self::FloorAcks => "floor+acks",
             Self::Toy => "toy",
+            Self::Relay => "relay",
+            Self::RunningNacos => "nacos",
             Self::Redis => "redis",
             Self::Nats => "nats",
             Self::Etcd => "etcd",
@@ -92,7 +100,12 @@ impl Kind {
     pub(crate) fn uses_bolt(self) -> bool {
         let uses_other_protocol = matches!(
             self,
-            Self::ForNacos | Self::ForWatchers | Self::ForDns | Self::Echo
+            Self::ForNacos
+                | Self::ForWatchers
+                | Self::ForDns
+                | Self::Echo
+                | Self::Relay
+                | Self::RunningNacos
         );
         !self.is_peer() && !uses_other_protocol || self == Self::Sofaregistry
     }
@@ -146,6 +159,7 @@ impl Kind {
             | Self::ForDns => "journaled",
             Self::Unjournaled | Self::Rnacos | Self::Sofaregistry => "in memory",
             Self::Etcd | Self::Zookeeper => "durable",
+            Self::RunningNacos => "unknown",
             _ => "not kept",
         }
     }

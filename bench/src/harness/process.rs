@@ -31,6 +31,34 @@ pub(crate) fn cpu_time(pid: u32) -> Duration {
     }
 }
 
+/// The scheduler's counters of one thread.
+#[derive(Debug)]
+pub(crate) struct Thread {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    /// Its CPU time.
+    pub(crate) ran: Duration,
+    /// Its time in the run queue.
+    pub(crate) waited: Duration,
+}
+
+/// Reads the threads of a process. There are none if it is gone.
+pub(crate) fn threads(pid: u32) -> Vec<Thread> {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task"));
+    let threads = tasks.into_iter().flatten().flatten().filter_map(|task| {
+        let read = |file| fs::read_to_string(task.path().join(file)).ok();
+        let line = read("schedstat")?;
+        let mut nanos = line.split(' ').map_while(|nanos| nanos.parse().ok());
+        Some(Thread {
+            id: task.file_name().to_str()?.parse().ok()?,
+            name: read("comm")?.trim_end().to_owned(),
+            ran: Duration::from_nanos(nanos.next()?),
+            waited: Duration::from_nanos(nanos.next()?),
+        })
+    });
+    threads.collect()
+}
+
 /// A snapshot of the CPU counters of a process's threads.
 #[derive(Debug, Default)]
 pub(crate) struct ThreadTimes {
@@ -43,14 +71,8 @@ pub(crate) struct ThreadTimes {
 impl ThreadTimes {
     /// Reads the counters of a process. They are empty if it is gone.
     pub(crate) fn of(pid: u32) -> Self {
-        let tasks = fs::read_dir(format!("/proc/{pid}/task"));
-        let demand = tasks.into_iter().flatten().flatten().filter_map(|task| {
-            let line = fs::read_to_string(task.path().join("schedstat")).ok()?;
-            let mut nanos = line.split(' ').map_while(|nanos| nanos.parse().ok());
-            let (ran, waited): (u64, u64) = (nanos.next()?, nanos.next()?);
-            let id = task.file_name().to_str()?.parse().ok()?;
-            Some((id, Duration::from_nanos(ran + waited)))
-        });
+        let demand = threads(pid).into_iter();
+        let demand = demand.map(|thread| (thread.id, thread.ran + thread.waited));
         Self {
             demand: demand.collect(),
             cpu: cpu_time(pid),
@@ -70,6 +92,11 @@ impl ThreadTimes {
 /// Resident memory in KiB; zero when the process is gone.
 pub(crate) fn resident_kib(pid: u32) -> u64 {
     field(&format!("/proc/{pid}/status"), "VmRSS:")
+}
+
+/// The part of the resident memory that is not the program's code or another file, in KiB.
+pub(crate) fn anonymous_kib(pid: u32) -> u64 {
+    field(&format!("/proc/{pid}/status"), "RssAnon:")
 }
 
 /// Peak resident memory in KiB.

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use crate::harness::clients::{ByteHandler, Clients};
+use crate::harness::clients::{Address, ByteHandler, Clients};
 use crate::harness::meter::{self, Meter, Window};
 use crate::harness::target::Target;
 use crate::report::Report;
@@ -13,8 +13,12 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The protocol of a closed-loop load: how to write requests and recognize responses.
 pub(crate) trait RequestProtocol {
+    /// Whether the server may close a connection, so that the client opens another and repeats its
+    /// request.
+    const RECONNECTS: bool = false;
+
     /// Selects the server address to connect to.
-    fn address(target: &Target) -> io::Result<crate::harness::clients::Address>;
+    fn address(target: &Target) -> io::Result<Address>;
 
     /// Appends the connection's handshake.
     fn write_handshake(&mut self, _connection: usize, _out: &mut Vec<u8>) {}
@@ -65,8 +69,12 @@ struct RequestLoad<S> {
     protocol: S,
     answered: usize,
     in_flight: usize,
+    /// Whether each connection has a request in flight.
+    is_waiting: Vec<bool>,
     is_stopping: bool,
     closed: u64,
+    /// The closed connections that have yet to be opened again.
+    to_reconnect: Vec<usize>,
 }
 
 impl<S: RequestProtocol> RequestBench<S> {
@@ -77,8 +85,10 @@ impl<S: RequestProtocol> RequestBench<S> {
             protocol,
             answered: 0,
             in_flight: 0,
+            is_waiting: vec![false; connections],
             is_stopping: true,
             closed: 0,
+            to_reconnect: Vec::new(),
         };
         for connection in clients.connect(S::address(&target)?, connections)? {
             let mut handshake = Vec::new();
@@ -105,8 +115,7 @@ impl<S: RequestProtocol> RequestBench<S> {
         );
         self.load.is_stopping = false;
         self.send_requests()?;
-        self.clients
-            .poll_until(length, &mut self.load, |_| start.elapsed() >= length)?;
+        self.poll_until(length, |_| start.elapsed() >= length)?;
         self.rounds.push(RequestRound {
             window: meter.stop(),
             answered: self.load.answered - before,
@@ -116,7 +125,7 @@ impl<S: RequestProtocol> RequestBench<S> {
     }
 
     fn send_requests(&mut self) -> io::Result<()> {
-        for connection in 0..self.clients.addresses().count() {
+        for connection in 0..self.load.is_waiting.len() {
             let mut out = Vec::new();
             self.load.write_request(connection, &mut out);
             self.clients.send(connection, &out)?;
@@ -124,10 +133,34 @@ impl<S: RequestProtocol> RequestBench<S> {
         Ok(())
     }
 
+    /// Like [`Clients::poll_until`], and replaces the connections that the server may close.
+    fn poll_until(
+        &mut self,
+        within: Duration,
+        done: impl Fn(&RequestLoad<S>) -> bool,
+    ) -> io::Result<bool> {
+        let deadline = Instant::now() + within;
+        while !done(&self.load) {
+            let Some(left) = deadline.checked_duration_since(Instant::now()) else {
+                return Ok(false);
+            };
+            self.clients.poll(left, &mut self.load)?;
+            while let Some(connection) = self.load.to_reconnect.pop() {
+                self.clients
+                    .reconnect(connection, S::address(&self.target)?)?;
+                let mut out = Vec::new();
+                self.load.protocol.write_handshake(connection, &mut out);
+                if self.load.is_waiting[connection] {
+                    self.load.protocol.write_request(connection, &mut out);
+                }
+                self.clients.send(connection, &out)?;
+            }
+        }
+        Ok(true)
+    }
+
     fn await_responses(&mut self) -> io::Result<()> {
-        let done = self
-            .clients
-            .poll_until(TIMEOUT, &mut self.load, |load| load.in_flight == 0)?;
+        let done = self.poll_until(TIMEOUT, |load| load.in_flight == 0)?;
         done.then_some(()).ok_or_else(|| {
             let RequestLoad {
                 in_flight, closed, ..
@@ -149,6 +182,7 @@ impl<S: RequestProtocol> RequestBench<S> {
 impl<S: RequestProtocol> RequestLoad<S> {
     fn write_request(&mut self, connection: usize, out: &mut Vec<u8>) {
         self.in_flight += 1;
+        self.is_waiting[connection] = true;
         self.protocol.write_request(connection, out);
     }
 }
@@ -169,6 +203,7 @@ impl<S: RequestProtocol> ByteHandler for RequestLoad<S> {
             if is_response {
                 self.answered += 1;
                 self.in_flight -= 1;
+                self.is_waiting[connection] = false;
                 if !self.is_stopping {
                     self.write_request(connection, out);
                 }
@@ -177,7 +212,10 @@ impl<S: RequestProtocol> ByteHandler for RequestLoad<S> {
         Ok(consumed)
     }
 
-    fn on_close(&mut self, _: usize) {
+    fn on_close(&mut self, connection: usize) {
         self.closed += 1;
+        if S::RECONNECTS {
+            self.to_reconnect.push(connection);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The server under test: a child process, or a server that is already running.
 
+mod metrics;
 mod start;
 
 use std::io::{self, BufReader, Read, Write};
@@ -21,6 +22,7 @@ use crate::harness::options::CommonOptions;
 use crate::harness::peer_server;
 use crate::harness::process;
 
+pub(crate) use metrics::Metrics;
 pub(crate) use start::Startup;
 
 /// The time limit for a server to log that it is ready.
@@ -28,6 +30,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The registration memory limit. It fits all of `box`, which exceeds a node's default limit on a
 /// host that is just large enough.
 const REGISTERED_BYTES_MAX: u64 = 14 << 30;
+/// The variables for the listeners that can be turned off.
+pub(crate) const OPTIONAL_PORTS: [&str; 3] = [
+    "ROLLCALL__NACOS__GRPC",
+    "ROLLCALL__NACOS__HTTP",
+    "ROLLCALL__DNS__LISTEN",
+];
 /// The read buffer size for HTTP responses.
 const READ_BYTES: usize = 64 << 10;
 
@@ -48,6 +56,15 @@ pub(crate) struct Target {
     data_dir: Option<TempDir>,
 }
 
+/// How a cluster node is started.
+#[derive(Debug)]
+pub(crate) struct LaunchSettings {
+    /// Its command-line arguments.
+    pub(crate) flags: Vec<String>,
+    /// Environment variables to set, or with `None` to remove.
+    pub(crate) variables: Vec<(&'static str, Option<String>)>,
+}
+
 impl Target {
     /// Returns the server under test, followed by the servers to compare it with.
     pub(crate) fn all(common: &CommonOptions, layout: CpuLayout) -> io::Result<Vec<Self>> {
@@ -62,21 +79,29 @@ impl Target {
     /// Returns the server under test.
     pub(crate) fn first(common: &CommonOptions, layout: CpuLayout) -> io::Result<Self> {
         match common.target {
-            Some(address) => Ok(Self::running(address)),
+            Some(address) => Ok(Self::running(common.spawn, address)),
             None => Self::start(common.spawn, layout, common.cores),
         }
     }
 
     /// Wraps a server that is already running and is not pinned to a CPU.
-    fn running(address: SocketAddr) -> Self {
+    pub(crate) fn running(kind: Kind, address: SocketAddr) -> Self {
         Self {
-            kind: Kind::Rollcall,
-            name: Kind::Rollcall.name().to_owned(),
+            kind,
+            name: kind.name().to_owned(),
             address: address.into(),
             http: None,
             nacos_http: None,
             process: None,
             data_dir: None,
+        }
+    }
+
+    /// Wraps a running Nacos server, given its gRPC address and its HTTP port.
+    pub(crate) fn running_nacos(grpc: SocketAddr, http_port: u16) -> Self {
+        Self {
+            nacos_http: Some(http_port),
+            ..Self::running(Kind::RunningNacos, grpc)
         }
     }
 
@@ -128,7 +153,7 @@ impl Target {
         kind: Kind,
         name: &str,
         address: Address,
-        settings: &[String],
+        settings: &LaunchSettings,
         layout: CpuLayout,
     ) -> io::Result<Starting> {
         let binary = match kind {
@@ -139,7 +164,13 @@ impl Target {
         if kind == Kind::ForNacos {
             command.env_remove("ROLLCALL__NACOS__GRPC");
         }
-        command.args(settings).args(["--log-format", "json"]);
+        for (name, value) in &settings.variables {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command.args(&settings.flags).args(["--log-format", "json"]);
         let (process, log) = execute(command, layout)?;
         Ok(Starting {
             name: name.to_owned(),
@@ -200,13 +231,14 @@ impl Target {
         get(self.http.ok_or_else(no_port)?, path)
     }
 
-    /// Reads one metric.
+    /// Reads all metrics.
+    pub(crate) fn metrics(&self) -> io::Result<Metrics> {
+        self.get("/metrics").map(Metrics::new)
+    }
+
+    /// Reads one metric, which must exist.
     pub(crate) fn metric(&self, name: &str) -> io::Result<u64> {
-        let text = self.get("/metrics")?;
-        let sample = text.lines().find_map(|line| {
-            let value = line.strip_prefix(name)?.strip_prefix(' ')?;
-            value.parse().ok()
-        });
+        let sample = self.metrics()?.sum(name, &[]).map(|value| value as u64);
         sample.ok_or_else(|| io::Error::other(format!("{} does not count {name}", self.name)))
     }
 
@@ -417,9 +449,7 @@ fn with_tls(mut command: Command, data: &TempDir) -> io::Result<Command> {
 /// Disables the Nacos and DNS listeners, whose default ports would conflict between nodes. Older
 /// builds do not know these keys.
 fn without_nacos(mut command: Command) -> Command {
-    command.env("ROLLCALL__NACOS__GRPC", "off");
-    command.env("ROLLCALL__NACOS__HTTP", "off");
-    command.env("ROLLCALL__DNS__LISTEN", "off");
+    command.envs(OPTIONAL_PORTS.map(|name| (name, "off")));
     command
 }
 

@@ -1,6 +1,7 @@
 //! Prepared Bolt requests and expected pushes, so that the load generator's inner loop neither
 //! encodes nor decodes.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::iter;
 
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
@@ -103,6 +104,18 @@ fn head(request_id: u32, class: &str) -> Head<'_> {
 pub(crate) fn text(change: u64, bytes: usize) -> String {
     let mut text = format!("{change:016x}");
     text.extend(iter::repeat_n('x', bytes.saturating_sub(text.len())));
+    text
+}
+
+/// Like [`text`], but filled with pseudo-random hexadecimal digits, which no encoding can shorten by
+/// reference to another value.
+pub(crate) fn random_text(change: u64, bytes: usize) -> String {
+    let mut text = text(change, 0);
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    while text.len() < bytes {
+        text += &format!("{:016x}", hasher.hash_one((change, text.len())));
+    }
+    text.truncate(bytes.max(16));
     text
 }
 

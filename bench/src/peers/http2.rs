@@ -80,7 +80,8 @@ pub(super) fn preface(out: &mut Vec<u8>) {
 pub(super) fn call(stream: u32, path: &str, out: &mut Vec<u8>) {
     // HPACK: indexed fields for method POST and scheme http, then indexed names with literal
     // values, then one fully literal field.
-    let mut block = vec![0x83, 0x86];
+    let mut block = Vec::with_capacity(128);
+    block.extend([0x83, 0x86]);
     text(&[0x04], path, &mut block);
     text(&[0x01], "localhost", &mut block);
     text(&[0x0f, 0x10], "application/grpc", &mut block);
@@ -92,7 +93,8 @@ pub(super) fn call(stream: u32, path: &str, out: &mut Vec<u8>) {
 /// Appends a message and ends the stream if `is_last`. The message must fit the server's
 /// flow-control window, which servers have refilled by the time they respond. r-nacos grants 1 MiB.
 pub(super) fn message(stream: u32, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) {
-    let mut message = vec![0];
+    let mut message = Vec::with_capacity(MESSAGE_HEAD_LEN + bytes.len());
+    message.push(0);
     let len = u32::try_from(bytes.len()).expect("messages are small");
     message.extend_from_slice(&len.to_be_bytes());
     message.extend_from_slice(bytes);

@@ -112,6 +112,56 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
         "link_bytes_each",
         "Bytes that nodes wrote to each other by the registrations that were answered, all that they say at rest included.",
     ),
+    (
+        "link_bytes",
+        "Bytes that the nodes sent to each other during the fault and the recovery.",
+    ),
+    (
+        "link_messages",
+        "Messages in those bytes. Older releases do not count them.",
+    ),
+    (
+        "link_messages_each",
+        "Messages between nodes per registration or change.",
+    ),
+    (
+        "instructions_each",
+        "User-space instructions of all servers per registration, where the host can count them.",
+    ),
+    (
+        "needed_bytes",
+        "The size of the affected lists, once for each node that needs them; bench/README.md has the formulas.",
+    ),
+    ("by_needed", "link_bytes divided by needed_bytes."),
+    (
+        "by_data",
+        "link_bytes divided by the size of all published values.",
+    ),
+    (
+        "by_floor",
+        "p50 divided by that of processes that only pass a message along the same hops.",
+    ),
+    (
+        "lag_ms",
+        "At the last change, the age of the value that the subscriber had.",
+    ),
+    ("grown_mib", "Growth of the node's resident memory."),
+    (
+        "gauge_mib",
+        "What the node reports as held in rollcall_published_bytes.",
+    ),
+    (
+        "lost",
+        "Acknowledged registrations that the data node does not store.",
+    ),
+    (
+        "serial_percent",
+        "CPU time of the threads that belong to no core, plus that of core 0 beyond the average of the other cores.",
+    ),
+    (
+        "link_bytes_each_unbatched",
+        "The same for one client that sends one registration at a time.",
+    ),
     ("elections", "How often the term of Raft grew."),
     ("led", "Whether the node that was killed led Raft."),
     (

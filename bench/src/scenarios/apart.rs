@@ -77,6 +77,7 @@ impl LoadedServer {
             round_ms: options.round_ms,
             subscriber: false,
             spread: true,
+            random: false,
         };
         let connect =
             |first| Generator::connect(&target, &publish, options.outstanding, first * connections);

@@ -46,6 +46,7 @@ pub(crate) fn run(
             round_ms: options.round_ms,
             subscriber: false,
             spread: true,
+            random: false,
         };
         let benches = publish::run_servers(
             targets(common, layout)?,

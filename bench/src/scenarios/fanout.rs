@@ -310,11 +310,7 @@ impl FanoutBench {
                 return Ok(false);
             }
             self.poll_until(PING_INTERVAL, |state| state.wrong > 0)?;
-            let mut ping = Vec::new();
-            self.subscribers.protocol.ping(&mut ping);
-            for subscriber in 1..=self.subscribers.versions.len() {
-                self.clients.send(subscriber, &ping)?;
-            }
+            self.ping_subscribers()?;
         }
         Ok(true)
     }
@@ -434,6 +430,16 @@ impl FanoutBench {
         self.clients.send(PUBLISHER, &ping)
     }
 
+    fn ping_subscribers(&mut self) -> io::Result<()> {
+        let mut ping = Vec::new();
+        for subscriber in 1..=self.subscribers.versions.len() {
+            ping.clear();
+            self.subscribers.protocol.ping_from(subscriber, &mut ping);
+            self.clients.send(subscriber, &ping)?;
+        }
+        Ok(())
+    }
+
     /// Whether the clients are due for a keepalive ping.
     fn is_ping_due(&self) -> bool {
         self.pinged.elapsed() >= PING_INTERVAL
@@ -444,11 +450,7 @@ impl FanoutBench {
     fn ping_all(&mut self) -> io::Result<()> {
         self.pinged = Instant::now();
         if self.subscribers.protocol.must_ping() {
-            let mut ping = Vec::new();
-            self.subscribers.protocol.ping(&mut ping);
-            for subscriber in 1..=self.subscribers.versions.len() {
-                self.clients.send(subscriber, &ping)?;
-            }
+            self.ping_subscribers()?;
         }
         self.ping()?;
         // Wait until the pings are processed, or they would compete with the next server's

@@ -290,6 +290,7 @@ fn compare_with_empty(
         round_ms: 200,
         subscriber: false,
         spread: false,
+        random: false,
     };
     let mut benches = publish::run_servers(both, &options, 32, rounds)?;
     benches

@@ -201,6 +201,7 @@ fn registrations(
         round_ms: sizes.round_ms,
         subscriber: false,
         spread: false,
+        random: false,
     };
     let common = compared_with(common, &[Kind::Toy]);
     publish::run(&common, &options, layout, report)?;
@@ -347,6 +348,7 @@ fn nacos_clients(sizes: &Sizes) -> Nacos {
         idle: sizes.idle[1],
         rest_ms: sizes.rest_ms,
         frozen: sizes.after_s > 0,
+        http_port: None,
     }
 }
 

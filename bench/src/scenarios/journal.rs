@@ -145,6 +145,7 @@ fn registrations(
         round_ms: options.round_ms,
         subscriber: false,
         spread: false,
+        random: false,
     };
     let mut benches: Vec<Registering> = Vec::new();
     for _ in 0..PROCESS_RUNS {

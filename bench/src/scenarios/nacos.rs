@@ -1,6 +1,8 @@
 //! The `nacos` scenario: Rollcall's Nacos clients compared with its Bolt clients, and with r-nacos.
+//! With `--target`, the same clients load any running Nacos server.
 
-use std::io;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -11,7 +13,7 @@ use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
 use crate::harness::options::peer_result;
 use crate::harness::progress::Progress;
-use crate::harness::request_load::{self, RequestProtocol, RequestRound};
+use crate::harness::request_load::{RequestBench, RequestProtocol, RequestRound};
 use crate::harness::target::Target;
 use crate::peers::nacos::{Heartbeats, Registrations};
 use crate::report::goal::at_most;
@@ -28,6 +30,10 @@ const REGISTRATIONS: &str = "registrations by gRPC";
 const HEARTBEATS: &str = "beats by HTTP";
 /// How long to wait for a frozen client to be removed.
 const FROZEN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The distance from the HTTP port to the gRPC port, which the SDKs assume.
+const GRPC_PORT_OFFSET: u16 = 1_000;
+/// The time limit for finding out which port `--target` names.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Measures, then evaluates the goals.
 pub(crate) fn run(
@@ -36,6 +42,9 @@ pub(crate) fn run(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
+    if let Some(address) = common.target {
+        return measure_running(address, common, options, layout, report);
+    }
     let measured = measure(common, options, layout, report);
     evaluate_goals(common, options, report);
     measured
@@ -58,26 +67,11 @@ pub(crate) fn measure(
         (1, with_peer.clone().collect()),
         (options.subscribers, vec![Kind::ForNacos]),
     ] {
-        let load = Fanout {
-            subscribers: vec![subscribers],
-            payload: vec![options.payload],
-            changes: None,
-        };
-        fanout::run(&compared_with(vs), &load, layout, report)?;
+        measure_fanout(&compared_with(vs), subscribers, options, layout, report)?;
     }
-    let kinds: Vec<_> = with_peer.collect();
-    let registrations = |_: &Target| Registrations::new(options.connections);
-    rates(
-        common,
-        &kinds,
-        REGISTRATIONS,
-        registrations,
-        options,
-        layout,
-        report,
-    )?;
-    let beats = |_: &Target| Heartbeats::new(options.connections);
-    rates(common, &kinds, HEARTBEATS, beats, options, layout, report)?;
+    let start = |kind| Target::start(kind, layout, common.cores);
+    let targets = || with_peer.clone().map(start).collect::<io::Result<Vec<_>>>();
+    measure_rates(common, targets, options, report)?;
     idle::measure_subscribers(
         Target::start(Kind::ForNacos, layout, common.cores)?,
         options.idle,
@@ -88,25 +82,104 @@ pub(crate) fn measure(
     frozen(common, options, layout, report)
 }
 
-/// Measures the maximum request rate of each server in alternating rounds.
-fn rates<S: RequestProtocol>(
+/// Measures changes, registrations and heartbeats of a running server, beside the servers of `--vs`.
+fn measure_running(
+    address: SocketAddr,
     common: &CommonOptions,
-    kinds: &[Kind],
-    what: &str,
-    protocol: impl Fn(&Target) -> S,
     options: &Nacos,
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    let mut benches = Vec::new();
-    for &kind in kinds {
-        let target = Target::start(kind, layout, common.cores)?;
-        benches.push(request_load::RequestBench::set_up(
-            protocol(&target),
-            target,
-            options.connections,
-        )?);
+    let (grpc_port, http_port) = match options.http_port {
+        Some(http_port) => (address.port(), http_port),
+        None => find_ports(address)?,
+    };
+    let grpc = SocketAddr::new(address.ip(), grpc_port);
+    let common = &CommonOptions {
+        target: Some(grpc),
+        spawn: Kind::RunningNacos,
+        ..common.clone()
+    };
+    for subscribers in [1, options.subscribers] {
+        measure_fanout(common, subscribers, options, layout, report)?;
     }
+    let targets = || {
+        let others = common.vs.iter().copied();
+        let others = others.filter(|kind| matches!(kind, Kind::ForNacos | Kind::Rnacos));
+        let others = others.map(|kind| Target::start(kind, layout, common.cores));
+        let first = std::iter::once(Ok(Target::running_nacos(grpc, http_port)));
+        first.chain(others).collect::<io::Result<Vec<_>>>()
+    };
+    measure_rates(common, targets, options, report)
+}
+
+/// Returns the gRPC port and the HTTP port of a server, given the address of either.
+fn find_ports(address: SocketAddr) -> io::Result<(u16, u16)> {
+    let unreachable =
+        |error: io::Error| io::Error::new(error.kind(), format!("{address}: {error}"));
+    let mut stream = TcpStream::connect_timeout(&address, PROBE_TIMEOUT).map_err(unreachable)?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+    let request = format!("GET /nacos/v1/ns/operator/metrics HTTP/1.1\r\nHost: {address}\r\n\r\n");
+    let mut start = [0; 5];
+    let probed = stream.write_all(request.as_bytes());
+    let is_http = probed.and_then(|()| stream.read_exact(&mut start)).is_ok() && &start == b"HTTP/";
+    let port = address.port();
+    let ports = match is_http {
+        true => port.checked_add(GRPC_PORT_OFFSET).zip(Some(port)),
+        false => Some(port).zip(port.checked_sub(GRPC_PORT_OFFSET)),
+    };
+    ports.ok_or_else(|| io::Error::other("give the gRPC address as --target, and --http-port"))
+}
+
+fn measure_fanout(
+    common: &CommonOptions,
+    subscribers: usize,
+    options: &Nacos,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
+    let load = Fanout {
+        subscribers: vec![subscribers],
+        payload: vec![options.payload],
+        changes: None,
+    };
+    fanout::run(common, &load, layout, report)
+}
+
+/// Measures registrations and then heartbeats, each on the servers that `targets` returns.
+fn measure_rates(
+    common: &CommonOptions,
+    targets: impl Fn() -> io::Result<Vec<Target>>,
+    options: &Nacos,
+    report: &mut Report,
+) -> io::Result<()> {
+    let registrations = || Registrations::new(options.connections);
+    rates(
+        common,
+        targets()?,
+        REGISTRATIONS,
+        registrations,
+        options,
+        report,
+    )?;
+    let beats = || Heartbeats::new(options.connections, 1);
+    rates(common, targets()?, HEARTBEATS, beats, options, report)
+}
+
+/// Measures the maximum request rate of each server in alternating rounds.
+fn rates<S: RequestProtocol>(
+    common: &CommonOptions,
+    targets: Vec<Target>,
+    what: &str,
+    protocol: impl Fn() -> S,
+    options: &Nacos,
+    report: &mut Report,
+) -> io::Result<()> {
+    let set_up = |target| RequestBench::set_up(protocol(), target, options.connections);
+    let mut benches = targets
+        .into_iter()
+        .map(set_up)
+        .collect::<io::Result<Vec<_>>>()?;
     let progress = Progress::new(what, common.rounds * benches.len());
     for round in 0..common.rounds {
         for bench in &mut benches {
@@ -191,7 +264,7 @@ pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &m
     };
     let time = against_bolt(report, "p50_ms");
     let measure = "change until 1,000 Nacos clients have it, p50 against Bolt";
-    at_most(report, measure, "x", time, 2.0, 1.3);
+    at_most(report, measure, "x", time, 2.0, 1.2);
     let cpu = against_bolt(report, "server_us");
     let measure = "server CPU per delivery to a Nacos client, against Bolt";
     at_most(report, measure, "x", cpu, 2.5, 1.5);
@@ -200,7 +273,7 @@ pub(crate) fn evaluate_goals(common: &CommonOptions, options: &Nacos, report: &m
             "registrations/s by gRPC, 64 connections, times those of r-nacos",
             REGISTRATIONS,
             4.0,
-            10.0,
+            8.0,
         ),
         (
             "beats/s by HTTP, times those of r-nacos",

@@ -5,6 +5,7 @@
 //! is a real change.
 
 use std::io;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -262,7 +263,8 @@ struct Sender {
 struct PreparedFrame {
     bytes: Vec<u8>,
     version_at: usize,
-    text_at: usize,
+    /// The bytes of the value that change.
+    changing: Range<usize>,
     data_len: usize,
 }
 
@@ -274,8 +276,14 @@ impl PublishLoad {
             service((connection + shift) % connections)
         };
         let ready = |connection, number| {
-            let register_id = wire::register_id(1, (first + connection) * PUBLISHERS + number);
-            PreparedFrame::new(service(connection, number), register_id, options.payload)
+            let publisher = (first + connection) * PUBLISHERS + number;
+            let mut text = match options.random {
+                true => wire::random_text(publisher as u64, options.payload),
+                false => wire::text(0, options.payload),
+            };
+            text.truncate(options.payload);
+            let register_id = wire::register_id(1, publisher);
+            PreparedFrame::new(service(connection, number), register_id, &text)
         };
         let sender = |connection| Sender {
             frames: (0..PUBLISHERS)
@@ -348,27 +356,29 @@ impl FrameHandler for PublishLoad {
 }
 
 impl PreparedFrame {
-    fn new(data_id: String, register_id: String, payload: usize) -> Self {
+    fn new(data_id: String, register_id: String, text: &str) -> Self {
         let registration = Registration {
             data_id,
             register_id,
             // Large enough that every version has the same encoded length.
             version: 1 << 40,
         };
-        let text = wire::text(0, payload);
-        let boxes: Boxes = [text.as_str()].into_iter().collect();
-        let mut bytes = Vec::new();
-        registration.publish(0, &boxes, &mut bytes);
-        let offset_of = |needle: &[u8]| {
-            let found = bytes
-                .windows(needle.len())
-                .position(|window| window == needle);
-            found.expect("it was just written")
+        let encode = |text: &str| {
+            let (boxes, mut bytes): (Boxes, _) = ([text].into_iter().collect(), Vec::new());
+            registration.publish(0, &boxes, &mut bytes);
+            bytes
         };
+        // A search could find a short value in another field.
+        let (bytes, other) = (encode(text), encode(&"-".repeat(text.len())));
+        let text_at = bytes
+            .iter()
+            .zip(&other)
+            .position(|(ours, other)| ours != other);
+        let version_at = memchr::memmem::find(&bytes, &registration.version.to_be_bytes());
         Self {
-            version_at: offset_of(&(1_i64 << 40).to_be_bytes()),
-            text_at: offset_of(b"0000000000000000x"),
-            data_len: registration.data_len(&text),
+            version_at: version_at.expect("it was just written"),
+            changing: text_at.map_or(0..0, |at| at..at + text.len().min(8)),
+            data_len: registration.data_len(text),
             bytes,
         }
     }
@@ -376,9 +386,11 @@ impl PreparedFrame {
     fn append(&mut self, request_id: u32, out: &mut Vec<u8>) {
         let version = (1_i64 << 40) + i64::from(request_id);
         self.bytes[self.version_at..][..8].copy_from_slice(&version.to_be_bytes());
+        // The lowest digit must change too: it is all of a value of one byte.
+        let number = request_id.wrapping_add(request_id / PUBLISHERS as u32);
         // ASCII letters keep the value's length the same in every encoding.
-        for (digit, byte) in self.bytes[self.text_at..][..8].iter_mut().enumerate() {
-            *byte = b'a' + (request_id >> (4 * digit) & 15) as u8;
+        for (digit, byte) in self.bytes[self.changing.clone()].iter_mut().enumerate() {
+            *byte = b'a' + (number >> (4 * digit) & 15) as u8;
         }
         wire::append_as(out, &self.bytes, request_id);
     }
@@ -474,4 +486,32 @@ fn draw(benches: &[PublishBench], outstanding: usize, report: &mut Report) {
             rates.collect(),
         ),
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::protocol::sofa::PublisherRegister;
+
+    use super::*;
+    use crate::harness::clients::first_frame;
+
+    #[test]
+    fn a_value_of_any_length_changes_with_each_registration() {
+        for payload in [0, 1, 7, 8, 15, 16, 17, 200, 70_000] {
+            let text = "0".repeat(payload);
+            let mut prepared = PreparedFrame::new(service(0), wire::register_id(1, 0), &text);
+
+            let values = [0, PUBLISHERS as u32].map(|request_id| {
+                let mut bytes = Vec::new();
+                prepared.append(request_id, &mut bytes);
+                let (frame, _) = first_frame(&bytes).expect("valid").expect("complete");
+                let request = PublisherRegister::decode(frame.content).expect("a registration");
+                let text = request.boxes.texts().flatten().next().expect("a value");
+                text.to_string_lossy().into_owned()
+            });
+
+            assert_eq!(values.each_ref().map(String::len), [payload; 2]);
+            assert_eq!(values[0] == values[1], payload == 0);
+        }
+    }
 }

@@ -3,18 +3,18 @@
 
 use std::io;
 
+use memchr::memmem::Finder;
 use serde_json::{Value as Json, json};
 
-use super::{
-    Connection, GROUP, SERVICE, after_marker, contains, fields_of, instance, open, until_quote,
-    write_response,
-};
+use super::connection::Connection;
+use super::payload::{self, Marker, TEXT};
+use super::{GROUP, SERVICE, instance};
 use crate::harness::clients::ByteHandler;
-use crate::peers::http2::{
-    ACK, DATA, GO_AWAY, HEADERS, PING, RESET, SETTINGS, first_frame, first_message, frame,
-};
-use crate::peers::invalid;
+use crate::peers::http2::first_frame;
 
+static CONTENT: Marker = Marker::new(|| Finder::new(r#""content":""#));
+
+const NOTIFICATION: &[u8] = b"ConfigChangeNotifyRequest";
 const LISTENED: &str = "listened.yml";
 const UNLISTENED: &str = "unlistened.yml";
 
@@ -51,9 +51,8 @@ impl ConfigClients {
     /// Returns the first bytes of the next connection.
     pub(crate) fn open(&mut self, is_listener: bool) -> Vec<u8> {
         let (connection, mut out) = (self.connections.len(), Vec::new());
-        self.connections.push(Connection::default());
+        self.connections.push(Connection::open(&mut out));
         self.is_behind.push(false);
-        open(&mut out);
         if is_listener {
             let subscribe = json!({"serviceName": SERVICE, "groupName": GROUP, "subscribe": true});
             self.call(connection, "SubscribeServiceRequest", &subscribe, &mut out);
@@ -101,48 +100,20 @@ impl ConfigClients {
 
     fn call(&mut self, connection: usize, kind: &str, request: &Json, out: &mut Vec<u8>) {
         self.unanswered += 1;
-        self.connections[connection].write_request(kind, request, out);
+        self.connections[connection].call(kind, request, out);
     }
+}
 
-    /// Scans a message instead of parsing it, which would take longer than the server needs to send
-    /// it.
-    fn on_message(
-        &mut self,
-        connection: usize,
-        message: &[u8],
-        out: &mut Vec<u8>,
-    ) -> io::Result<()> {
-        let (kind, body) = fields_of(message)?;
-        let kind = std::str::from_utf8(kind).unwrap_or_default();
-        if let Some(name) = kind.strip_suffix("Request") {
-            let id = after_marker(br#""requestId":""#, body).map_or("", until_quote);
-            write_response(&format!("{name}Response"), &json!({ "requestId": id }), out);
-        } else if contains(body, br#""resultCode":200"#) {
-            self.unanswered -= 1;
-        } else {
-            return Err(invalid(String::from_utf8_lossy(body)));
+impl ConfigStep {
+    /// Whether a message completes this step for its receiver. `text` is the changed value.
+    fn ends_with(self, kind: &[u8], body: &[u8], text: &str) -> bool {
+        let has_text = |marker| payload::strings(marker, body).next() == Some(text.as_bytes());
+        match self {
+            Self::NamingPush => kind == b"NotifySubscriberRequest" && has_text(&TEXT),
+            Self::Commit => kind == b"ConfigPublishResponse",
+            Self::Notified => kind == NOTIFICATION,
+            Self::Fetched => kind == b"ConfigQueryResponse" && has_text(&CONTENT),
         }
-        let has_text = |marker| after_marker(marker, body).map(until_quote) == Some(&*self.text);
-        let has_arrived = match (self.step, kind) {
-            (Some(ConfigStep::NamingPush), "NotifySubscriberRequest") => {
-                has_text(br#""text":""#.as_slice())
-            }
-            (Some(ConfigStep::Fetched), "ConfigQueryResponse") => {
-                has_text(br#""content":""#.as_slice())
-            }
-            (Some(ConfigStep::Commit), "ConfigPublishResponse")
-            | (Some(ConfigStep::Notified), "ConfigChangeNotifyRequest") => true,
-            (Some(ConfigStep::Fetched), "ConfigChangeNotifyRequest") => {
-                let query = json!({"dataId": LISTENED, "group": GROUP, "tenant": ""});
-                self.call(connection, "ConfigQueryRequest", &query, out);
-                false
-            }
-            _ => false,
-        };
-        if has_arrived && std::mem::take(&mut self.is_behind[connection]) {
-            self.behind -= 1;
-        }
-        Ok(())
     }
 }
 
@@ -156,24 +127,20 @@ impl ByteHandler for ConfigClients {
         let mut consumed = 0;
         while let Some((incoming, len)) = first_frame(&bytes[consumed..])? {
             consumed += len;
-            match incoming.kind {
-                HEADERS => _ = self.connections[connection].on_headers(&incoming, out)?,
-                DATA => {
-                    let streams = &mut self.connections[connection].data;
-                    let mut data = streams.remove(&incoming.stream).unwrap_or_default();
-                    data.extend_from_slice(incoming.payload);
-                    while let Some((message, len)) = first_message(&data) {
-                        self.on_message(connection, message, out)?;
-                        data.drain(..len);
-                    }
-                    self.connections[connection]
-                        .data
-                        .insert(incoming.stream, data);
-                }
-                SETTINGS if !incoming.has(ACK) => frame(SETTINGS, ACK, 0, &[], out),
-                PING if !incoming.has(ACK) => frame(PING, ACK, 0, incoming.payload, out),
-                RESET | GO_AWAY => return Err(invalid("the server ended a call")),
-                _ => {}
+            let (mut has_arrived, mut is_notified) = (false, false);
+            self.connections[connection].on_frame(&incoming, out, |kind, body| {
+                self.unanswered -= usize::from(kind.ends_with(b"Response"));
+                is_notified |= kind == NOTIFICATION;
+                has_arrived |= self
+                    .step
+                    .is_some_and(|it| it.ends_with(kind, body, &self.text));
+            })?;
+            if is_notified && self.step == Some(ConfigStep::Fetched) {
+                let query = json!({"dataId": LISTENED, "group": GROUP, "tenant": ""});
+                self.call(connection, "ConfigQueryRequest", &query, out);
+            }
+            if has_arrived && std::mem::take(&mut self.is_behind[connection]) {
+                self.behind -= 1;
             }
         }
         Ok(consumed)

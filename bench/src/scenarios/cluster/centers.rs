@@ -13,7 +13,7 @@ use super::latency::data_ids;
 use crate::harness::clients::loopback;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
-use crate::harness::target::{self, Target};
+use crate::harness::target::{self, LaunchSettings, Target};
 use crate::harness::timeline::{latency_histogram, nanos};
 use crate::report::{Report, quantile_ms, rounded};
 
@@ -67,12 +67,16 @@ pub(super) fn run(layout: CpuLayout, changes: usize, report: &mut Report) -> io:
 /// Starts a single-node data center.
 fn start(name: &str, last: u8, folder: &Path, layout: CpuLayout) -> io::Result<Target> {
     let address = loopback(last);
-    let settings = [
+    let flags = vec![
         format!("--bind={address}"),
         format!("--data-center={name}"),
         format!("--data-dir={}", folder.join(name).display()),
         "--cores=1".to_owned(),
     ];
+    let settings = LaunchSettings {
+        flags,
+        variables: Vec::new(),
+    };
     let clients = SocketAddr::from((address, 9600)).into();
     Target::launch(Kind::Rollcall, name, clients, &settings, layout.shared())?.ready()
 }

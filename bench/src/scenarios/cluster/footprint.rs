@@ -1,4 +1,4 @@
-//! Measures the CPU usage of idle nodes and the memory of a replicated publisher.
+//! Measures the CPU usage and the memory of idle nodes, and the memory of a replicated publisher.
 
 use std::io;
 use std::thread;
@@ -8,14 +8,20 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use super::latency::data_ids;
-use super::nodes::Nodes;
+use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
+use super::sizes::StepContext;
 use crate::harness::clients::Clients;
 use crate::harness::passive_clients::PassiveClients;
+use crate::harness::process;
+use crate::harness::target::Target;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, rounded};
 
 /// The table title for idle nodes.
 pub(super) const IDLE_TITLE: &str = "cluster: nodes that have nothing to do";
+/// The table title for the memory of an empty node.
+pub(super) const EMPTY_TITLE: &str = "cluster: resident memory of an idle node with two cores";
+pub(super) const STANDALONE: &str = "standalone";
 /// The table title for publisher memory.
 pub(super) const MEMORY_TITLE: &str = "cluster: memory of publishers, all owned by one node";
 /// The label of the node that has only replicas: no clients and no owned services.
@@ -46,6 +52,33 @@ pub(super) fn idle(nodes: &Nodes, idle_time: Duration, report: &mut Report) -> i
                 "leads": number == leader,
                 "cpu_percent": rounded(share * 100.0),
                 "rss_mib": rounded(node.resident_kib().unwrap_or(0) as f64 / 1024.0),
+            }),
+        );
+    }
+    Ok(())
+}
+
+/// Measures the memory of an empty node with all its ports: standalone, and as a cluster's only member.
+pub(super) fn empty(context: &StepContext<'_>, report: &mut Report) -> io::Result<()> {
+    let spec = NodeSpec::new(ALL_ROLES).cores(2).with_all_ports();
+    for mode in [STANDALONE, "cluster"] {
+        let nodes = match mode {
+            STANDALONE => Nodes::start_standalone(spec.clone(), context.layout)?,
+            _ => Nodes::start_with(std::slice::from_ref(&spec), context.layout)?,
+        };
+        thread::sleep(context.sizes.rest);
+        let pid = nodes
+            .up(0)
+            .and_then(Target::pid)
+            .expect("it was just started");
+        let megabytes = |kib: u64| rounded((kib << 10) as f64 / 1e6);
+        report.row(
+            EMPTY_TITLE,
+            json!({
+                "mode": mode,
+                "resident_mb": megabytes(process::resident_kib(pid)),
+                "anonymous_mb": megabytes(process::anonymous_kib(pid)),
+                "threads": process::threads(pid).len(),
             }),
         );
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::fleet::Fleet;
 use super::latency::{LatencyProbe, data_ids};
-use super::nodes::{ALL_ROLES, Nodes};
+use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
 use crate::harness::clients::{Address, Clients};
 use crate::harness::host::CpuLayout;
 use crate::harness::passive_clients::PassiveClients;
@@ -53,7 +53,7 @@ pub(super) fn run(
 
     let (started, changed) = (Instant::now(), background.changed);
     let mut events = vec![(started, "a fourth node starts".to_owned())];
-    let joined = nodes.add("data")?;
+    let joined = nodes.add(NodeSpec::new("data"))?;
     events.push((Instant::now(), "it serves".to_owned()));
     let mut polled_at = started;
     probe.run_until(|_, elapsed| {

@@ -2,17 +2,22 @@
 //! push on each node.
 
 use std::io;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use serde_json::json;
 
 use super::change_probe::ChangeProbe;
+use super::floor::{Floor, HOPS};
 use super::nodes::Nodes;
+use super::traffic::TrafficMeter;
+use crate::harness::host::CpuLayout;
 use crate::harness::timeline::{Timeline, latency_histogram, nanos};
-use crate::report::{Plot, Report, quantile_ms};
+use crate::report::{Plot, Report, quantile_ms, rounded};
 
-/// The title of this step's table.
+/// The table titles.
+pub(super) const FLOOR_TITLE: &str = "cluster: one change against the same network hops alone";
 pub(super) const TITLE: &str = "cluster: one change at a time, published at one node";
 /// Labels for the node that owns the changed service.
 pub(super) const LOCAL_OWNER: &str = "the publisher's node";
@@ -24,13 +29,49 @@ pub(super) const PUSHED_AT_OWNER: &str = "shown at the owner";
 pub(super) const PUSHED_AT_THIRD_NODE: &str = "shown at a third node";
 /// Enough services that every node owns some.
 const SERVICES: usize = 48;
+/// The pause before a change and before a message of the floor, so that both find the CPUs idle.
+const PAUSE: Duration = Duration::from_millis(1);
 
-/// Measures the given number of changes, spread over services of all nodes.
-pub(super) fn run(nodes: &Nodes, changes: usize, report: &mut Report) -> io::Result<()> {
+/// Measures the given number of changes, spread over services of all nodes. The floor takes its turn
+/// before each change.
+pub(super) fn run(
+    nodes: &Nodes,
+    changes: usize,
+    layout: CpuLayout,
+    report: &mut Report,
+) -> io::Result<()> {
+    let (mut floor, mut floor_times) = (Floor::start(layout)?, latency_histogram());
     let mut probe = LatencyProbe::open(nodes, &[0, 1, 2], "Path")?;
-    probe.run_until(|done, _| Ok(done == changes))?;
+    let meter = TrafficMeter::start(nodes)?;
+    probe.run_until(|done, _| {
+        // The nodes are still handling the acknowledgements of the last pushes.
+        thread::sleep(PAUSE);
+        floor_times.saturating_record(nanos(floor.send()?));
+        thread::sleep(PAUSE);
+        Ok(done == changes)
+    })?;
+    let traffic = meter.read(nodes)?;
     probe.write_rows(report);
     probe.draw(report);
+    let row = [
+        ("owned_by", json!(REMOTE_OWNER)),
+        ("event", json!(PUSHED_AT_THIRD_NODE)),
+    ];
+    let (p50, floor_p50) = (
+        report.figure(TITLE, &row, "p50_ms"),
+        quantile_ms(&floor_times, 0.5),
+    );
+    report.row(
+        FLOOR_TITLE,
+        json!({
+            "hops": HOPS,
+            "p50_ms": p50,
+            "floor_p50_ms": floor_p50,
+            "by_floor": p50.map(|p50| rounded(p50 / floor_p50)),
+            "link_bytes_each": (traffic.bytes / changes as f64).round(),
+            "link_messages_each": traffic.messages.map(|all| rounded(all / changes as f64)),
+        }),
+    );
     Ok(())
 }
 

@@ -8,8 +8,8 @@ use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
 use super::latency::data_ids;
-use super::load::sent_bytes;
 use super::nodes::Nodes;
+use super::traffic::TrafficMeter;
 use crate::harness::clients::Clients;
 use crate::harness::passive_clients::PassiveClients;
 use crate::harness::wire::{self, Registration};
@@ -37,13 +37,14 @@ pub(super) fn run(
     let mut shortest = None;
     for &publishers in lengths {
         let mut list = PublishedList::publish(nodes, publishers)?;
-        let (bytes, cpu) = (sent_bytes(nodes)?, cpu_time(nodes));
+        let (meter, cpu) = (TrafficMeter::start(nodes)?, cpu_time(nodes));
         for change in 0..changes {
             let version = 2 + i64::try_from(change / publishers).expect("few rounds");
             list.change(change % publishers..change % publishers + 1, version)?;
         }
         let each = |sum: f64| sum / changes as f64;
-        let bytes = each((sent_bytes(nodes)? - bytes) as f64);
+        let traffic = meter.read(nodes)?;
+        let bytes = each(traffic.bytes);
         let cpu_us = each((cpu_time(nodes) - cpu).as_secs_f64() * 1e6);
         let (least_bytes, least_cpu_us) = *shortest.get_or_insert((bytes, cpu_us));
         report.row(
@@ -51,6 +52,7 @@ pub(super) fn run(
             json!({
                 "publishers": publishers,
                 "link_bytes_each": bytes.round(),
+                "link_messages_each": traffic.messages.map(|all| rounded(each(all))),
                 "cpu_us_each": rounded(cpu_us),
                 "bytes_by_shortest": rounded(bytes / least_bytes),
                 "cpu_by_shortest": rounded(cpu_us / least_cpu_us),

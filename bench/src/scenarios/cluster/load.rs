@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::nodes::Nodes;
+use super::traffic::TrafficMeter;
 use crate::args::Publish;
 use crate::harness::host::CpuLayout;
+use crate::harness::instructions::InstructionCounter;
 use crate::harness::meter::{self, Window};
 use crate::harness::options::CommonOptions;
 use crate::harness::target::Target;
@@ -40,21 +42,32 @@ pub(super) fn registrations(
     let mut at_nodes = generators(nodes, options, 0)?;
     let length = Duration::from_millis(options.round_ms);
     let (mut cluster, mut standalone) = (Vec::new(), Vec::new());
-    let sent = sent_bytes(nodes)?;
+    let meter = TrafficMeter::start(nodes)?;
     for round in 0..common.rounds {
         let index = round % at_nodes.len();
         cluster.push(run_round(nodes, &mut at_nodes, index, length)?);
         standalone.push(at_alone.round(&[&alone], length)?);
     }
     let answered: usize = at_nodes.iter().map(Generator::answered).sum();
-    let bytes_each = (sent_bytes(nodes)? - sent) as f64 / answered as f64;
+    let traffic = meter.read(nodes)?;
+    let each = |all: f64| rounded(all / answered as f64);
+    let all: Vec<_> = nodes.running().map(|(_, node)| node).collect();
+    let in_cluster = instructions_each(&mut at_nodes[0], &all, length)?;
+    let in_one = instructions_each(&mut at_alone, &[&alone], length)?;
+    if in_one.is_none() {
+        report.note("this host cannot count instructions: see bench/instructions".to_owned());
+    }
     let us = |round: &PublishRound| round.server_us().unwrap_or(f64::NAN);
     let ratios = cluster
         .iter()
         .zip(&standalone)
         .map(|(ours, one)| us(ours) / us(one));
     let ratio = rounded(median(ratios));
-    for (server, rounds) in [(CLUSTER, &cluster), (STANDALONE, &standalone)] {
+    let unbatched = unbatched_bytes_each(nodes, options, length, report)?;
+    for (server, rounds, instructions) in [
+        (CLUSTER, &cluster, in_cluster),
+        (STANDALONE, &standalone, in_one),
+    ] {
         let is_cluster = server == CLUSTER;
         report.row(
             TITLE,
@@ -64,7 +77,10 @@ pub(super) fn registrations(
                 "server_us": rounded(median(rounds.iter().map(us))),
                 "client_busy": rounded(median(rounds.iter().map(|round| round.window.client_busy()))),
                 "cpu_by_alone": is_cluster.then_some(ratio),
-                "link_bytes_each": is_cluster.then(|| rounded(bytes_each)),
+                "instructions_each": instructions,
+                "link_bytes_each": is_cluster.then(|| each(traffic.bytes)),
+                "link_bytes_each_unbatched": is_cluster.then_some(unbatched),
+                "link_messages_each": traffic.messages.filter(|_| is_cluster).map(each),
             }),
         );
         let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
@@ -121,6 +137,7 @@ pub(super) fn options(connections: usize, round_ms: u64) -> Publish {
         round_ms,
         subscriber: false,
         spread: false,
+        random: true,
     }
 }
 
@@ -146,10 +163,48 @@ fn run_round(
     generators[index].round(&targets, length)
 }
 
-/// Returns the total bytes sent on peer links.
-pub(super) fn sent_bytes(nodes: &Nodes) -> io::Result<u64> {
-    let name = "rollcall_link_sent_bytes_total";
-    nodes.running().map(|(_, node)| node.metric(name)).sum()
+/// Returns the bytes between nodes per registration if a single client sends one at a time, so that
+/// no two share a batch.
+fn unbatched_bytes_each(
+    nodes: &Nodes,
+    options: &Publish,
+    length: Duration,
+    report: &mut Report,
+) -> io::Result<f64> {
+    // Publishers that no other generator has.
+    let first = 2 * nodes.count() * options.connections;
+    let mut bytes = 0.0;
+    let single = self::options(1, options.round_ms);
+    // The service is the same each time, so one of the nodes is its owner.
+    for (number, node) in nodes.running() {
+        let mut generator = Generator::connect(node, &single, 1, first + number)?;
+        let meter = TrafficMeter::start(nodes)?;
+        generator.round(&[node], length / 2)?;
+        bytes += meter.read(nodes)?.bytes / generator.answered() as f64;
+        generator
+            .problem(node)
+            .into_iter()
+            .for_each(|problem| report.problem(problem));
+    }
+    Ok(rounded(bytes / nodes.count() as f64))
+}
+
+/// Runs one more round, and returns the instructions of `targets` per registration, if this host can
+/// count them. The clients talk to the first.
+fn instructions_each(
+    generator: &mut Generator,
+    targets: &[&Target],
+    length: Duration,
+) -> io::Result<Option<f64>> {
+    let Some(counter) = InstructionCounter::start(targets.iter().filter_map(|it| it.pid())) else {
+        return Ok(None);
+    };
+    let before = generator.answered();
+    generator.round(targets, length)?;
+    let answered = (generator.answered() - before).max(1);
+    Ok(counter
+        .stop()
+        .map(|all| (all as f64 / answered as f64).round()))
 }
 
 fn report_problems(nodes: &Nodes, generators: &[Generator], report: &mut Report) {

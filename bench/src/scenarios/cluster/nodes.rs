@@ -1,5 +1,7 @@
 //! A local test cluster. Each node has its own loopback address and the default ports.
 
+mod spec;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,8 +16,10 @@ use crate::harness::clients::{Address, loopback};
 use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
-use crate::harness::target::{self, Starting, Target};
+use crate::harness::link_proxy::LinkProxy;
+use crate::harness::target::{self, LaunchSettings, Starting, Target};
 use crate::harness::wire::GROUP;
+pub(super) use spec::NodeSpec;
 
 /// The `--roles` value for a node with all roles.
 pub(in crate::scenarios) const ALL_ROLES: &str = "session,data,meta";
@@ -23,6 +27,10 @@ pub(in crate::scenarios) const ALL_ROLES: &str = "session,data,meta";
 const BOLT_PORT: u16 = 9600;
 /// The default Nacos gRPC port.
 const GRPC_PORT: u16 = 9848;
+/// The default Nacos HTTP port.
+const NACOS_HTTP_PORT: u16 = 8848;
+/// The default port for links between nodes.
+const LINK_PORT: u16 = 9614;
 /// The default port for session server discovery.
 const DISCOVERY_PORT: u16 = 9603;
 /// The last octet of the first node's address. Clients use the low ones.
@@ -30,6 +38,8 @@ const FIRST_OCTET: u8 = 200;
 /// The time limit for slot assignment to finish.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Gives a debug build fewer slots, which it balances much sooner. It suits only nodes with one core.
+const TEST_SLOTS: &str = "ROLLCALL_TEST_SLOTS";
 
 /// The nodes of a cluster. They are killed on drop.
 pub(in crate::scenarios) struct Nodes {
@@ -37,17 +47,19 @@ pub(in crate::scenarios) struct Nodes {
     pub(super) kind: Kind,
     layout: CpuLayout,
     nodes: Vec<Node>,
-    /// The `--meta` value: the addresses of the Raft members.
+    /// The `--meta` value: the addresses of the Raft members. A standalone node has none.
     meta: String,
+    has_many_cores: bool,
     /// The parent of the nodes' data directories.
     folder: TempDir,
 }
 
 struct Node {
     name: String,
-    settings: Vec<String>,
+    settings: LaunchSettings,
     address: Ipv4Addr,
     state: ProcessState,
+    proxy: Option<LinkProxy>,
 }
 
 enum ProcessState {
@@ -58,65 +70,109 @@ enum ProcessState {
 
 impl Nodes {
     /// Starts one node per entry of `roles` and waits until all slots are balanced.
-    pub(super) fn start(roles: &[&str], layout: CpuLayout) -> io::Result<Self> {
+    pub(super) fn start(roles: &[&'static str], layout: CpuLayout) -> io::Result<Self> {
         Self::start_as(Kind::Rollcall, roles, layout)
     }
 
     /// Like [`Self::start`], with the given build.
     pub(in crate::scenarios) fn start_as(
         kind: Kind,
-        roles: &[&str],
+        roles: &[&'static str],
         layout: CpuLayout,
     ) -> io::Result<Self> {
-        let folder = target::data_directory()?;
-        let addresses: Vec<_> = (FIRST_OCTET..).take(roles.len()).map(loopback).collect();
-        let all = || addresses.iter().zip(roles);
-        let meta = all().filter(|(_, roles)| roles.contains("meta"));
-        let meta: Vec<_> = meta.map(|(address, _)| address.to_string()).collect();
+        let specs: Vec<_> = roles.iter().copied().map(NodeSpec::new).collect();
+        let mut nodes = Self::launch(kind, &specs, true, layout)?;
+        nodes.settle()?;
+        Ok(nodes)
+    }
+
+    /// Like [`Self::start`], with the settings of each node.
+    pub(super) fn start_with(specs: &[NodeSpec], layout: CpuLayout) -> io::Result<Self> {
+        let mut nodes = Self::launch(Kind::Rollcall, specs, true, layout)?;
+        nodes.settle()?;
+        Ok(nodes)
+    }
+
+    /// Starts one node that is no member of a cluster.
+    pub(super) fn start_standalone(spec: NodeSpec, layout: CpuLayout) -> io::Result<Self> {
+        let mut nodes = Self::launch(Kind::Rollcall, &[spec], false, layout)?;
+        nodes.all_ready()?;
+        Ok(nodes)
+    }
+
+    fn launch(
+        kind: Kind,
+        specs: &[NodeSpec],
+        is_cluster: bool,
+        layout: CpuLayout,
+    ) -> io::Result<Self> {
+        let meta = (FIRST_OCTET..).zip(specs);
+        let meta = meta.filter(|(_, spec)| is_cluster && spec.roles.contains("meta"));
+        let meta: Vec<_> = meta.map(|(last, _)| loopback(last).to_string()).collect();
         let mut nodes = Self {
             kind,
             layout: layout.shared(),
             nodes: Vec::new(),
             meta: meta.join(","),
-            folder,
+            has_many_cores: specs.iter().any(|spec| spec.cores > 1),
+            folder: target::data_directory()?,
         };
-        roles.iter().for_each(|roles| nodes.configure(roles));
-        (0..roles.len()).try_for_each(|number| nodes.spawn(number))?;
-        nodes.settle()?;
+        specs
+            .iter()
+            .try_for_each(|spec| nodes.configure(spec.clone()))?;
+        (0..specs.len()).try_for_each(|number| nodes.spawn(number))?;
         Ok(nodes)
     }
 
     /// Adds a node, waits until it is ready and returns its index.
-    pub(super) fn add(&mut self, roles: &str) -> io::Result<usize> {
+    pub(super) fn add(&mut self, spec: NodeSpec) -> io::Result<usize> {
         let number = self.nodes.len();
-        self.configure(roles);
+        self.configure(spec)?;
         self.spawn(number)?;
         self.all_ready()?;
         Ok(number)
     }
 
-    fn configure(&mut self, roles: &str) {
+    fn configure(&mut self, spec: NodeSpec) -> io::Result<()> {
         let number = u8::try_from(self.nodes.len()).expect("few nodes");
         let (name, address) = (
             format!("node{}", number + 1),
             loopback(FIRST_OCTET + number),
         );
         let data_dir = self.folder.path().join(&name);
-        let settings = [
+        let flags = [
             ("--bind", address.to_string()),
             ("--meta", self.meta.clone()),
-            ("--roles", roles.to_owned()),
+            ("--roles", spec.roles.to_owned()),
             ("--node-name", name.clone()),
             ("--data-dir", data_dir.display().to_string()),
-            ("--cores", "1".to_owned()),
+            ("--cores", spec.cores.to_string()),
         ];
-        let settings = settings.map(|(flag, value)| format!("{flag}={value}"));
+        let flags = flags.into_iter().filter(|(_, value)| !value.is_empty());
+        let flags = flags
+            .map(|(flag, value)| format!("{flag}={value}"))
+            .collect();
+        let proxy = spec
+            .is_proxied
+            .then(|| LinkProxy::start((address, LINK_PORT).into()));
+        let (proxy, mut variables) = (proxy.transpose()?, spec.variables);
+        if let Some(proxy) = &proxy {
+            variables.push((
+                "ROLLCALL__CLUSTER__ADVERTISE",
+                Some(proxy.address.to_string()),
+            ));
+        }
+        if self.has_many_cores {
+            variables.push((TEST_SLOTS, None));
+        }
         self.nodes.push(Node {
-            settings: settings.into(),
+            settings: LaunchSettings { flags, variables },
             address,
             state: ProcessState::Stopped,
+            proxy,
             name,
         });
+        Ok(())
     }
 
     /// Starts a stopped node on its existing data directory, without waiting.
@@ -155,6 +211,42 @@ impl Nodes {
     /// Whether all running nodes report balanced, fully replicated slots.
     pub(super) fn is_settled(&self) -> io::Result<bool> {
         Ok(self.unsettled()?.is_none())
+    }
+
+    /// Whether the stopped nodes have left the cluster, and their slots have new owners that serve.
+    pub(super) fn has_recovered(&self) -> io::Result<bool> {
+        let (_, node) = self.first_running()?;
+        let response = json(node, "/api/cluster")?;
+        let listed = response["nodes"].as_array().map(Vec::len);
+        Ok(listed == Some(self.running().count()) && response["slots"]["incomplete"] == 0)
+    }
+
+    /// Sums a metric over the running nodes. `None` if none of them has it.
+    pub(super) fn sum(&self, name: &str, labels: &[&str]) -> io::Result<Option<f64>> {
+        let values = self
+            .running()
+            .map(|(_, node)| Ok(node.metrics()?.sum(name, labels)));
+        let values = values.collect::<io::Result<Vec<_>>>()?;
+        Ok(values
+            .into_iter()
+            .flatten()
+            .reduce(|sum, value| sum + value))
+    }
+
+    /// Returns the proxy of a node that was started with one.
+    pub(super) fn proxy(&self, number: usize) -> &LinkProxy {
+        self.nodes[number]
+            .proxy
+            .as_ref()
+            .expect("the step asked for it")
+    }
+
+    /// Returns a node as a server for Nacos clients. It must have all its ports.
+    pub(super) fn nacos(&self, number: usize) -> Target {
+        Target::running_nacos(
+            (self.nodes[number].address, GRPC_PORT).into(),
+            NACOS_HTTP_PORT,
+        )
     }
 
     /// Returns the session servers from the discovery endpoint of a running node.
@@ -293,20 +385,28 @@ impl Nodes {
 
     /// Returns the index of the node that owns each service.
     pub(super) fn owners(&self, data_ids: &[String]) -> io::Result<BTreeMap<String, usize>> {
-        let (_, node) = self
-            .running()
-            .next()
-            .ok_or_else(|| io::Error::other("no node serves"))?;
-        let owner = |data_id: &String| {
-            let id = DataInfoId::new(data_id, "", GROUP).to_string();
-            let path = format!("/api/servers/slot?dataInfoId={}", id.replace('#', "%23"));
-            let response = json(node, &path)?;
-            let is_it = |it: &Node| response["owner"]["name"] == *it.name;
-            let unowned = || io::Error::other(format!("nobody owns {data_id}: {response}"));
-            let number = self.nodes.iter().position(is_it).ok_or_else(unowned)?;
-            Ok((data_id.clone(), number))
-        };
+        let owner = |data_id: &String| Ok((data_id.clone(), self.holders(data_id)?[0]));
         data_ids.iter().map(owner).collect()
+    }
+
+    /// Returns the indexes of the nodes that store a service: its owner, then its replicas.
+    pub(super) fn holders(&self, data_id: &str) -> io::Result<Vec<usize>> {
+        let id = DataInfoId::new(data_id, "", GROUP).to_string();
+        let path = format!("/api/servers/slot?dataInfoId={}", id.replace('#', "%23"));
+        let response = json(self.first_running()?.1, &path)?;
+        let replicas = response["copies"].as_array().into_iter().flatten();
+        let holders = std::iter::once(&response["owner"]).chain(replicas);
+        let index = |holder: &Json| self.nodes.iter().position(|it| holder["name"] == *it.name);
+        let unowned = || io::Error::other(format!("nobody owns {data_id}: {response}"));
+        holders
+            .map(index)
+            .collect::<Option<_>>()
+            .ok_or_else(unowned)
+    }
+
+    fn first_running(&self) -> io::Result<(usize, &Target)> {
+        let first = self.running().next();
+        first.ok_or_else(|| io::Error::other("no node serves"))
     }
 }
 

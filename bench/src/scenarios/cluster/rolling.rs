@@ -26,6 +26,8 @@ const LISTS_PER_REFRESH: usize = 20;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks of the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time limit for a condition. It exceeds every observation time.
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// The largest relative deviation of a node's client count from the average that counts as even.
 const EVEN_SPREAD_MAX: f64 = 0.1;
 
@@ -113,9 +115,24 @@ fn connect_clients(nodes: &Nodes, clients: usize) -> io::Result<(Fleet, ServerLi
 /// its list.
 pub(super) fn keep_running(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::Result<()> {
     let end = Instant::now() + time;
+    keep_running_until(nodes, fleet, |_| Ok(Instant::now() >= end))
+}
+
+/// Like [`keep_running`], until a condition holds.
+pub(super) fn keep_running_until(
+    nodes: &Nodes,
+    fleet: &mut Fleet,
+    is_done: impl Fn(&Nodes) -> io::Result<bool>,
+) -> io::Result<()> {
+    let start = Instant::now();
     let mut server_lists = ServerLists::new(nodes.addresses());
     fleet.run_until(&mut server_lists, |server_lists| {
-        server_lists.poll(nodes, |_| Ok(Instant::now() >= end))
+        if start.elapsed() > TIMEOUT {
+            return Err(io::Error::other(format!(
+                "the nodes have not recovered after {TIMEOUT:?}"
+            )));
+        }
+        server_lists.poll(nodes, &is_done)
     })
 }
 
