@@ -74,18 +74,36 @@ impl Image {
         container
     }
 
-    fn podman(&self, args: &str) -> String {
+    /// Runs the engine, which must succeed, and returns its output.
+    pub fn podman(&self, args: &str) -> String {
         self.try_podman(args)
             .unwrap_or_else(|why| panic!("podman {args}: {why}"))
     }
 
-    fn try_podman(&self, args: &str) -> Result<String, String> {
+    /// The last lines that a container has logged.
+    pub fn logs(&self, container: &str) -> String {
+        let logs = self
+            .engine()
+            .args(["logs", "--tail", "40", container])
+            .output();
+        logs.map_or_else(
+            |error| error.to_string(),
+            |it| String::from_utf8_lossy(&it.stderr).into(),
+        )
+    }
+
+    fn engine(&self) -> Command {
         let mut podman = Command::new("podman");
         podman.args(["--runtime", "runc", "--cgroup-manager", "cgroupfs"]);
         for (flag, folder) in [("--root", "store"), ("--runroot", "state")] {
             podman.arg(flag).arg(self.0.path().join(folder));
         }
-        let output = podman.args(args.split_whitespace()).output();
+        podman
+    }
+
+    /// Runs the engine, and returns its output or its error message.
+    pub fn try_podman(&self, args: &str) -> Result<String, String> {
+        let output = self.engine().args(args.split_whitespace()).output();
         let output = output.map_err(|error| error.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match output.status.success() {
@@ -97,7 +115,7 @@ impl Image {
 
 impl Drop for Image {
     fn drop(&mut self) {
-        let _ = self.try_podman("rm --all --force");
+        let _ = self.try_podman("rm --all --force --time 0");
         // The overlay storage driver leaves its directory mounted.
         let store = self.0.path().join("store/overlay");
         let _ = Command::new("umount").arg(store).output();

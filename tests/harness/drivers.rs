@@ -352,7 +352,7 @@ pub fn require_root(what: &str) {
 
 fn is_installed(tool: &str) -> bool {
     let args: &[&str] = match tool {
-        "go" => &["version"],
+        "go" | "helm" => &["version"],
         "stunnel" => &["-version"],
         // `pkg-config` is needed only to find OpenSSL.
         "pkg-config" => &["--exists", "openssl"],

@@ -176,7 +176,7 @@ fn check_client_lists(
 
 /// Checks a raw client's lists and their versions up to the final values. Returns the number of
 /// lists.
-fn check_raw_lists(
+pub fn check_raw_lists(
     sessions: &[SocketAddr],
     scope: &str,
     mut checker: SubscriberChecker,

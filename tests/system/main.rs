@@ -13,6 +13,7 @@ mod door;
 mod isolation;
 mod meta_disk;
 mod migration;
+mod orchestration;
 mod package;
 mod readme;
 mod rpc;

@@ -1,0 +1,159 @@
+//! Renders the Helm chart, and checks what its values change.
+
+use std::process::{Command, Output};
+
+use rollcall_tests::drivers::require;
+use serde_json::{Value, json};
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::TUNING;
+
+/// The Kubernetes objects of a release.
+pub struct Release(Vec<Value>);
+
+impl Release {
+    /// Lints the chart with these values, and renders it as the release `prod` in `registry`.
+    pub fn render(values: &Value) -> Self {
+        let linted = helm(&["lint", "--strict"], values);
+        assert!(linted.status.success(), "{linted:?}");
+        let rendered = helm(&["template", "prod"], values);
+        assert!(rendered.status.success(), "{rendered:?}");
+        let objects = YamlLoader::load_from_str(&String::from_utf8(rendered.stdout).unwrap());
+        Self(objects.unwrap().iter().map(to_json).collect())
+    }
+
+    /// The object of this kind and name, if there is one.
+    pub fn find(&self, kind: &str, name: &str) -> Option<&Value> {
+        let mut objects = self.0.iter();
+        objects.find(|it| it["kind"] == kind && it["metadata"]["name"] == name)
+    }
+
+    /// The object of this kind that is named after the release.
+    pub fn get(&self, kind: &str) -> &Value {
+        self.find(kind, "prod-rollcall").expect(kind)
+    }
+
+    /// The template of the pods.
+    pub fn pod(&self) -> &Value {
+        &self.get("StatefulSet")["spec"]["template"]
+    }
+}
+
+fn helm(args: &[&str], values: &Value) -> Output {
+    require("the Helm chart", &["helm"]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), values.to_string()).unwrap();
+    let mut helm = Command::new("helm");
+    helm.args(args).arg(format!("{TUNING}/helm/rollcall"));
+    helm.args(["--namespace", "registry", "--values"]);
+    helm.arg(file.path()).output().unwrap()
+}
+
+fn to_json(yaml: &Yaml) -> Value {
+    match yaml {
+        Yaml::Hash(map) => {
+            let entry =
+                |(key, value): (&Yaml, _)| (key.as_str().unwrap().to_owned(), to_json(value));
+            Value::Object(map.iter().map(entry).collect())
+        }
+        Yaml::Array(items) => items.iter().map(to_json).collect(),
+        Yaml::String(text) | Yaml::Real(text) => json!(text),
+        Yaml::Integer(number) => json!(number),
+        Yaml::Boolean(flag) => json!(flag),
+        _ => Value::Null,
+    }
+}
+
+/// The items of a list. A missing list is empty.
+pub fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The item of a list that has this name.
+pub fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
+    let item = items(list).iter().find(|it| it["name"] == *name);
+    item.unwrap_or_else(|| panic!("no {name} in {list}"))
+}
+
+fn selects(selector: &Value, object: &Value) -> bool {
+    let mut labels = selector.as_object().unwrap().iter();
+    labels.all(|(key, value)| object["metadata"]["labels"][key] == *value)
+}
+
+#[test]
+fn the_objects_of_the_chart_refer_to_each_other() {
+    let release = Release::render(&json!({ "serviceMonitor": { "enabled": true } }));
+    let (set, pod) = (&release.get("StatefulSet")["spec"], release.pod());
+    let headless = release.find("Service", set["serviceName"].as_str().unwrap());
+    let headless = headless.expect("the Service of the StatefulSet");
+
+    assert_eq!(set["podManagementPolicy"], "Parallel");
+    assert_eq!(headless["spec"]["clusterIP"], "None");
+    for service in [headless, release.get("Service")] {
+        assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
+        assert!(selects(&service["spec"]["selector"], pod));
+        for port in items(&service["spec"]["ports"]) {
+            let target = named(&pod["spec"]["containers"][0]["ports"], &port["targetPort"]);
+            assert_eq!(target["containerPort"], port["port"]);
+        }
+    }
+    let budget = &release.get("PodDisruptionBudget")["spec"];
+    assert_eq!(budget["maxUnavailable"], 1);
+    let zones = &pod["spec"]["topologySpreadConstraints"][0];
+    assert_eq!(zones["topologyKey"], "topology.kubernetes.io/zone");
+    for selector in [
+        &set["selector"],
+        &budget["selector"],
+        &zones["labelSelector"],
+    ] {
+        assert!(selects(&selector["matchLabels"], pod));
+    }
+
+    // Each pod is scraped once, under the job name that the alerts expect.
+    let monitor = &release.get("ServiceMonitor")["spec"];
+    let selector = &monitor["selector"]["matchLabels"];
+    assert!(selects(selector, headless) && !selects(selector, release.get("Service")));
+    named(&headless["spec"]["ports"], &monitor["endpoints"][0]["port"]);
+    let job_label = monitor["jobLabel"].as_str().unwrap();
+    assert_eq!(headless["metadata"]["labels"][job_label], "rollcall");
+}
+
+#[test]
+fn values_select_the_seccomp_profile_and_the_secret() {
+    let seccomp = |it: &Release| it.pod()["spec"]["securityContext"]["seccompProfile"].clone();
+    let defaults = Release::render(&json!({}));
+    assert_eq!(seccomp(&defaults), json!({ "type": "RuntimeDefault" }));
+    assert!(defaults.find("ServiceMonitor", "prod-rollcall").is_none());
+
+    let values = json!({ "ioUring": { "enabled": true }, "existingSecret": "ours" });
+    let release = Release::render(&values);
+    let profile = json!({ "type": "Localhost", "localhostProfile": "profiles/rollcall.json" });
+    assert_eq!(seccomp(&release), profile);
+    assert!(release.find("Secret", "prod-rollcall").is_none());
+    let volume = named(&release.pod()["spec"]["volumes"], &json!("secrets"));
+    assert_eq!(volume["secret"]["secretName"], "ours");
+}
+
+#[test]
+fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
+    let pod = |values| Release::render(&values).pod().clone();
+    let defaults = pod(json!({}));
+
+    assert_eq!(pod(json!({ "replicas": 7 })), defaults);
+    assert_ne!(pod(json!({ "config": "[cluster]\ncopies = 2" })), defaults);
+    let pod = pod(json!({ "env": { "LARGE": 10_000_000 } }));
+    let variable = named(&pod["spec"]["containers"][0]["env"], &json!("LARGE"));
+    assert_eq!(variable["value"], "10000000");
+}
+
+#[test]
+fn values_that_cannot_form_a_cluster_are_refused() {
+    for (values, reason) in [
+        (json!({ "replicas": 2 }), "at least metaNodes"),
+        (json!({ "replicas": 4, "metaNodes": 4 }), "1, 3, 5, 7 or 9"),
+    ] {
+        let rendered = helm(&["template", "prod"], &values);
+        assert!(!rendered.status.success());
+        assert!(String::from_utf8_lossy(&rendered.stderr).contains(reason));
+    }
+}

@@ -1,0 +1,18 @@
+{{- if not .Values.existingSecret }}
+{{- $name := include "rollcall.name" . }}
+{{- $stored := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "rollcall.labels" . | nindent 4 }}
+  annotations:
+    # The volumes outlive the release, and their access keys are derived from the cluster secret.
+    helm.sh/resource-policy: keep
+type: Opaque
+data:
+  {{- range list "cluster-secret" "admin-token" }}
+  {{ . }}: {{ get $stored . | default (randAlphaNum 48 | b64enc) | quote }}
+  {{- end }}
+{{- end }}
