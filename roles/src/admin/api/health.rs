@@ -7,12 +7,14 @@
 //! Every node has all three admin ports. `/health/check` describes a port's role, so it fails if the
 //! node lacks that role. `/readyz` describes the process, so one probe suits all nodes.
 
+use std::cell::Cell;
+
 use hyper::StatusCode;
 use rollcall_io::http::HttpResponse;
 
-use crate::admin::Role;
-use crate::admin::node::{AdminNode, NodeFacts, NodePhase};
+use crate::admin::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
 use crate::admin::reply::{CommonResponse, json_with, text};
+use crate::admin::{Role, gather};
 use crate::runtime::messages::NodeReadiness;
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
@@ -90,21 +92,40 @@ pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
 }
 
 /// `/readyz/replicated`: like `/readyz`, but only from the moment at which a rolling update may stop
-/// the next node.
-pub(in crate::admin) fn replicated(role: Role, node: &dyn AdminNode) -> HttpResponse {
-    let facts = node.facts();
-    let waiting = node.cluster().filter(|it| !it.has_been_replicated);
-    let Some(cluster) = waiting.filter(|_| is_ready(role, &facts)) else {
-        return ready(role, &facts);
-    };
+/// the next node. `has_passed` remembers that moment, so that a later failover fails no probe.
+pub(in crate::admin) async fn replicated(
+    role: Role,
+    node: &dyn AdminNode,
+    has_passed: &Cell<bool>,
+) -> HttpResponse {
+    let is_waiting = !has_passed.get() && is_ready(role, &node.facts());
+    if is_waiting && let Some(cluster) = node.cluster() {
+        if let Some(awaited) = awaited_replicas(node, cluster).await {
+            return unavailable(format!("waiting for replicas: {awaited}"));
+        }
+        has_passed.set(true);
+    }
+    ready(role, &node.facts())
+}
+
+/// What the slot table still lacks, or else this node: the table lists an asynchronous replica
+/// before its data has arrived.
+async fn awaited_replicas(node: &dyn AdminNode, cluster: ClusterFacts) -> Option<String> {
+    if cluster.has_been_replicated {
+        let loading: u64 = match gather::stats(node).await {
+            Ok(cores) => cores.iter().map(|core| core.replicas_loading).sum(),
+            Err(error) => return Some(error.to_string()),
+        };
+        return (loading > 0).then(|| format!("this node is still loading {loading} slots"));
+    }
     let slots = cluster.slots.unwrap_or_default();
     let paused = if node.meta().is_rebalancing_paused() {
         "; rebalancing is paused: run `rollcall moves resume`"
     } else {
         ""
     };
-    unavailable(format!(
-        "waiting for replicas: {} slots are under-replicated, {} catching up, {} incomplete, {} moving{paused}",
+    Some(format!(
+        "{} slots are under-replicated, {} catching up, {} incomplete, {} moving{paused}",
         slots.under_replicated, slots.out_of_sync, slots.incomplete, slots.moving
     ))
 }

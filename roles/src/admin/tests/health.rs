@@ -323,7 +323,10 @@ fn the_probe_of_a_rolling_update_needs_readiness_and_the_replicas() {
     }));
     assert_eq!(probes(), [200, 503]);
     node.cluster.replace(Some(fake::two_nodes()));
-    assert_eq!(probes(), [200, 200]);
+    for (loading, status) in [(5, 503), (0, 200), (5, 200)] {
+        node.cores.borrow_mut()[1].stats.replicas_loading = loading;
+        assert_eq!(probes(), [200, status]);
+    }
 
     node.facts.borrow_mut().phase = NodePhase::Starting;
     assert_eq!(probes(), [503, 503]);
