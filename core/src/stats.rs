@@ -150,6 +150,8 @@ stats! {
         Gauge "stored_publishers" { stored_publishers }
         /// Responses and notifications held back until the slot's first replica has the change. A measure of replication lag.
         Gauge "said_awaiting_copies" { said_awaiting_copies }
+        /// Slots of which this node is a replica, and whose snapshot it has not received yet.
+        Gauge "replicas_loading" { replicas_loading }
         /// Memory for client registrations in bytes: the amount in use (held) and the limit.
         Gauge "published_bytes" by "of" {
             published_bytes = "held",

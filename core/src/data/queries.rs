@@ -117,6 +117,7 @@ impl Data {
         // A cluster node charges them with everything else that it stores.
         stats.published_bytes = cluster.map_or(state.capacity.awaited_bytes() as u64, |_| 0);
         stats.said_awaiting_copies = cluster.map_or(0, |it| it.unreplicated_count() as u64);
+        stats.replicas_loading = cluster.map_or(0, |it| it.loading_replica_count() as u64);
         stats.journal_degraded = u64::from(state.journal.degraded_reason().is_some());
         stats.journal_written_bytes = state.journal.written_bytes();
         stats.journal_disk_bytes = state.journal.disk_bytes();

@@ -43,6 +43,8 @@ pub struct AdminServer {
     warnings: Rc<api::discovery::DiscoveryWarnings>,
     responses: RefCell<ResponseCounts>,
     session_port: Cell<u16>,
+    /// Whether `/readyz/replicated` has succeeded.
+    has_replicas: Cell<bool>,
 }
 
 impl AdminServer {
@@ -57,6 +59,7 @@ impl AdminServer {
             warnings: Rc::default(),
             responses: RefCell::default(),
             session_port: Cell::default(),
+            has_replicas: Cell::default(),
         })
     }
 
@@ -226,7 +229,9 @@ impl AdminServer {
             Endpoint::Health(role) => Ok(api::health::check(role, &node.facts())),
             Endpoint::Alive => Ok(self.with_port_hint(api::health::alive())),
             Endpoint::Ready(role) => Ok(api::health::ready(role, &node.facts())),
-            Endpoint::Replicated => Ok(api::health::replicated(role, &**node)),
+            Endpoint::Replicated => {
+                Ok(api::health::replicated(role, &**node, &self.has_replicas).await)
+            }
             Endpoint::Version => Ok(api::health::version()),
             Endpoint::Metrics => self.metrics().await,
             Endpoint::Links => Ok(api::links::list(&node.facts())),

@@ -147,6 +147,16 @@ impl ShardCluster {
             || replica.as_ref().is_some_and(|it| it.progress().is_some())
     }
 
+    /// The number of slots that the table makes this shard a replica of, and that have not arrived.
+    pub(in crate::data) fn loading_replica_count(&self) -> usize {
+        let is_loading = |&slot: &Slot| {
+            let replica = self.roles(slot).replica.as_ref();
+            self.table.row(slot).has_replica_on(self.identity.me.node)
+                && replica.is_none_or(|it| it.progress().is_none())
+        };
+        self.local_slots().filter(is_loading).count()
+    }
+
     /// The number of messages to sessions that wait for a replica.
     pub(in crate::data) fn unreplicated_count(&self) -> usize {
         let owned = self.roles.iter().filter_map(|it| it.owned.as_ref());
