@@ -334,7 +334,7 @@ fn clients() -> PathBuf {
 }
 
 /// Fails the test unless all of these tools are installed.
-pub(crate) fn require(what: &str, tools: &[&str]) {
+pub fn require(what: &str, tools: &[&str]) {
     let missing: Vec<_> = tools.iter().filter(|tool| !is_installed(tool)).collect();
     assert!(
         missing.is_empty(),
