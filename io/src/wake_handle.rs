@@ -2,13 +2,20 @@
 //!
 //! Transports, other cores and signal handlers hold one, so it depends on neither executor nor runtime.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::task::Waker;
 
 use crate::sys;
+
+thread_local! {
+    /// The sleeping task of this thread's executor, if other tasks may wake it directly.
+    static LOCAL_SLEEPER: RefCell<Option<(WakeHandle, Waker)>> = const { RefCell::new(None) };
+}
 
 /// Wakes one executor, from any thread.
 #[derive(Clone, Debug)]
@@ -18,6 +25,16 @@ pub struct WakeHandle(Arc<WakeState>);
 struct WakeState {
     eventfd: File,
     is_asleep: AtomicBool,
+}
+
+/// While this exists, the executor's own tasks wake it without the eventfd. That saves a system
+/// call and a pass through the reactor for each message from a peer.
+pub(crate) struct LocalSleeper(());
+
+impl Drop for LocalSleeper {
+    fn drop(&mut self) {
+        LOCAL_SLEEPER.take();
+    }
 }
 
 impl WakeHandle {
@@ -35,8 +52,29 @@ impl WakeHandle {
         fence(Ordering::SeqCst);
         let is_asleep = &self.0.is_asleep;
         if is_asleep.load(Ordering::Relaxed) && is_asleep.swap(false, Ordering::SeqCst) {
-            self.wake();
+            match self.take_local_waker() {
+                Some(waker) => waker.wake(),
+                None => self.wake(),
+            }
         }
+    }
+
+    /// The sleeping task, if it belongs to this handle and to the calling thread.
+    fn take_local_waker(&self) -> Option<Waker> {
+        let is_own = |(handle, _): &mut (Self, Waker)| Arc::ptr_eq(&handle.0, &self.0);
+        let sleeper = LOCAL_SLEEPER.try_with(|it| it.borrow_mut().take_if(is_own));
+        sleeper.ok().flatten().map(|(_, waker)| waker)
+    }
+
+    /// Registers the task that is about to sleep on this thread.
+    pub(crate) fn register_local(&self, waker: &Waker) -> LocalSleeper {
+        LOCAL_SLEEPER.set(Some((self.clone(), waker.clone())));
+        LocalSleeper(())
+    }
+
+    /// Whether no wake-up has been claimed since the executor was marked asleep.
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.0.is_asleep.load(Ordering::SeqCst)
     }
 
     /// Wakes the executor, or makes its next sleep end at once. Safe to call from a signal handler.

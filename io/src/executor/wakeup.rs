@@ -5,9 +5,12 @@
 //! a sleeper. The core marks itself asleep, then checks for work.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{Ordering, fence};
+use std::task::Poll;
 use std::time::Duration;
 
 use rollcall_core::limits;
@@ -25,13 +28,21 @@ const RUNTIME_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const WAKE_INTERVAL_BUSY: Duration = Duration::from_millis(100);
 /// The same for an idle core, where each wake-up costs about 0.1 ms of CPU.
 const WAKE_INTERVAL_IDLE: Duration = Duration::from_secs(1);
+/// After this many wake-ups by the executor's own tasks, the next one uses the eventfd. Tasks that
+/// keep waking each other therefore cannot starve the reactor.
+const LOCAL_WAKES_MAX: u32 = 4;
 const _: () = assert!(2 * WAKE_INTERVAL_IDLE.as_millis() <= limits::STALL_THRESHOLD.as_millis());
 
 /// The sleeping end of a wake-up. It belongs to the task that runs the executor's event loop.
 pub struct Wakeup {
     wake_handle: WakeHandle,
     /// The eventfd, registered with the runtime.
-    eventfd: Readable,
+    eventfd: Rc<Readable>,
+    /// A read of the eventfd that outlived its sleep. It is never cancelled, because it could
+    /// consume a later wake-up before the cancellation takes effect.
+    read: Option<Pin<Box<dyn Future<Output = ()>>>>,
+    /// The sleeps that have ended without that read.
+    local_wakes: u32,
     /// `None` on epoll, where readiness alarms need the reactor to run, and sleeping in the reactor
     /// is cheap.
     short_sleep: Option<ShortSleep>,
@@ -52,9 +63,12 @@ impl Wakeup {
             Rc::clone(&turns),
             wake_handle.clone(),
         ));
+        let eventfd = wake_handle.descriptor().try_clone_to_owned()?;
         Ok(Self {
             wake_handle: wake_handle.clone(),
-            eventfd: Readable::new(wake_handle.descriptor().try_clone_to_owned()?.into())?,
+            eventfd: Rc::new(Readable::new(eventfd.into())?),
+            read: None,
+            local_wakes: 0,
             short_sleep: match RuntimeBackend::current() {
                 RuntimeBackend::IoUring(_) => Some(ShortSleep::new(wake_handle)?),
                 RuntimeBackend::Epoll => None,
@@ -90,7 +104,7 @@ impl Wakeup {
         let since = *self.working_since.get_or_insert(now);
         if now.since(since) >= RUNTIME_POLL_INTERVAL {
             self.wake_handle.wake();
-            self.sleep_in_runtime().await;
+            self.sleep_in_runtime(false).await;
         } else {
             rt::yield_now().await;
         }
@@ -107,7 +121,8 @@ impl Wakeup {
         if !is_quiet() {
             rt::yield_now().await;
         } else if !self.sleep_briefly().await {
-            self.sleep_in_runtime().await;
+            self.sleep_in_runtime(self.local_wakes < LOCAL_WAKES_MAX)
+                .await;
         }
         self.wake_handle.set_asleep(false);
     }
@@ -115,14 +130,36 @@ impl Wakeup {
     /// Sleeps briefly without the runtime, if possible. Returns whether the core was woken.
     async fn sleep_briefly(&mut self) -> bool {
         match &mut self.short_sleep {
-            Some(short_sleep) => short_sleep.wait().await,
-            None => false,
+            // A pending read would consume the wake-up.
+            Some(short_sleep) if self.read.is_none() => short_sleep.wait().await,
+            _ => false,
         }
     }
 
     /// Leaves the thread to the runtime until the core is woken.
-    async fn sleep_in_runtime(&mut self) {
-        self.eventfd.next().await;
+    async fn sleep_in_runtime(&mut self, allows_local_wake: bool) {
+        let read = self.read.get_or_insert_with(|| {
+            let eventfd = Rc::clone(&self.eventfd);
+            Box::pin(async move { eventfd.next().await })
+        });
+        let (wake_handle, mut sleeper) = (&self.wake_handle, None);
+        let has_read = poll_fn(|context| {
+            if read.as_mut().poll(context).is_ready() {
+                return Poll::Ready(true);
+            }
+            if sleeper.is_some() && !wake_handle.is_asleep() {
+                return Poll::Ready(false);
+            }
+            if allows_local_wake && sleeper.is_none() {
+                sleeper = Some(wake_handle.register_local(context.waker()));
+            }
+            Poll::Pending
+        });
+        if has_read.await {
+            (self.read, self.local_wakes) = (None, 0);
+        } else {
+            self.local_wakes += 1;
+        }
         self.working_since = None;
     }
 }
@@ -149,5 +186,58 @@ async fn wake_periodically(
         }
         fired.next().await;
         wake_handle.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+    use crate::clock::Clock;
+    use crate::executor::run_control;
+
+    /// Sleeps until a task of this executor has woken the core.
+    async fn wake_from_a_task(wakeup: &mut Wakeup) {
+        let waker = wakeup.wake_handle.clone();
+        rt::spawn(async move { waker.wake_if_asleep() });
+        wakeup.wait(|| true).await;
+    }
+
+    #[test]
+    fn a_task_wakes_its_own_core_directly_and_another_thread_still_can() {
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+        let waker = wake_handle.clone();
+
+        let counts = run_control(&wake_handle, |mut wakeup| async move {
+            let (mut local_wakes, mut reads) = (0, 0);
+            for _ in 0..100 {
+                wake_from_a_task(&mut wakeup).await;
+                local_wakes += wakeup.local_wakes;
+                let waker = waker.clone();
+                let from_a_thread = || thread::spawn(move || waker.wake_if_asleep()).join().is_ok();
+                wakeup.wait(from_a_thread).await;
+                reads += u32::from(wakeup.read.is_none());
+            }
+            (local_wakes, reads)
+        });
+
+        let (local_wakes, reads) = counts.expect("an executor");
+        assert!(local_wakes > 0 && reads > 0, "{local_wakes}, {reads}");
+    }
+
+    #[test]
+    fn tasks_that_keep_waking_their_core_do_not_starve_the_reactor() {
+        let wake_handle = WakeHandle::new().expect("a descriptor");
+
+        let ended = run_control(&wake_handle, |mut wakeup| async move {
+            for _ in 0..100 {
+                wakeup.yield_turn(Clock::monotonic()).await;
+                wake_from_a_task(&mut wakeup).await;
+                assert!(wakeup.local_wakes <= LOCAL_WAKES_MAX);
+            }
+        });
+
+        assert!(ended.is_ok());
     }
 }
