@@ -4,6 +4,7 @@
 //! The node that dials a link sends the requests, and the dialed node responds.
 
 mod backoff;
+pub mod compression;
 mod frame;
 mod handshake;
 mod hello;

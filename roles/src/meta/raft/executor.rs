@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer};
+use rollcall_core::cluster::link::{LinkPurpose, LinkTopic, Peer, compression};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
 use rollcall_core::meta::cluster::ClusterCommand;
@@ -33,8 +33,10 @@ use super::storage::RaftDirectory;
 use super::timings::RaftTimings;
 use crate::meta::dialer::MetaDialer;
 
-/// The link topic of all requests between meta nodes.
+/// The link topic of the requests between meta nodes.
 const RAFT: LinkTopic = LinkTopic(1);
+/// The topic of the same requests if they are compressed.
+const COMPRESSED_RAFT: LinkTopic = LinkTopic(2);
 /// How often the Raft status is published.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The retry interval while the event mailbox is full.
@@ -338,7 +340,12 @@ impl LinkService for RaftService {
     fn answer(&self, _: &Rc<Peer>, topic: LinkTopic, body: Vec<u8>) -> ReplyFuture {
         let node = self.0.get().map(|member| member.node());
         Box::pin(async move {
-            let node = node.filter(|node| topic == RAFT && !node.is_stopped())?;
+            let node = node.filter(|node| !node.is_stopped())?;
+            let body = match topic {
+                RAFT => body,
+                COMPRESSED_RAFT => compression::decompress(&body)?,
+                _ => return None,
+            };
             node.serve(&body).await.ok()
         })
     }
@@ -357,6 +364,22 @@ struct LinkPeers {
 impl RaftPeers for LinkPeers {
     async fn call(&self, to: NodeId, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let answer = self.links.request(to, RAFT, &request, JOIN_TIMEOUT);
+        answer.await.map_err(|_| Unreachable)
+    }
+
+    async fn call_compressible(
+        &self,
+        to: NodeId,
+        request: Vec<u8>,
+    ) -> Result<Vec<u8>, Unreachable> {
+        let is_supported = self.links.protocol(to) >= Some(compression::PROTOCOL);
+        let compressed = is_supported.then(|| compression::compress(&request));
+        let Some(compressed) = compressed.flatten() else {
+            return self.call(to, request).await;
+        };
+        let answer = self
+            .links
+            .request(to, COMPRESSED_RAFT, &compressed, JOIN_TIMEOUT);
         answer.await.map_err(|_| Unreachable)
     }
 

@@ -15,7 +15,7 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AsyncRuntime, BasicNode};
+use openraft::{AsyncRuntime, BasicNode, Entry, EntryPayload};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapStatus;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
@@ -42,6 +42,15 @@ pub trait RaftPeers: 'static {
         to: NodeId,
         request: Vec<u8>,
     ) -> impl Future<Output = Result<Vec<u8>, Unreachable>>;
+
+    /// Like [`Self::call`], for a request that the transport may compress.
+    fn call_compressible(
+        &self,
+        to: NodeId,
+        request: Vec<u8>,
+    ) -> impl Future<Output = Result<Vec<u8>, Unreachable>> {
+        self.call(to, request)
+    }
 
     /// The node at a configured address, if it is reachable. It may be this node.
     fn node_at(&self, address: &str) -> Option<NodeId>;
@@ -88,6 +97,24 @@ pub(crate) enum RaftRequest {
     Join(u64, BasicNode),
     /// Asks the leader to remove a voter.
     RemoveVoter(u64),
+}
+
+impl RaftRequest {
+    /// Whether the request carries commands, and all of them change the slot table.
+    fn has_only_slot_changes(&self) -> bool {
+        let is_slot_change = |entry: &Entry<TypeConfig>| {
+            matches!(
+                entry.payload,
+                EntryPayload::Normal(ClusterCommand::Slots(_))
+            )
+        };
+        match self {
+            Self::Append(append) => {
+                !append.entries.is_empty() && append.entries.iter().all(is_slot_change)
+            }
+            _ => matches!(self, Self::Propose(ClusterCommand::Slots(_))),
+        }
+    }
 }
 
 /// The response to the request of the same name.
@@ -154,7 +181,13 @@ pub(crate) async fn send_request<P: RaftPeers>(
 ) -> Result<RaftResponse, Unreachable> {
     let encoded = encode(request);
     let variant = variant_of(&encoded);
-    let answer = peers.call(NodeId(to), encoded);
+    let answer = async {
+        if request.has_only_slot_changes() {
+            peers.call_compressible(NodeId(to), encoded).await
+        } else {
+            peers.call(NodeId(to), encoded).await
+        }
+    };
     let answer = Runtime::timeout(timeout, answer).await;
     let bytes = answer.map_err(|_| Unreachable)??;
     // An invalid response counts as no response.

@@ -1,11 +1,13 @@
 //! The messages between the control executors of nodes.
 
-use rollcall_core::cluster::link::LinkTopic;
+use rollcall_core::cluster::link::{LinkTopic, compression};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+
+use crate::meta::database::{decode, encode};
 
 /// A long poll: [`FollowRequest`], answered by [`FollowResponse`] on a change or after a timeout.
 pub(super) const FOLLOW: LinkTopic = LinkTopic(1);
@@ -87,6 +89,33 @@ pub(super) enum TransferResponse {
     Piece(ByteBuf),
     /// The meta node no longer has the requested payload.
     Gone,
+    /// Another response, encoded and compressed.
+    Compressed(ByteBuf),
+}
+
+impl TransferResponse {
+    /// Encodes the response for a link with this protocol version.
+    pub(super) fn encode(&self, protocol: u8) -> Vec<u8> {
+        let encoded = encode(self);
+        if protocol >= compression::PROTOCOL
+            && let Self::Commands { commands, .. } = self
+            && commands
+                .iter()
+                .all(|(_, command)| matches!(command, ClusterCommand::Slots(_)))
+            && let Some(compressed) = compression::compress(&encoded)
+        {
+            return encode(&Self::Compressed(compressed.into()));
+        }
+        encoded
+    }
+
+    /// Reverses [`Self::encode`].
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        match decode(bytes)? {
+            Self::Compressed(compressed) => decode(&compression::decompress(&compressed)?),
+            response => Some(response),
+        }
+    }
 }
 
 /// Identifies an encoded change that is fetched in pieces. Equal payloads have the same bytes on

@@ -73,7 +73,10 @@ impl StateServer {
     ) -> Option<Vec<u8>> {
         match topic {
             FOLLOW => Some(encode(&self.on_follow(from, decode(body)?, state).await?)),
-            TRANSFER => Some(encode(&self.on_transfer(decode(body)?, state).await)),
+            TRANSFER => {
+                let response = self.on_transfer(decode(body)?, state).await;
+                Some(response.encode(from.protocol))
+            }
             _ => None,
         }
     }

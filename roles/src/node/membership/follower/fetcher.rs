@@ -113,7 +113,7 @@ impl ChangeFetcher {
         if !has_pieces {
             return Some(self.on_whole_changes(decode(&reply)?));
         }
-        match decode(&reply)? {
+        match TransferResponse::decode(&reply)? {
             TransferResponse::Commands { commands, has_more } => {
                 if has_more && !commands.is_empty() {
                     self.piece_size.on_piece(Clock::monotonic().since(sent_at));
@@ -123,9 +123,10 @@ impl ChangeFetcher {
             TransferResponse::Offer(payload) if payload.index > follow.after => {
                 self.fetch(payload).await
             }
-            TransferResponse::Offer(_) | TransferResponse::Piece(_) | TransferResponse::Gone => {
-                None
-            }
+            TransferResponse::Offer(_)
+            | TransferResponse::Piece(_)
+            | TransferResponse::Gone
+            | TransferResponse::Compressed(_) => None,
         }
     }
 
