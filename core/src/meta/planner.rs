@@ -22,6 +22,7 @@ pub struct Planner {
     same_since: Instant,
     lost: BTreeMap<NodeId, Instant>,
     zones: NodeZones,
+    has_stopping_node: bool,
     last: Option<LastPlan>,
 }
 
@@ -57,6 +58,11 @@ impl Planner {
     /// Sets the zones of the nodes in the last table.
     pub fn set_zones(&mut self, zones: NodeZones) {
         self.zones = zones;
+    }
+
+    /// Sets whether a data node is in an orderly stop.
+    pub fn set_has_stopping_node(&mut self, has_stopping_node: bool) {
+        self.has_stopping_node = has_stopping_node;
     }
 
     /// Returns the changes that the leader should propose for this replica count: once per table,
@@ -106,7 +112,9 @@ impl Planner {
     fn refill(&mut self, now: Instant) -> Refill {
         self.lost
             .retain(|_, since| now.since(*since) < limits::REFILL_AFTER);
-        if self.lost.is_empty() {
+        if self.has_stopping_node {
+            Refill::LastDuringStop
+        } else if self.lost.is_empty() {
             Refill::All
         } else {
             Refill::Last

@@ -25,6 +25,9 @@ pub enum Refill {
     /// Only those of slots with a single holder, or with all holders in one of several zones. A
     /// missing node may soon return with its data.
     Last,
+    /// The same, and the leaving nodes count as missing already. They are in an orderly stop, which
+    /// is usually a restart, so only their roles move to the other holders.
+    LastDuringStop,
     /// Only those of slots with a single holder, and nothing else changes: operators have paused
     /// rebalancing.
     LastOnly,
@@ -33,6 +36,8 @@ pub enum Refill {
 /// The transfers in progress and the planned changes, by node.
 #[derive(Debug, Default)]
 struct PlanBuilder {
+    /// The nodes whose replicas do not count.
+    stopping: Vec<NodeId>,
     transfers: BTreeMap<NodeId, usize>,
     handoffs: BTreeMap<NodeId, usize>,
     learn: BTreeMap<NodeId, Vec<Slot>>,
@@ -50,6 +55,11 @@ pub fn next(
     refill: Refill,
 ) -> Vec<TableChange> {
     let mut builder = PlanBuilder::default();
+    if refill == Refill::LastDuringStop {
+        let nodes = table.nodes().iter();
+        let leaving = nodes.filter(|node| node.state == NodeState::Leaving);
+        builder.stopping = leaving.map(|node| node.id).collect();
+    }
     for (_, row) in table.rows() {
         for node in transfer_targets(row) {
             *builder.transfers.entry(node).or_default() += 1;
@@ -108,18 +118,25 @@ impl PlanBuilder {
         zones: &NodeZones,
         refill: Refill,
     ) {
-        let holders = row.holders().count();
+        let staying = || row.holders().filter(|it| !self.stopping.contains(it));
+        let holders = staying().count();
         if refill == Refill::LastOnly && holders > 1 {
             return;
         }
         let is_full = holders > target.replicas.len();
-        let is_in_one_zone = || row.holders().all(|it| !zones.are_apart(row.owner, it));
-        let is_at_risk = || holders == 1 || target.spans_zones(zones) && is_in_one_zone();
+        let is_in_one_zone = || {
+            let first = staying().next();
+            first.is_none_or(|first| staying().all(|it| !zones.are_apart(first, it)))
+        };
+        let is_at_risk = || holders <= 1 || target.spans_zones(zones) && is_in_one_zone();
         // Replacing an existing replica is not a refill.
         let may_replicate = refill == Refill::All || is_full || is_at_risk();
         if row.owner != target.owner {
             if may_replicate || row.has_replica_on(target.owner) {
                 self.move_to(target.owner, slot, row);
+            } else if self.stopping.contains(&row.owner) {
+                let successor = staying().next();
+                self.move_to(successor.unwrap_or(target.owner), slot, row);
             }
             return;
         }
@@ -129,11 +146,7 @@ impl PlanBuilder {
         if missing.peek().is_none() {
             self.settle(slot, row, target, zones);
         } else if !may_replicate && row.is_complete && row.learner().is_none() {
-            // While a replica is missing, one in another zone can still become the first.
-            let is_apart = |node: &NodeId| zones.are_apart(row.owner, *node);
-            if row.first_replica.is_some_and(|first| !is_apart(&first))
-                && let Some(node) = row.holders().find(is_apart)
-            {
+            if let Some(node) = self.better_first_replica(row, zones) {
                 self.add_learner(node, slot);
             }
         } else if may_replicate && has_first_or_learner {
@@ -146,6 +159,19 @@ impl PlanBuilder {
         } else if may_replicate {
             self.add_learner(target.replicas[0], slot);
         }
+    }
+
+    /// While a replica is missing, a follower can still replace a first replica that stops or is in
+    /// the owner's zone.
+    fn better_first_replica(&self, row: &SlotRow, zones: &NodeZones) -> Option<NodeId> {
+        let first = row.first_replica?;
+        let is_apart = |node: &NodeId| zones.are_apart(row.owner, *node);
+        let followers = || row.followers.iter().map(|follower| follower.node);
+        let staying = || followers().filter(|node| !self.stopping.contains(node));
+        if self.stopping.contains(&first) {
+            return staying().find(is_apart).or_else(|| staying().next());
+        }
+        staying().find(is_apart).filter(|_| !is_apart(&first))
     }
 
     /// Handles a slot that has all its target replicas. It may have surplus ones, or the wrong

@@ -99,6 +99,9 @@ impl SlotDriver {
         if planned.is_empty() {
             let copies = turn.settings.effective_copies(settings);
             let is_paused = settings.is_rebalancing_paused();
+            let has_data = |node| table.node(node).is_some_and(|it| it.roles.data);
+            let is_stopping = drained::stopping_nodes(settings, table).any(has_data);
+            self.planner.set_has_stopping_node(is_stopping);
             planned = self.planner.next(turn.now, table, copies, is_paused);
         }
         propose(turn, Purpose::Plan, planned);

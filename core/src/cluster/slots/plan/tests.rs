@@ -148,6 +148,37 @@ fn a_leaving_node_hands_everything_over_without_losing_replicas() {
     );
 }
 
+#[test]
+fn a_stopping_node_hands_its_roles_over_and_no_data_is_copied_for_it() {
+    let mut table = cluster(5);
+    let (node, state) = (NodeId(2), NodeState::Leaving);
+    let holders = |row: &SlotRow| row.holders().collect::<BTreeSet<_>>();
+    let before: Vec<_> = table.rows().map(|(_, row)| holders(row)).collect();
+    apply(&mut table, &TableChange::State { node, state });
+
+    run_plans(&mut table, Refill::LastDuringStop);
+
+    for ((slot, row), before) in table.rows().zip(before) {
+        assert!(row.is_settled(), "{slot:?}");
+        assert!(row.owner != node && row.first_replica != Some(node));
+        assert!(!before.contains(&node) || holders(row) == before);
+    }
+}
+
+#[test]
+fn a_slot_that_a_stop_would_leave_with_one_holder_gets_another() {
+    let mut table = cluster(5);
+    table.mark_down(NodeId(1), Incarnation(1), table.version().next());
+    run_plans(&mut table, Refill::Last);
+    let (node, state) = (NodeId(2), NodeState::Leaving);
+    apply(&mut table, &TableChange::State { node, state });
+
+    run_plans(&mut table, Refill::LastDuringStop);
+
+    let staying = |row: &SlotRow| row.holders().filter(|it| *it != node).count();
+    assert!(table.rows().all(|(_, row)| staying(row) >= 2));
+}
+
 fn cluster(nodes: u64) -> SlotTable {
     let mut table = SlotTable::first(TableVersion::default(), SLOTS, node(1, 1));
     for id in 2..=nodes {
