@@ -51,7 +51,9 @@ impl Fence<'_> {
                 self.check_at_session(row, from, message)
             }
             PeerPayload::MemoryStatus { .. } => self.check_member(from, message),
-            PeerPayload::ToReplica(_) => self.check_at_replica(row, from, message),
+            PeerPayload::ToReplica(_) | PeerPayload::Resume(_) => {
+                self.check_at_replica(row, from, message)
+            }
             PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
                 self.check_from_replica(row, from, message)
             }

@@ -204,6 +204,13 @@ impl Journal {
         self.gate.may_push(version)
     }
 
+    /// Holds back all lists until the records so far are written. Replicated records can have
+    /// versions below those that are written already.
+    pub(super) fn hold_lists_until_written(&mut self) {
+        let has_pending = self.active.as_ref().is_some_and(ActiveSegment::has_pending);
+        self.gate.await_writes(has_pending);
+    }
+
     /// Whether the changes of a turn may be sent.
     pub(super) fn is_gate_open(&self) -> bool {
         self.gate.is_open()

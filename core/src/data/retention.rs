@@ -132,11 +132,12 @@ impl Retention {
         grace.is_some_and(RestartGrace::withholds_any)
     }
 
-    /// Drops the restart state of a single node. In a cluster, grace periods start and lists get
-    /// new versions when their slot is complete.
+    /// Drops the restart state of a single node. In a cluster, grace periods start and replayed
+    /// lists get new versions when their slot is complete. Replicated lists are not uncertain.
     pub(super) fn enter_cluster(&mut self) {
         self.restart_grace = None;
         self.renew_cursor = None;
+        self.uncertain_through = self.uncertain_through.min(DatumVersion::UNKNOWN);
         self.cluster_graces = GracePeriods::default();
     }
 

@@ -32,6 +32,8 @@ pub(super) struct PushGate {
     in_flight: Option<InFlightWrite>,
     /// The newest version that is written.
     written: DatumVersion,
+    /// The number of writes that every list waits for, whatever its version.
+    awaited_writes: u8,
 }
 
 impl PushGate {
@@ -41,6 +43,7 @@ impl PushGate {
             health,
             in_flight: None,
             written,
+            awaited_writes: 0,
         }
     }
 
@@ -51,7 +54,12 @@ impl PushGate {
 
     /// Whether a list with this version may be sent.
     pub(super) fn may_push(&self, version: DatumVersion) -> bool {
-        !self.is_enforced() || version <= self.written
+        !self.is_enforced() || version <= self.written && self.awaited_writes == 0
+    }
+
+    /// Makes every list wait for the write in flight, and for the next one if `has_pending`.
+    pub(super) fn await_writes(&mut self, has_pending: bool) {
+        self.awaited_writes = u8::from(self.in_flight.is_some()) + u8::from(has_pending);
     }
 
     /// Whether changes may be sent: pushes wait for no write in flight.
@@ -83,6 +91,7 @@ impl PushGate {
     /// A write has succeeded.
     pub(super) fn on_written(&mut self, now: Instant, write: &InFlightWrite) {
         self.written = self.written.max(write.through);
+        self.awaited_writes = self.awaited_writes.saturating_sub(1);
         if let JournalHealth::Slow { since } = &mut self.health
             && now.since(write.started_at) >= limits::JOURNAL_WRITE_MAX
         {
@@ -138,6 +147,28 @@ impl PushGate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_version_below_those_written_can_be_made_to_wait_for_its_own_write() {
+        let version = DatumVersion::new(8);
+        let mut gate = PushGate::new(JournalHealth::Healthy, version.successor());
+        let write = InFlightWrite {
+            started_at: Instant(0),
+            segment: 0,
+            end: 0,
+            through: version,
+            is_syncing: false,
+        };
+        gate.begin(write);
+
+        gate.await_writes(true);
+
+        for _ in 0..2 {
+            assert!(!gate.may_push(version));
+            gate.on_written(Instant(0), &write);
+        }
+        assert!(gate.may_push(version));
+    }
     use std::time::Duration;
 
     const BEFORE: DatumVersion = DatumVersion::new(7);

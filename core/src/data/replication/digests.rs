@@ -63,19 +63,21 @@ impl<'a> DigestChecker<'a> {
     }
 
     /// Checks the digest that a session sends when its stream to a slot restarts. The previous
-    /// owner may not have received all its requests.
+    /// owner may not have received all its requests. Returns the session's incarnation if the digest
+    /// matches.
     pub(super) fn on_slot_digest(
         &self,
         slot: Slot,
         node: NodeId,
         digest: ClaimDigest,
         out: &mut Vec<Effect>,
-    ) {
-        if let Some(incarnation) = self.cluster.table.session(node)
-            && digest_of(self.datums, slot, node, incarnation) != digest
-        {
+    ) -> Option<Incarnation> {
+        let incarnation = self.cluster.table.session(node)?;
+        if digest_of(self.datums, slot, node, incarnation) != digest {
             out.extend(self.cluster.request_resync(slot, node));
+            return None;
         }
+        Some(incarnation)
     }
 }
 

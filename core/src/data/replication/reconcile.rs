@@ -228,8 +228,8 @@ impl<'a> Reconciler<'a> {
         });
     }
 
-    /// Changes the claims to a registration id without a notice. The service is renewed when the
-    /// takeover completes.
+    /// Changes the claims to a registration id without a notice. Only an owner that may lack
+    /// updates does this, and it renews every list when the takeover completes.
     fn edit_claims(
         &mut self,
         now: Now,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::{ReplicationGap, ToReplica};
+use crate::cluster::replication::{ReplicationGap, StreamResume, ToReplica};
 use crate::cluster::resend;
 use crate::cluster::slots::Slot;
 use crate::limits;
@@ -88,7 +88,10 @@ impl<'a> RepairHandler<'a> {
             }
             PeerPayload::ToReplica(
                 ToReplica::SnapshotPart { attempt, .. } | ToReplica::Entries { attempt, .. },
-            ) if is_full => {
+            )
+            | PeerPayload::Resume(StreamResume { attempt, .. })
+                if is_full =>
+            {
                 let gap = PeerPayload::ReplicaGap(ReplicationGap { attempt });
                 out.push(cluster.to_peer(node, message.slot, message.epoch, gap));
             }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::ToData;
 use crate::cluster::peer_message::PeerPayload;
 use crate::cluster::replication::Position;
@@ -16,8 +17,10 @@ use crate::model::version::DatumVersion;
 
 use super::cluster::{ShardCluster, SlotHandover};
 use super::digests::DigestChecker;
+use super::inheritance::VersionKeeper;
 use super::ownership::{OwnerPhase, Ownership, SessionInput};
 use super::reconcile::Reconciler;
+use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
 use crate::data::{Effect, ShardState, ShardWriter};
 
@@ -60,16 +63,14 @@ impl<'a> TakeoverHandler<'a> {
             (OwnerPhase::Complete, _)
             | (_, SessionInput::Request(ToData::Interest { .. } | ToData::NoInterest { .. }))
             | (OwnerPhase::Resyncing { .. }, SessionInput::Resync(_)) => true,
+            (OwnerPhase::Resyncing { .. }, SessionInput::Digest(_)) => owned.was_first_replica,
             (OwnerPhase::Resyncing { .. } | OwnerPhase::Following { .. }, _) => false,
         };
         match input {
             input if !is_admitted => owned.queue_input(session, input),
             SessionInput::Request(request) => self.writer().on_request(now, session, request, out),
             SessionInput::Resync(resync) => self.on_resync(now, slot, session.node, resync, out),
-            SessionInput::Digest(digest) => {
-                let checker = DigestChecker::new(self.state, self.cluster);
-                checker.on_slot_digest(slot, session.node, digest, out);
-            }
+            SessionInput::Digest(digest) => self.on_digest(now, slot, session.node, digest, out),
         }
     }
 
@@ -90,7 +91,7 @@ impl<'a> TakeoverHandler<'a> {
         let is_owner = is_up && row.owner == me;
         let owned_epoch = self.cluster.owned(slot).map(|owned| owned.epoch);
         if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
-            self.give_up(slot, out);
+            self.give_up(now, slot, out);
         }
         let roles = self.cluster.roles_mut(slot);
         roles
@@ -119,15 +120,14 @@ impl<'a> TakeoverHandler<'a> {
             owned.phase = OwnerPhase::resyncing(now.monotonic);
             queued = owned.take_queued_input();
         }
-        let started = owned.streams.apply_row(row, &table, previous_version);
         if owned.is_complete() {
-            self.cluster
-                .backlog
-                .retain(slot, |node| row.has_replica_on(node));
-            self.cluster.queue_snapshots(slot, started);
-            self.sender().release_replicated(slot, out);
-        } else if owned.is_resyncing() {
-            roles.replica = None;
+            return self.update_streams(slot, previous_version, out);
+        }
+        owned.streams.apply_row(row, &table, previous_version);
+        if owned.is_resyncing() {
+            if let Some(replica) = roles.replica.take().filter(|_| owned.was_first_replica) {
+                owned.base = replica.point();
+            }
             self.cluster.resyncing.insert(slot);
             self.query_previous_replicas(slot, out);
             for (session, input) in queued {
@@ -137,9 +137,33 @@ impl<'a> TakeoverHandler<'a> {
         }
     }
 
+    /// Adapts the streams of a complete owner to the table. A replica that may have dropped its
+    /// data in a table that this node has skipped usually still has it.
+    fn update_streams(
+        &mut self,
+        slot: Slot,
+        previous_version: TableVersion,
+        out: &mut Vec<Effect>,
+    ) {
+        let table = Arc::clone(&self.cluster.table);
+        let Some(owned) = self.cluster.owned_mut(slot) else {
+            return;
+        };
+        let (row, point) = (table.row(slot), owned.point());
+        let active: Vec<_> = owned.streams.active().map(|it| it.node).collect();
+        let started = owned.streams.apply_row(row, &table, previous_version);
+        let backlog = &mut self.cluster.backlog;
+        backlog.retain(slot, |node| row.has_replica_on(node));
+        for node in started {
+            let from = active.contains(&node).then_some(point);
+            self.sender().start_stream(node, slot, from, out);
+        }
+        self.sender().release_replicated(slot, out);
+    }
+
     /// Ends this node's ownership, because the slot has another owner or epoch. After a planned
     /// move the next owner gets the rest of the stream. Nothing more is sent to anyone else.
-    fn give_up(&mut self, slot: Slot, out: &mut Vec<Effect>) {
+    fn give_up(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
         let (me, row) = (self.cluster.identity.me.node, self.cluster.table.row(slot));
         let next_owner = row.owner;
         let is_handover = self.cluster.owned(slot).is_some_and(|owned| {
@@ -160,6 +184,9 @@ impl<'a> TakeoverHandler<'a> {
             .streams
             .active()
             .any(|stream| stream.node == next_owner);
+        if is_handover {
+            roles.replica = Some(ReplicaProgress::new(me, owned.epoch, Some(owned.point())));
+        }
         roles.handover = is_handover.then(|| SlotHandover {
             epoch: owned.epoch,
             next_owner,
@@ -169,8 +196,9 @@ impl<'a> TakeoverHandler<'a> {
         self.state.outbox.discard_slot(slot, &self.cluster.table);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
-                datum.clear_interests();
+                datum.end_ownership();
             }
+            self.state.release_if_unused(now.monotonic, &data_info_id);
         }
         if is_handover && has_snapshot {
             self.sender().send_seal(slot, out);
@@ -197,12 +225,32 @@ impl<'a> TakeoverHandler<'a> {
 
     /// Completes a planned move once the whole stream of the previous owner has arrived.
     pub(super) fn complete_if_handed_over(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
-        let roles = self.cluster.roles(slot);
-        if let Some(owned) = &roles.owned
+        let roles = self.cluster.roles_mut(slot);
+        if let Some(owned) = &mut roles.owned
             && let OwnerPhase::Following { sealed: Some(end) } = owned.phase
-            && roles.replica.as_ref().is_some_and(|it| it.has_reached(end))
+            && let Some(replica) = roles.replica.take_if(|it| it.has_reached(end))
         {
+            owned.base = replica.point().filter(|_| owned.was_first_replica);
             self.complete(now, slot, out);
+        }
+    }
+
+    /// A session sends a digest instead of its claims. If it matches, it counts as a resync.
+    fn on_digest(
+        &mut self,
+        now: Now,
+        slot: Slot,
+        node: NodeId,
+        digest: ClaimDigest,
+        out: &mut Vec<Effect>,
+    ) {
+        let checker = DigestChecker::new(self.state, self.cluster);
+        if let Some(incarnation) = checker.on_slot_digest(slot, node, digest, out)
+            && let Some(owned) = self.cluster.owned_mut(slot)
+            && let OwnerPhase::Resyncing { resynced, .. } = &mut owned.phase
+        {
+            resynced.insert(node, incarnation);
+            self.complete_if_resynced(now, slot, out);
         }
     }
 
@@ -277,16 +325,16 @@ impl<'a> TakeoverHandler<'a> {
         }
     }
 
-    /// Completes a takeover: gives each list a version of this epoch, restarts the replica
-    /// streams, and handles the queued input.
+    /// Completes a takeover: settles the versions of the lists, starts the replica streams, and
+    /// handles the queued input.
     fn complete(&mut self, now: Now, slot: Slot, out: &mut Vec<Effect>) {
         if let Some(owned) = self.cluster.owned_mut(slot) {
             let reports = std::mem::take(&mut owned.reports);
             let inherited = std::mem::take(&mut owned.inherited);
             self.reconciler().apply_reports(now, reports, &inherited);
         }
+        VersionKeeper::new(self.state, self.cluster).on_takeover(now, slot);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
-            self.writer().renew(now, &data_info_id);
             // The holds of the previous owner get a full interval here.
             if let Some(datum) = self.state.datums.get_mut(&data_info_id)
                 && datum.has_held()
@@ -301,22 +349,29 @@ impl<'a> TakeoverHandler<'a> {
             .retention
             .on_takeover(now.monotonic, slot, &cluster.table, &state.datums);
         cluster.resyncing.remove(&slot);
-        let roles = cluster.roles_mut(slot);
-        roles.replica = None;
-        let Some(owned) = &mut roles.owned else {
+        let Some(owned) = cluster.owned_mut(slot) else {
             return;
         };
         let queued = owned.complete();
-        state.outbox.interests.append(&mut owned.pending_interests);
-        let restarted = owned.streams.restart_all();
+        let interests = std::mem::take(&mut owned.pending_interests);
+        let (base, restarted) = (owned.base, owned.streams.restart_all());
         let report = TakeoverReport {
             slot,
             epoch: owned.epoch,
         };
         out.push(Effect::ToMeta(OwnerReport::Complete(report)));
-        cluster.queue_snapshots(slot, restarted);
+        if !owned.dirty.is_empty() {
+            cluster.dirty.insert(slot);
+        }
+        for node in restarted {
+            self.sender().start_stream(node, slot, base, out);
+        }
         for (session, input) in queued {
             self.on_input(now, slot, session, input, out);
+        }
+        // These go last, so that their lists include the queued changes.
+        for interest in interests {
+            self.writer().interests().on_interest(now, interest, out);
         }
     }
 

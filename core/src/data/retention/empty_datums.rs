@@ -50,6 +50,13 @@ impl EmptyDatums {
         }
     }
 
+    /// The services that [`Self::drop_expired`] is about to look at because of their age.
+    pub(in crate::data) fn expired(&self, now: Instant) -> impl Iterator<Item = &DataInfoId> {
+        let entries = self.by_time.iter();
+        let expired = entries.take_while(move |(deadline, _)| *deadline <= now);
+        expired.map(|(_, data_info_id)| data_info_id)
+    }
+
     /// Removes the expired datums that are not in use.
     pub(in crate::data) fn drop_expired(&mut self, now: Instant, datums: &mut DatumStore) {
         while let Some(data_info_id) = self.pop_due(now) {

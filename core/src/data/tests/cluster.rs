@@ -7,6 +7,7 @@ use std::time::Duration;
 
 mod invalid;
 mod lost_copies;
+mod moves;
 mod repairs;
 mod sessions;
 
@@ -505,7 +506,7 @@ fn versions_grow_over_a_takeover_and_name_the_ownership() {
 
     nodes.a_is_down(&[B, C]);
     nodes.resync(B, Vec::new());
-    nodes.resync(C, vec![published(C, "p", 1)]);
+    nodes.resync(C, vec![published(C, "p", 2)]);
     nodes.deliver();
 
     assert!(version(&nodes, B) > before);

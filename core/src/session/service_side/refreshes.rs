@@ -2,7 +2,8 @@
 //!
 //! Subscribers ignore a list whose version they hold, and nodes apply a change at different times.
 //! So the owner renews the list when it applies the change, and every other node whose list is
-//! still the one from before asks the owner to renew it again.
+//! still the one from before asks the owner to renew it again. The shards of those nodes remember
+//! the change, in case they take over before the owner has applied it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,9 +57,30 @@ impl Refreshes {
         self.due.remove(&(refresh.due_at, service.clone()));
         refresh.is_changed = true;
         // A real version would make clients accept the empty list of an unknown service.
-        refresh.outdated = shown.filter(|&it| it > DatumVersion::UNKNOWN);
+        let shown = shown.filter(|&it| it > DatumVersion::UNKNOWN);
+        refresh.outdated = shown.max(refresh.outdated);
         refresh.due_at = refresh.merges_until;
         self.due.insert((refresh.due_at, service.clone()));
+    }
+
+    /// Repeats a request for a version above `version` until the list has one. The first request
+    /// is lost if the slot moves meanwhile.
+    pub(super) fn await_above(
+        &mut self,
+        now: Instant,
+        service: &DataInfoId,
+        version: DatumVersion,
+    ) {
+        // Bounded by the watched services, and by those that were watched within the last interval.
+        let refresh = self.services.entry(service.clone()).or_insert_with(|| {
+            let due_at = now + limits::RESEND_AFTER;
+            self.due.insert((due_at, service.clone()));
+            Refresh {
+                due_at,
+                ..Refresh::default()
+            }
+        });
+        refresh.outdated = refresh.outdated.max(Some(version));
     }
 
     #[inline]
@@ -92,15 +114,20 @@ impl RefreshHandler<'_> {
     /// Has the list renewed if it needs that. Returns whether another step follows.
     fn step(&mut self, service: &DataInfoId, refresh: &mut Refresh) -> bool {
         let shown = self.interests.shown(service);
-        let outdated = shown.map(|it| it.version);
-        let outdated = outdated.filter(|&it| Some(it) <= refresh.outdated);
+        let is_shown = |&outdated: &DatumVersion| shown.is_some_and(|it| it.version <= outdated);
+        let outdated = refresh.outdated.filter(is_shown);
         let is_changed = std::mem::take(&mut refresh.is_changed);
         if !is_changed && outdated.is_none() {
             return false;
         }
         let data_info_id = service.clone();
+        if is_changed && self.shard.is_some_and(|it| !it.is_complete(service)) {
+            self.out.push(Effect::Renew(service.clone()));
+        }
         if self.degraded.slots.contains(service) {
+            // One renewal is all that an overlay can offer.
             if outdated.is_some() {
+                refresh.outdated = shown.map(|it| it.version);
                 self.degraded.refresh(service);
             }
         } else if is_changed && self.shard.is_some_and(|it| it.is_complete(service)) {

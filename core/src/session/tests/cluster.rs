@@ -228,6 +228,7 @@ impl ClusterFixture {
         let sent = self.sent.iter().filter(|(node, _)| *node == owner);
         let kinds = sent.filter_map(|(_, content)| match content {
             PeerPayload::Resync(resync) if !resync.claims.is_empty() => Some("resync"),
+            PeerPayload::Digests(digests) if digests.first == digests.last => Some("digest"),
             PeerPayload::ToData(ToData::Put { .. }) => Some("put"),
             PeerPayload::ToData(ToData::Interest { .. }) => Some("interest"),
             _ => None,
@@ -251,16 +252,17 @@ fn a_removal_is_forgotten_in_time_although_no_other_follows() {
 }
 
 #[test]
-fn an_interrupted_handover_triggers_a_resync() {
+fn an_interrupted_handover_restarts_the_stream() {
     let mut fixture = ClusterFixture::publishing();
     fixture.confirm();
 
     fixture.hand_over(Some(OWNER));
-    assert_eq!(fixture.take_resync(), None);
+    assert_eq!(fixture.stream_to(NEXT), ["digest", "interest"]);
+    fixture.sent.clear();
 
     fixture.row.handoff_from = None;
     fixture.follow();
-    assert!(fixture.take_resync().is_some());
+    assert_eq!(fixture.stream_to(NEXT), ["digest", "interest"]);
 }
 
 #[test]
@@ -337,9 +339,36 @@ fn after_a_reconnect_the_owner_gets_the_registrations_before_the_interests() {
 
 #[test]
 fn a_new_owner_gets_the_registrations_before_the_interests() {
+    for (is_clean, protocol, first) in [
+        (false, 5, "resync"),
+        (true, 4, "resync"),
+        (true, 5, "digest"),
+    ] {
+        let mut fixture = ClusterFixture::publishing();
+        fixture.row.is_clean_takeover = is_clean;
+        fixture.session.set_peer_protocol(NEXT, protocol);
+
+        fixture.hand_over(None);
+
+        assert_eq!(fixture.stream_to(NEXT), [first, "put", "interest"]);
+    }
+}
+
+#[test]
+fn nothing_is_sent_about_an_unused_slot_unless_its_owner_waits() {
     let mut fixture = ClusterFixture::publishing();
+    let is_empty_resync = |it: &PeerPayload| *it == PeerPayload::Resync(Resync::default());
+    fixture.confirm();
+    fixture.sent.clear();
 
-    fixture.hand_over(None);
+    fixture.hand_over(Some(OWNER));
+    assert_eq!(
+        fixture.sent.len(),
+        2,
+        "a digest and an interest in the used slot"
+    );
 
-    assert_eq!(fixture.stream_to(NEXT), ["resync", "put", "interest"]);
+    fixture.row.handoff_from = None;
+    fixture.follow();
+    assert!(fixture.sent.iter().any(|(_, it)| is_empty_resync(it)));
 }
