@@ -337,8 +337,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let datum = self.state.datums.get(&data_info_id);
                 // A real version would make clients accept the empty list of an unknown service.
                 let exists = datum.is_some_and(|datum| !datum.was_never_published());
-                // An incomplete owner renews every list when it completes.
-                if exists && self.topology.is_complete(&data_info_id) {
+                if exists {
                     self.renew(now, &data_info_id);
                 }
             }

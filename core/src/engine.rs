@@ -197,6 +197,10 @@ impl<O: Observer> Engine<O> {
                 self.data.set_incarnation(incarnation);
                 self.session.set_incarnation(incarnation);
             }
+            // Lists whose overrides have just changed are renewed before their slot can move.
+            self.session
+                .serve_overrides(self.now, &self.data, &mut self.session_effects);
+            self.settle();
             self.handle_data_event(data::Event::Table(Arc::clone(table)));
             self.route_data_effects();
             self.enqueue(session::Event::Table(Arc::clone(table)));

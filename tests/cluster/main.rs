@@ -37,6 +37,7 @@ mod links;
 mod members;
 mod meta_identity;
 mod metadata;
+mod moves;
 mod nacos;
 mod nacos_tools;
 mod openness;

@@ -355,6 +355,26 @@ fn slots_change_owners_without_effect_on_clients() {
     }
 }
 
+#[test]
+fn the_restart_of_a_node_without_clients_pushes_nothing() {
+    let seeds = (0..).filter(|&seed| owners::is_fit_for_restarts(Scenario::of(seed)));
+    for seed in seeds.take(16) {
+        owners::run_restarts(seed, None).unwrap_or_else(|what| panic!("{what}"));
+    }
+}
+
+#[test]
+fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
+    let has_all_slots = |it: Scenario| it.nodes == usize::from(it.copies);
+    let is_fit = |it: Scenario| owners::is_fit_for_restarts(it) && has_all_slots(it);
+    let seed = (0..).find(|&seed| is_fit(Scenario::of(seed)));
+    let run = |omitted| owners::run_restarts(seed.expect("some world fits"), omitted);
+
+    assert_eq!(run(None), Ok(()));
+    assert!(run(Some(OmittedRule::VersionsKept)).is_err_and(|it| it.ends_with("was pushed")));
+    assert!(run(Some(OmittedRule::ReplicasResumed)).is_err_and(|it| it.ends_with("a snapshot")));
+}
+
 /// Runs the first worlds that have a feature.
 fn clusters_hold_with(count: usize, has_it: impl Fn(Scenario) -> bool) {
     let seeds = (0..).filter(|&seed| has_it(Scenario::of(seed)));
@@ -525,6 +545,7 @@ omitted! {
     success_awaits_owner: SuccessAwaitsOwner at 16,
     foreign_cluster_reported: ForeignClusterReported at 19,
     copies_recorded: CopiesRecorded at 19,
+    resumed_at_same_point: ResumedAtSamePoint at 2,
     leaves_last: LeavesLast at 303,
 }
 

@@ -25,6 +25,7 @@ mod processes;
 mod pushes;
 mod remote_center;
 mod resends;
+mod restarts;
 mod rust_client;
 mod scenario;
 mod serving;
@@ -40,6 +41,7 @@ use rollcall_core::support::tables::Seed;
 use nodes::ClusterWorld;
 
 pub(crate) use omissions::OmittedRule;
+pub(crate) use restarts::{is_fit_for_restarts, run_restarts};
 pub(crate) use scenario::{OutageKind, Scenario};
 
 const TICK: Duration = Duration::from_millis(10);
@@ -83,6 +85,7 @@ pub(crate) fn run_with(
         world.tick(TICK * if is_settled { 10 } else { 2 })?;
     }
     world.check_quiet()?;
+    world.check_replicas()?;
     for node in 0..world.processes.len() {
         world.kill(node);
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::digest::SlotDigests;
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::replication::{Position, ReplicationGap, ToReplica};
+use crate::cluster::replication::{Position, ReplicationGap, StreamResume, ToReplica};
 use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
 use crate::model::names::Incarnation;
@@ -113,6 +113,8 @@ pub enum PeerPayload {
         /// The changed entries.
         entries: Vec<RetainedEntry>,
     },
+    /// Owner to replica: continue without a snapshot. If lost, the next message shows a gap.
+    Resume(StreamResume),
 }
 
 impl PeerPayload {
@@ -131,6 +133,7 @@ impl PeerPayload {
             | Self::RecoveryRequest { .. }
             | Self::RecoveryResponse(_) => 1,
             Self::MemoryStatus { .. } | Self::RetainedEntries { .. } => 5,
+            Self::Resume(_) => StreamResume::PROTOCOL,
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::slots::Epoch;
 use crate::model::names::{DataInfoId, RegisterId, brief};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -23,6 +24,32 @@ impl Position {
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
+}
+
+/// A point in the history of a slot. All nodes that have reached it hold the same data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamPoint {
+    /// The ownership that produced the stream.
+    pub epoch: Epoch,
+    /// The position in that stream.
+    pub position: Position,
+}
+
+/// Starts a replication attempt without a snapshot. A replica at any other point than `from`
+/// reports a gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamResume {
+    /// The replication attempt.
+    pub attempt: u64,
+    /// The point at which the replica is expected to be.
+    pub from: StreamPoint,
+    /// The same point as a position of this attempt.
+    pub position: Position,
+}
+
+impl StreamResume {
+    /// The first link protocol version with this message.
+    pub const PROTOCOL: u8 = 5;
 }
 
 /// A message from a slot's owner to a replica.

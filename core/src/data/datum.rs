@@ -374,8 +374,12 @@ impl Datum {
         self.notified = version;
     }
 
-    /// Drops the interested sessions and pending changes, because this ownership has ended.
-    pub(super) fn clear_interests(&mut self) {
+    /// Drops the interested sessions, the pending changes and the timer of a hold. From here on,
+    /// only the next owner changes the list.
+    pub(super) fn end_ownership(&mut self) {
+        if let Some(extras) = &mut self.extras {
+            extras.held_until = None;
+        }
         self.interests = None;
         self.notified = self.version;
     }

@@ -62,6 +62,7 @@ pub enum Event {
     /// even if their session is down or their client has not come back.
     PauseGraces(bool),
     /// Data that is pushed along with this list has changed: push it again under a new version.
+    /// A shard that does not serve the list remembers this for a takeover.
     Renew(DataInfoId),
     /// The overrides of a service add this many bytes to its list.
     ReserveInList(DataInfoId, usize),

@@ -6,6 +6,7 @@
 //! | Handler | Job |
 //! |---|---|
 //! | `TakeoverHandler` | gains and gives up slots, and admits session input once the owner may take it |
+//! | `VersionKeeper` | keeps or renews the versions of the lists that a new owner inherits |
 //! | `Reconciler` | merges resyncs and newer lists from other nodes into the datums |
 //! | `StreamSender` | sends snapshots and changes to replicas |
 //! | `ReplicaWriter` | applies an owner's snapshots and changes |
@@ -19,8 +20,10 @@ pub(super) mod cluster;
 mod digests;
 mod dirty;
 mod gated;
+mod inheritance;
 mod losses;
 mod memory;
+mod outdated;
 mod ownership;
 mod previous_replicas;
 mod reconcile;
@@ -37,7 +40,6 @@ use std::sync::Arc;
 use crate::cluster::exchange::ToData;
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::ToReplica;
 use crate::cluster::resend;
 use crate::cluster::resync::VisibleList;
 use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
@@ -49,11 +51,13 @@ use crate::model::version::DatumVersion;
 use super::event::Event;
 use super::retention::graces::GraceHandler;
 use super::retention::protection;
+use super::topology::Topology;
 use super::{Effect, ShardState, ShardWriter};
 use apply::ReplicaWriter;
 use cluster::ShardCluster;
 use digests::DigestChecker;
 use dirty::RetainedPut;
+use inheritance::VersionKeeper;
 use losses::DroppedInput;
 use ownership::SessionInput;
 use repairs::RepairHandler;
@@ -124,6 +128,10 @@ impl<'a> Replicator<'a> {
                 let slots = resend::slots_of_link(&self.cluster.table, sender);
                 self.repairs().on_linked(sender.node, slots, out);
             }
+            Event::Renew(service) if !self.cluster.is_complete(&service) => {
+                let (outdated, datums) = (&mut self.cluster.outdated, &self.state.datums);
+                outdated.insert(now.monotonic, service, datums);
+            }
             event => self.writer().on_event(now, event, out),
         }
     }
@@ -136,6 +144,7 @@ impl<'a> Replicator<'a> {
         self.repairs().on_timeout(now.monotonic, out);
         protection::end_holds(&mut self.writer(), now);
         self.writer().restart().renew_uncertain(now);
+        VersionKeeper::new(self.state, self.cluster).retain_watched_empty_lists(now.monotonic);
         self.sender().flush(now.monotonic, out);
         let builds_notices = self.state.journal.is_gate_open();
         self.writer().flush(now, out);
@@ -175,6 +184,12 @@ impl<'a> Replicator<'a> {
     fn dispatch(&mut self, now: Now, node: NodeId, message: PeerMessage, out: &mut Vec<Effect>) {
         let (slot, core) = (message.slot, self.cluster.identity.me.core);
         let session = NodeCore { node, core };
+        let source = StreamSource {
+            owner: node,
+            slot,
+            epoch: message.epoch,
+            table_version: message.table_version,
+        };
         match message.content {
             PeerPayload::ToData(request) => self.on_request(now, slot, session, request, out),
             PeerPayload::Resync(resync) => {
@@ -188,13 +203,10 @@ impl<'a> Replicator<'a> {
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
             }
             PeerPayload::ToReplica(update) => {
-                let source = StreamSource {
-                    owner: node,
-                    slot,
-                    epoch: message.epoch,
-                    table_version: message.table_version,
-                };
-                self.on_replication(now, source, update, out);
+                self.on_replication(now, source, |it| it.receive(update), out);
+            }
+            PeerPayload::Resume(resume) => {
+                self.on_replication(now, source, |it| it.resume(resume), out);
             }
             PeerPayload::ReplicaAck { attempt, position } => {
                 self.sender().on_ack(node, slot, attempt, position, out);
@@ -263,7 +275,7 @@ impl<'a> Replicator<'a> {
         &mut self,
         now: Now,
         source: StreamSource,
-        message: ToReplica,
+        receive: impl FnOnce(&mut ReplicaProgress) -> ReplicaUpdate,
         out: &mut Vec<Effect>,
     ) {
         let StreamSource {
@@ -279,10 +291,13 @@ impl<'a> Replicator<'a> {
         let replica = roles
             .replica
             .take_if(|replica| replica.follows(owner, epoch));
-        let replica = replica.unwrap_or_else(|| ReplicaProgress::new(owner, epoch));
+        let replica = replica.unwrap_or_else(|| {
+            let earlier = roles.replica.as_ref().and_then(ReplicaProgress::point);
+            ReplicaProgress::new(owner, epoch, earlier)
+        });
         let replica = roles.replica.insert(replica);
         replica.assigned_in = replica.assigned_in.max(table_version);
-        let received = replica.receive(message);
+        let received = receive(replica);
         let progress = replica.progress();
         let ack = || {
             let (attempt, position) =

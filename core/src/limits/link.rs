@@ -114,6 +114,11 @@ pub const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub const PEER_INBOX_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of received peer messages that a core has not processed yet.
 pub const PEER_INBOX_MESSAGES_MAX: usize = 64 << 10;
+/// Slot changes shorter than this are sent uncompressed.
+pub const LINK_COMPRESS_BYTES_MIN: usize = 512;
+/// Slot changes longer than this are sent uncompressed, so that compression takes a few milliseconds
+/// at most.
+pub const LINK_COMPRESS_BYTES_MAX: usize = 2 << 20;
 /// Initial delay before a node is dialed again. It doubles up to the maximum.
 pub const LINK_RETRY_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay before a node is dialed again.

@@ -26,6 +26,9 @@ pub const LIST_REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(10);
 pub const LIST_REFRESH_PUBLISHERS_PER_MS: usize = 5;
 /// The limit of that time.
 pub const LIST_REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A list whose overrides changed less than this before a planned move gets a new version from its
+/// next owner, because the previous one may have been merging changes.
+pub const HANDOVER_RENEWAL_WINDOW: Duration = Duration::from_millis(1_500);
 /// Maximum size of the instances in one listing that includes the disabled ones, such as that of
 /// `rollcall instance`.
 pub const INSTANCE_LISTING_BYTES_MAX: usize = 16 << 20;

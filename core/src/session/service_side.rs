@@ -208,7 +208,7 @@ impl ServiceHandler<'_> {
 
     pub(super) fn join(&mut self, seed: Seed, table: Arc<SlotTable>) {
         self.context.identity.set_slot_count(table.count());
-        // The slot count decides which services have their home here. Their owners renew the lists.
+        // The slot count decides which services have their home here. Their owners know the changes.
         self.side.load_settings(self.context);
         self.side.refreshes = refreshes::Refreshes::default();
         self.side.degraded.slots.table = Some(Arc::clone(&table));
@@ -517,6 +517,10 @@ impl ServiceHandler<'_> {
     fn raise_above_empty_lists(&mut self, data_info_id: DataInfoId) {
         let empty_version = self.side.empty_version;
         if self.side.interests.version(&data_info_id) <= Some(empty_version) {
+            if self.side.cluster.is_some() {
+                let refreshes = &mut self.side.refreshes;
+                refreshes.await_above(self.now.monotonic, &data_info_id, empty_version);
+            }
             let have = empty_version.successor();
             self.send_to_owner(ToData::Interest { data_info_id, have });
         }

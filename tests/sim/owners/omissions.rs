@@ -1,15 +1,16 @@
 //! Protocol rules that the world can disable, one at a time. An invariant must then fail, which
 //! tests the simulator itself.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::cluster::exchange::{Removal, ToData, ToSession};
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
-use rollcall_core::cluster::replication::ToReplica;
+use rollcall_core::cluster::replication::{StreamPoint, StreamResume, ToReplica};
 use rollcall_core::cluster::resync::Resync;
-use rollcall_core::cluster::slots::{Epoch, InSyncReport, SlotRow, SlotTable};
+use rollcall_core::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable};
 use rollcall_core::data::{self, Data, OwnerReport};
 use rollcall_core::engine::Observer;
 use rollcall_core::limits;
@@ -90,6 +91,12 @@ pub(crate) enum OmittedRule {
     CopiesRecorded,
     /// A stopping node leaves before it drains.
     LeavesLast,
+    /// Every new owner renews its lists.
+    VersionsKept,
+    /// Every replica gets a snapshot from a new owner.
+    ReplicasResumed,
+    /// A replica continues with a new owner from whatever point it is at.
+    ResumedAtSamePoint,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
@@ -97,6 +104,10 @@ pub(super) struct OmittingObserver {
     pub(super) omitted: Option<OmittedRule>,
     /// The incarnation in which the core joined the cluster.
     pub(super) first_incarnation: Option<Incarnation>,
+    /// The number of entries in the snapshots that the shard has received.
+    pub(super) snapshot_entries: usize,
+    /// The last point that an owner has sent for each slot.
+    pub(super) stream_points: BTreeMap<Slot, StreamPoint>,
     /// Names the core in the trace, if there is one.
     pub(super) trace_label: Option<String>,
 }
@@ -126,7 +137,7 @@ impl Observer for OmittingObserver {
             } => match &mut peer_message.content {
                 PeerPayload::ToData(message) => self.omit_from_request(message),
                 PeerPayload::Resync(resync) => self.omit_from_resync(resync),
-                _ => {}
+                _ => self.on_replication(peer_message),
             },
             _ => {}
         }
@@ -148,6 +159,32 @@ impl OmittingObserver {
                 "{} ms  {label} {step} {what:?}",
                 now.monotonic.0 / 1_000_000
             );
+        }
+    }
+
+    fn on_replication(&mut self, message: &mut PeerMessage) {
+        let position = match &mut message.content {
+            PeerPayload::ToReplica(ToReplica::SnapshotPart {
+                entries, through, ..
+            }) => {
+                self.snapshot_entries += entries.len();
+                *through
+            }
+            PeerPayload::ToReplica(ToReplica::Entries { to, .. }) => Some(*to),
+            PeerPayload::Resume(resume) => {
+                match (self.omitted, self.stream_points.get(&message.slot)) {
+                    (Some(OmittedRule::ReplicasResumed), _) => resume.from.epoch = Epoch(0),
+                    (Some(OmittedRule::ResumedAtSamePoint), Some(point)) => resume.from = *point,
+                    _ => {}
+                }
+                Some(resume.position)
+            }
+            _ => None,
+        };
+        if let Some(position) = position {
+            let epoch = message.epoch;
+            self.stream_points
+                .insert(message.slot, StreamPoint { epoch, position });
         }
     }
 
@@ -362,11 +399,13 @@ impl ClusterWorld {
 
     /// The slot table as the engines get it.
     pub(super) fn table_for_engines(&self, table: &Arc<SlotTable>) -> Arc<SlotTable> {
-        if self.omitted != Some(OmittedRule::OnlyFirstReplicaIsWhole) {
-            return Arc::clone(table);
-        }
+        let is_clean_takeover = match self.omitted {
+            Some(OmittedRule::OnlyFirstReplicaIsWhole) => true,
+            Some(OmittedRule::VersionsKept) => false,
+            _ => return Arc::clone(table),
+        };
         let rows = table.rows().map(|(_, row)| SlotRow {
-            is_clean_takeover: true,
+            is_clean_takeover,
             ..row.clone()
         });
         let (nodes, sessions) = (table.nodes().to_vec(), table.sessions().to_vec());
@@ -403,6 +442,9 @@ impl ClusterWorld {
                         ..
                     },
                 )
+                | PeerPayload::Resume(StreamResume {
+                    attempt, position, ..
+                })
                 | PeerPayload::RetainedEntries {
                     attempt,
                     to: position,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::cluster::slots::{NodeState, TableChange};
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::{MetaCommand, Switch};
+use rollcall_core::meta::{MetaCommand, Switch, drained};
 
 use super::nodes::ClusterWorld;
 
@@ -64,6 +64,18 @@ impl ClusterWorld {
 
     fn set_state(&mut self, node: usize, state: NodeState) {
         let node = self.node_ids[node];
+        let (data_info_id, version) = (drained::id(node), self.next_number().cast_signed());
+        self.commit_command(ClusterCommand::Admin(match state {
+            NodeState::Leaving => MetaCommand::Put {
+                data_info_id,
+                version,
+                value: "true".into(),
+            },
+            NodeState::Join | NodeState::Working => MetaCommand::Remove {
+                data_info_id,
+                version,
+            },
+        }));
         self.commit_command(ClusterCommand::Slots(TableChange::State { node, state }));
     }
 

@@ -1,6 +1,7 @@
 //! The processes of a cluster world: one engine per core, the membership that they share, and how
 //! they start and exit.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,6 +182,8 @@ impl ClusterWorld {
         let observer = OmittingObserver {
             omitted: self.omitted,
             first_incarnation: None,
+            snapshot_entries: 0,
+            stream_points: BTreeMap::new(),
             trace_label: self.is_traced.then(|| format!("n{} {core:?}", index + 1)),
         };
         let options = EngineOptions { me, cores, seed };

@@ -47,6 +47,7 @@ impl PeerMessage {
             | PeerPayload::MemoryStatus { .. }
             | PeerPayload::ReplicaAck { .. }
             | PeerPayload::ReplicaGap(_)
+            | PeerPayload::Resume(_)
             | PeerPayload::Sealed { .. }
             | PeerPayload::RetainedEntries { .. }
             | PeerPayload::RecoveryRequest { .. } => true,

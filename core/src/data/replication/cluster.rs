@@ -19,6 +19,7 @@ use super::backlog::SnapshotBacklog;
 use super::gated::GatedSlots;
 use super::losses::{DroppedInput, Losses};
 use super::memory::ClusterMemory;
+use super::outdated::OutdatedLists;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
 use super::replica::ReplicaProgress;
 use super::survivors::SurvivorReports;
@@ -73,6 +74,8 @@ pub(in crate::data) struct ShardCluster {
     pub(super) resyncing: BTreeSet<Slot>,
     /// Sessions and slots whose last digest did not match the stored claims.
     pub(super) mismatched: BTreeSet<(NodeId, Slot)>,
+    /// The lists that need a new version if this node takes them over.
+    pub(super) outdated: OutdatedLists,
     /// The slot at which `check_recovered` last failed. It is checked first the next time.
     unrecovered: Option<Slot>,
 }
@@ -118,6 +121,7 @@ impl ShardCluster {
             released: BTreeSet::new(),
             resyncing: BTreeSet::new(),
             mismatched: BTreeSet::new(),
+            outdated: OutdatedLists::default(),
             unrecovered: None,
         }
     }
@@ -358,10 +362,12 @@ impl Topology for ShardCluster {
 
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {
         let slot = self.table.slot_of(data_info_id);
-        if let Some(owned) = self.owned_mut(slot).filter(|it| it.is_complete()) {
+        // Replicas that continue from the base also need what changes during the takeover.
+        let owned = self.owned_mut(slot);
+        if let Some(owned) = owned.filter(|it| it.is_complete() || it.base.is_some()) {
             let is_first = owned.dirty.is_empty();
             owned.dirty.insert(data_info_id, register_id);
-            if is_first {
+            if is_first && owned.is_complete() {
                 self.dirty.insert(slot);
             }
         }

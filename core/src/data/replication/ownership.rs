@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::replication::Position;
+use crate::cluster::replication::{Position, StreamPoint};
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
 use crate::limits;
@@ -64,6 +64,11 @@ pub(super) struct Ownership {
     pub(super) phase: OwnerPhase,
     /// This node was the first replica at the takeover, so it has everything that was ever sent.
     pub(super) was_first_replica: bool,
+    /// When this node learned that it owns the slot.
+    pub(super) started_at: Instant,
+    /// The point in a predecessor's stream that equals the first position of this one. `None` if
+    /// this node may lack updates.
+    pub(super) base: Option<StreamPoint>,
     /// The nodes that had the slot before, and may have newer data.
     pub(super) previous_replicas: PreviousReplicaQuery,
     /// The current position of the replication stream.
@@ -119,6 +124,8 @@ impl Ownership {
         Self {
             epoch: row.epoch,
             was_first_replica: row.is_clean_takeover,
+            started_at: now,
+            base: None,
             previous_replicas: PreviousReplicaQuery::new(now, has_replica),
             phase: match row.handoff_from {
                 Some(_) => OwnerPhase::Following { sealed: None },
@@ -191,6 +198,14 @@ impl Ownership {
     /// The current position of the replication stream.
     pub(super) fn position(&self) -> Position {
         self.position
+    }
+
+    /// The current position, with the epoch.
+    pub(super) fn point(&self) -> StreamPoint {
+        StreamPoint {
+            epoch: self.epoch,
+            position: self.position,
+        }
     }
 
     /// Advances the position. Returns the previous position, and what changed since then.

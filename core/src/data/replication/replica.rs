@@ -3,7 +3,9 @@
 //! A snapshot is applied only when all its parts have arrived. Until then the old data stays,
 //! because it may be the only data left.
 
-use crate::cluster::replication::{Position, ReplicationEntry, ReplicationGap, ToReplica};
+use crate::cluster::replication::{
+    Position, ReplicationEntry, ReplicationGap, StreamPoint, StreamResume, ToReplica,
+};
 use crate::cluster::slots::{Epoch, TableVersion};
 use crate::model::names::NodeId;
 
@@ -18,6 +20,8 @@ pub(super) struct ReplicaProgress {
     attempt: u64,
     /// The position up to which everything has arrived.
     position: Option<Position>,
+    /// The point in an earlier stream that the data is at, until this stream has a position.
+    earlier: Option<StreamPoint>,
     staged: Vec<ReplicationEntry>,
     parts: u32,
 }
@@ -31,21 +35,22 @@ pub(super) enum ReplicaUpdate {
     Snapshot(Vec<ReplicationEntry>),
     /// Changes to apply.
     Changes(Vec<ReplicationEntry>),
-    /// The changes were applied before.
+    /// The replica has everything up to the message's position already.
     Duplicate,
     /// The stream has a gap.
     Gap(ReplicationGap),
 }
 
 impl ReplicaProgress {
-    /// Starts with nothing received.
-    pub(super) fn new(owner: NodeId, epoch: Epoch) -> Self {
+    /// Starts with nothing received. `earlier` is the point that this node's data is at.
+    pub(super) fn new(owner: NodeId, epoch: Epoch, earlier: Option<StreamPoint>) -> Self {
         Self {
             owner,
             epoch,
             assigned_in: TableVersion::default(),
             attempt: 0,
             position: None,
+            earlier,
             staged: Vec::new(),
             parts: 0,
         }
@@ -59,6 +64,28 @@ impl ReplicaProgress {
     /// The attempt and the position reached, once a snapshot is complete.
     pub(super) fn progress(&self) -> Option<(u64, Position)> {
         Some((self.attempt, self.position?))
+    }
+
+    /// The point that this node's data is at, if it is known.
+    pub(super) fn point(&self) -> Option<StreamPoint> {
+        let epoch = self.epoch;
+        let point = self
+            .position
+            .map(|position| StreamPoint { epoch, position });
+        point.or(self.earlier)
+    }
+
+    /// Continues with the data that this node has, if that is what the owner expects.
+    pub(super) fn resume(&mut self, resume: StreamResume) -> ReplicaUpdate {
+        let attempt = resume.attempt;
+        if attempt <= self.attempt {
+            return ReplicaUpdate::Nothing;
+        }
+        if self.point() != Some(resume.from) {
+            return ReplicaUpdate::Gap(ReplicationGap { attempt });
+        }
+        (self.attempt, self.position) = (attempt, Some(resume.position));
+        ReplicaUpdate::Duplicate
     }
 
     /// Whether everything up to this position has arrived.
@@ -80,7 +107,7 @@ impl ReplicaProgress {
                 }
                 if number == 0 {
                     self.attempt = attempt;
-                    self.position = None;
+                    (self.position, self.earlier) = (None, None);
                     self.staged.clear();
                     self.parts = 0;
                 }
@@ -120,7 +147,7 @@ mod tests {
     use super::*;
 
     fn new_replica() -> ReplicaProgress {
-        ReplicaProgress::new(NodeId(1), Epoch(1))
+        ReplicaProgress::new(NodeId(1), Epoch(1), None)
     }
 
     fn part(attempt: u64, number: u32, through: Option<u64>) -> ToReplica {
@@ -158,6 +185,31 @@ mod tests {
             ReplicaUpdate::Changes(Vec::new())
         );
         assert!(replica.has_reached(Position(6)) && !replica.has_reached(Position(7)));
+    }
+
+    #[test]
+    fn a_stream_resumes_only_from_the_exact_point_of_the_replica() {
+        let point = |epoch, position| StreamPoint {
+            epoch: Epoch(epoch),
+            position: Position(position),
+        };
+        let resume = |attempt, from| StreamResume {
+            attempt,
+            from,
+            position: Position(0),
+        };
+        let gap = |attempt| ReplicaUpdate::Gap(ReplicationGap { attempt });
+        let mut replica = ReplicaProgress::new(NodeId(1), Epoch(3), Some(point(2, 5)));
+
+        for other in [point(2, 4), point(2, 6), point(1, 5)] {
+            assert_eq!(replica.resume(resume(1, other)), gap(1));
+        }
+        assert_eq!(replica.progress(), None);
+        replica.resume(resume(1, point(2, 5)));
+        assert_eq!(replica.point(), Some(point(3, 0)));
+
+        replica.receive(part(2, 0, None));
+        assert_eq!(replica.resume(resume(3, point(2, 5))), gap(3));
     }
 
     #[test]

@@ -8,7 +8,8 @@ use smallvec::SmallVec;
 
 use crate::cluster::peer_message::PeerPayload;
 use crate::cluster::replication::{
-    Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, ToReplica,
+    Position, ReplicatedRegistration, ReplicationEntry, ReplicationGap, StreamPoint, StreamResume,
+    ToReplica,
 };
 use crate::cluster::slots::{Epoch, OwnerReport, Slot};
 use crate::limits;
@@ -187,6 +188,34 @@ impl<'a> StreamSender<'a> {
                 self.send_snapshot(slot, epoch, through, stream, out);
             }
             self.send_seal(slot, out);
+        }
+    }
+
+    /// Starts the restarted stream to a node. If the node may be at the point `from`, which equals
+    /// the current position, it is asked to continue from there. Otherwise it gets a snapshot.
+    pub(super) fn start_stream(
+        &mut self,
+        node: NodeId,
+        slot: Slot,
+        from: Option<StreamPoint>,
+        out: &mut Vec<Effect>,
+    ) {
+        let cluster = &mut *self.cluster;
+        let can_resume = cluster.protocols.supports(node, StreamResume::PROTOCOL);
+        let Some(from) = from.filter(|_| can_resume) else {
+            return cluster.queue_snapshots(slot, [node]);
+        };
+        if let Some(owned) = cluster.owned_mut(slot)
+            && let Some(stream) = owned.streams.mark_snapshot_sent(node)
+        {
+            let StreamPoint { epoch, position } = owned.point();
+            let content = PeerPayload::Resume(StreamResume {
+                attempt: stream.attempt,
+                from,
+                position,
+            });
+            cluster.backlog.retain(slot, |other| other != node);
+            out.push(cluster.to_peer(node, slot, epoch, content));
         }
     }
 

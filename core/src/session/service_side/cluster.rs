@@ -3,7 +3,8 @@
 //! All messages to the owner of a slot form one stream, built from the current state at send time.
 //! The stream restarts when the slot's epoch changes and after every reconnect. It starts with all
 //! local registrations (the resync), followed by the unconfirmed changes and then the interests. An
-//! owner that received a complete handover gets only a digest, and requests a resync if it differs.
+//! owner that was the first replica gets only a digest, and requests a resync if it differs. Neither
+//! is sent for a slot in which this session never had a publisher, unless the owner waits for it.
 
 mod departed;
 mod digests;
@@ -36,6 +37,9 @@ use super::registrations::SessionRegistrations;
 use departed::{DepartedPublishers, DepartureRecorder};
 use digests::DigestCursor;
 
+/// The first link protocol version in which an owner takes a digest for a resync after a failover.
+const TAKEOVER_DIGEST_PROTOCOL: u8 = 5;
+
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
 pub(super) struct SessionCluster {
@@ -44,6 +48,8 @@ pub(super) struct SessionCluster {
     owner_table_version: TableVersion,
     /// The removals that this session made. They are sent to each new owner.
     removed: Tombstones,
+    /// The slots in which this session has ever made a removal.
+    removed_in: BTreeSet<Slot>,
     /// The publishers that disappeared from this session's views.
     departed: DepartedPublishers,
     /// Messages that wait for a newer slot table.
@@ -81,6 +87,7 @@ impl SessionCluster {
             table,
             owner_table_version: TableVersion::default(),
             removed: Tombstones::new(seed),
+            removed_in: BTreeSet::new(),
             departed: DepartedPublishers::new(seed),
             held: VecDeque::new(),
             retained: RetainedPuts::default(),
@@ -155,7 +162,7 @@ impl SessionClusterHandler<'_> {
     /// Resyncs every slot of this core, and returns these slots.
     pub(super) fn resync_all(&mut self) -> BTreeSet<Slot> {
         let slots = self.local_slots(self.cluster.table.count().slots());
-        self.resync(slots.iter().copied());
+        self.resync_where_needed(&slots);
         slots
     }
 
@@ -164,7 +171,7 @@ impl SessionClusterHandler<'_> {
         let rows = self.cluster.table.rows();
         let owned = rows.filter(|(_, row)| row.owner == node);
         let slots = self.local_slots(owned.map(|(slot, _)| slot));
-        self.resync(slots.iter().copied());
+        self.resync_where_needed(&slots);
         slots
     }
 
@@ -226,6 +233,8 @@ impl SessionClusterHandler<'_> {
             ..
         } = &mut message
         {
+            let slot = self.context.identity.slot(data_info_id);
+            self.cluster.removed_in.insert(slot);
             let removed = &mut self.cluster.removed;
             // A resent removal may take out the target of a later one. It uses the higher precedence
             // of the two, so that no older registration can come back in between.
@@ -343,18 +352,44 @@ impl SessionClusterHandler<'_> {
 
     /// Restarts the streams of slots whose owner changed, or lost its predecessor mid-handover.
     fn follow_owners(&mut self, slots: &BTreeSet<Slot>) {
-        let identity = &self.context.identity;
-        let is_handed_over = |slot: &Slot| {
-            let row = self.cluster.table.row(*slot);
-            row.owner != identity.me.node && !row.awaits_sessions()
-        };
-        let (handed_over, others): (Vec<_>, Vec<_>) =
-            slots.iter().copied().partition(is_handed_over);
-        self.resync(others);
-        for slot in handed_over {
-            let digests = digests::of_slot(identity, &self.cluster.table, self.registrations, slot);
+        let context = self.context;
+        let (mut resynced, mut digested) = (Vec::new(), Vec::new());
+        for &slot in slots {
+            let (row, is_used) = (self.cluster.table.row(slot), self.has_used(slot));
+            let takes_digest = || {
+                let protocols = &context.protocols;
+                row.is_clean_takeover && protocols.supports(row.owner, TAKEOVER_DIGEST_PROTOCOL)
+            };
+            if row.owner == context.identity.me.node
+                || row.awaits_sessions() && !(is_used && takes_digest())
+            {
+                resynced.push(slot);
+            } else if is_used {
+                digested.push(slot);
+            }
+        }
+        self.resync(resynced);
+        for slot in digested {
+            let (identity, table) = (&context.identity, &self.cluster.table);
+            let digests = digests::of_slot(identity, table, self.registrations, slot);
             self.send(slot, PeerPayload::Digests(digests));
         }
+    }
+
+    /// Whether an owner can have claims of this session in a slot.
+    fn has_used(&self, slot: Slot) -> bool {
+        let hashes = self.cluster.table.count().hashes(slot);
+        self.cluster.removed_in.contains(&slot)
+            || self.registrations.services_within(hashes).next().is_some()
+    }
+
+    /// Resyncs the slots that this session has used, and those whose owner may wait for it. The
+    /// first owner of a cluster does so although the table shows its slots as complete.
+    fn resync_where_needed(&mut self, slots: &BTreeSet<Slot>) {
+        let is_needed =
+            |&slot: &Slot| !self.cluster.table.row(slot).is_settled() || self.has_used(slot);
+        let needed: Vec<_> = slots.iter().copied().filter(is_needed).collect();
+        self.resync(needed);
     }
 
     /// Selects the slots whose home is this core.
