@@ -1,0 +1,46 @@
+//! Why a connection's claim ends.
+
+use crate::history::{Cause, CauseHint, HintKind};
+use crate::model::names::{DataInfoId, RegisterId};
+
+use super::RegistrationAction;
+
+/// The cause of a removal, and whether its client may be reconnecting.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClaimEnding {
+    cause: Cause,
+    pub(super) may_return: bool,
+}
+
+impl ClaimEnding {
+    /// The client closed its connection.
+    pub(super) const CLOSED: Self = Self {
+        cause: Cause::ConnectionClosed,
+        may_return: true,
+    };
+    /// The connection was idle for too long.
+    pub(super) const SILENT: Self = Self {
+        cause: Cause::HeartbeatTimeout,
+        may_return: true,
+    };
+
+    /// The hint for the owner, unless the removal itself implies the cause.
+    pub(super) fn explain(
+        self,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) -> Option<RegistrationAction> {
+        (self.cause != Cause::implied_by_removal(self.may_return)).then(|| {
+            let hint = CauseHint::new(HintKind::Removal, service, id, self.cause);
+            RegistrationAction::Cause(service.clone(), hint)
+        })
+    }
+}
+
+/// An ending that is final.
+impl From<Cause> for ClaimEnding {
+    fn from(cause: Cause) -> Self {
+        let may_return = false;
+        Self { cause, may_return }
+    }
+}

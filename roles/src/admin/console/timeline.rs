@@ -1,0 +1,149 @@
+//! The history of changes as a timeline: on its own page, and on the page of a service.
+
+use maud::{Markup, html};
+use rollcall_core::history::{Change, HistoryEntry, HistoryFilter};
+use rollcall_core::model::names::DataInfoId;
+
+use super::{PageContext, figures, link, parts};
+use crate::admin::history::{self, node_name, utc};
+use crate::admin::reply::ApiError;
+
+pub(super) const PATH: &str = "/console/history";
+/// The rows of the history page.
+const PAGE_ROWS: usize = 200;
+/// The rows on the page of a service.
+const RECENT_ROWS: usize = 20;
+/// How far back that page looks. It refreshes itself, so it reads only the newest files.
+const RECENT_MS: u64 = 24 * 3_600_000;
+/// The fields of the search form: parameter, label and placeholder.
+const FIELDS: [(&str, &str, &str); 5] = [
+    ("service", "Service", ""),
+    ("address", "Address", "10.0.0.7"),
+    ("app", "Application", ""),
+    ("since", "Since", "2h"),
+    ("until", "Until (UTC)", "2026-03-01 03:15"),
+];
+/// The parameters that the form keeps without showing them.
+const SCOPE: [&str; 2] = ["group", "instanceId"];
+
+/// `/console/history`, with the parameters of `/api/history`.
+pub(super) async fn page(context: &PageContext<'_>) -> Markup {
+    let filter = history::parse_filter(context.params, context.now_ms);
+    let results = match filter {
+        Ok(filter) => {
+            let limit = PAGE_ROWS;
+            results(context, HistoryFilter { limit, ..filter }, true).await
+        }
+        Err(error) => problem(&error),
+    };
+    let value = |name| context.value(name).unwrap_or_default();
+    html! {
+        h1 { "History" }
+        form.search role="search" {
+            @for (name, label, placeholder) in FIELDS {
+                label { span { (label) } input name=(name) value=(value(name)) placeholder=(placeholder); }
+            }
+            @for name in SCOPE.into_iter().filter(|name| !value(name).is_empty()) {
+                label { span { (if name == "group" { "Group" } else { "Namespace" }) } input name=(name) value=(value(name)); }
+            }
+            button { "Search" }
+        }
+        (results)
+    }
+}
+
+/// The latest changes of a service.
+pub(super) async fn recent(context: &PageContext<'_>, service: &DataInfoId) -> Markup {
+    let filter = HistoryFilter {
+        since_ms: context.now_ms.saturating_sub(RECENT_MS),
+        limit: RECENT_ROWS,
+        ..HistoryFilter::default()
+    };
+    let results = results(context, filter.with_service(service), false).await;
+    let scope = [
+        ("service", service.data_id()),
+        ("group", service.group()),
+        ("instanceId", service.instance_id()),
+    ];
+    html! { section {
+        h2 { "History " span.soft { "last 24 hours" } }
+        (results)
+        p { a href=(link(PATH, &scope)) { "Full history" } }
+    } }
+}
+
+fn problem(error: &ApiError) -> Markup {
+    html! { p.notice role="alert" { (error) } }
+}
+
+/// The matching entries, newest first. `is_page` adds their services and a link to older ones.
+async fn results(context: &PageContext<'_>, filter: HistoryFilter, is_page: bool) -> Markup {
+    let history = match history::search(context.node, filter).await {
+        Ok(history) => history,
+        Err(why) => return html! { p.none { "Not available: " (why) "." } },
+    };
+    let entries = &history.page.entries;
+    let oldest = entries
+        .first()
+        .filter(|_| is_page && history.page.is_truncated);
+    html! {
+        @if !history.unanswered.is_empty() {
+            p.notice { "Changes may be missing: no history from " (history.unanswered.join(", ")) "." }
+        }
+        @if entries.is_empty() { p.none { "No changes." } } @else {
+            div.wide { table #timeline {
+                thead { tr {
+                    th scope="col" { "Time (UTC)" }
+                    @if is_page { th scope="col" { "Service" } }
+                    @for column in ["Change", "Address", "Cause", "Application", "Node", "Version"] { th scope="col" { (column) } }
+                } }
+                tbody { @for entry in entries.iter().rev() { (row(context, entry, is_page)) } }
+            } }
+        }
+        @if let Some(oldest) = oldest {
+            nav.pages aria-label="Pagination" { a rel="next" href=(older_link(context, oldest, entries)) { "Older changes" } }
+        }
+    }
+}
+
+/// The next page repeats the millisecond at which this one was cut, unless that fills the page.
+fn older_link(
+    context: &PageContext<'_>,
+    oldest: &HistoryEntry,
+    entries: &[HistoryEntry],
+) -> String {
+    let is_one_moment = entries.iter().all(|it| it.at_ms == oldest.at_ms);
+    let until = utc(oldest.at_ms.saturating_sub(is_one_moment.into()));
+    let kept = context.params.pairs().filter(|(name, _)| {
+        *name != "until" && (SCOPE.contains(name) || FIELDS.iter().any(|it| it.0 == *name))
+    });
+    link(PATH, &kept.chain([("until", &*until)]).collect::<Vec<_>>())
+}
+
+fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> Markup {
+    let class = match entry.change {
+        Change::Added | Change::Healthy | Change::Online => "came",
+        Change::Removed | Change::Unhealthy | Change::Offline => "went",
+        Change::Updated | Change::Overridden | Change::Lifted => "",
+    };
+    let time = utc(entry.at_ms);
+    html! { tr {
+        th scope="row" { time datetime=(time) title=(figures::ago(context.now_ms, entry.at_ms)) {
+            (time.trim_end_matches('Z').replace('T', " "))
+        } }
+        @if shows_service { td {
+            a href=(parts::service_link(&entry.service)) { (parts::name(entry.service.data_id())) }
+            (parts::scope_badges(&entry.service))
+        } }
+        td class=(class) { (entry.change.as_str()) }
+        td title=[entry.client.map(|it| format!("client {it}"))] { (entry.address) }
+        td.cause {
+            (entry.cause.as_str())
+            @if let Some(by) = &entry.by { ": " (by) }
+            @if let Some(detail) = &entry.detail { " " span.soft { (detail) } }
+        }
+        td { (entry.app) }
+        td { (node_name(entry).unwrap_or_default()) }
+        td.soft { @if let Some(version) = entry.version { (version) } }
+    } }
+}

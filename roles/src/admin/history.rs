@@ -1,0 +1,232 @@
+//! The history of the whole cluster, for the admin API, the console and `/v1`.
+//!
+//! Every data node searches its own files, and the node that was asked merges the results.
+
+mod notes;
+pub(super) mod subscribers;
+mod time;
+
+use std::net::SocketAddr;
+
+use rollcall_core::history::{HistoryEntry, HistoryFilter, HistoryPage};
+use rollcall_core::limits;
+use rollcall_core::model::names::Name;
+use rollcall_io::http::HttpResponse;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::gather;
+use super::node::{AdminNode, Roles};
+use super::params::Params;
+use super::peer_query::{AdminPeerQuery, HistoryQuery};
+use super::reply::{self, ApiError};
+use super::survey::SurveyResults;
+
+pub(super) use notes::{OverrideNote, attributed};
+pub(crate) use time::{parse_time, utc};
+
+/// The merged history of all nodes that answered.
+#[derive(Debug)]
+pub(super) struct ClusterHistory {
+    pub(super) page: HistoryPage,
+    /// The data nodes that did not respond, run an older release or keep no history.
+    pub(super) unanswered: Vec<Name>,
+}
+
+/// The response of the API.
+#[derive(Serialize)]
+struct HistoryJson<'a> {
+    entries: Vec<EntryJson<'a>>,
+    truncated: bool,
+    unanswered: &'a [Name],
+}
+
+/// An entry in the API.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EntryJson<'a> {
+    time: String,
+    time_ms: u64,
+    service: &'a str,
+    group: &'a str,
+    instance_id: &'a str,
+    address: &'a str,
+    app: &'a str,
+    client: Option<SocketAddr>,
+    node: Option<String>,
+    version: Option<i64>,
+    change: &'static str,
+    cause: &'static str,
+    by: Option<&'a str>,
+    detail: Option<&'a str>,
+}
+
+/// Parses `service`, `group`, `instanceId`, `address`, `app`, `since`, `until` and `limit`.
+pub(crate) fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiError> {
+    let invalid = |name, why| ApiError::Parameter { name, why };
+    let text = |name| params.raw(name).filter(|it| !it.is_empty());
+    let time = |name| {
+        let parsed = params.value(name).map(|it| parse_time(it, now_ms));
+        parsed
+            .transpose()
+            .map_err(|why| invalid(name, why.to_owned()))
+    };
+    let address = params.value("address").map(str::parse).transpose();
+    let most = limits::HISTORY_ROWS_MAX;
+    let limit = params
+        .value("limit")
+        .map_or(Ok(limits::HISTORY_ROWS_DEFAULT), str::parse);
+    let limit = limit.ok().filter(|it| (1..=most).contains(it));
+    Ok(HistoryFilter {
+        service: text("service").map(str::to_owned),
+        group: text("group").map(str::to_owned),
+        instance_id: text("instanceId").map(str::to_owned),
+        address: address.map_err(|why| invalid("address", format!("is invalid: {why}")))?,
+        app: text("app").map(str::to_owned),
+        since_ms: time("since")?.unwrap_or(0),
+        until_ms: time("until")?,
+        limit: limit.ok_or_else(|| invalid("limit", format!("must be 1 to {most}")))?,
+    })
+}
+
+/// `GET /api/history`.
+pub(super) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
+    let history = search(node, parse_filter(params, node.wall_ms())?).await;
+    let history = history.map_err(|why| ApiError::Unavailable { why })?;
+    Ok(reply::typed(reply::JSON, history.to_json()))
+}
+
+/// The response for a client of `/v1`. It lacks what only operators may see: the connections of
+/// other clients, and who gave a command.
+pub(crate) async fn json_for_client(
+    node: &dyn AdminNode,
+    filter: HistoryFilter,
+) -> Result<String, String> {
+    let mut history = search(node, filter.clone()).await?;
+    history.page.entries.retain_mut(|entry| {
+        (entry.client, entry.by, entry.detail) = (None, None, None);
+        filter.selects_address(&entry.address, None)
+    });
+    Ok(history.to_json())
+}
+
+/// Searches all nodes. Fails if none answers.
+pub(super) async fn search(
+    node: &dyn AdminNode,
+    filter: HistoryFilter,
+) -> Result<ClusterHistory, String> {
+    let (query, limit) = (HistoryQuery::Search(filter.clone()), filter.limit);
+    let results = ask_all(node, |it| it.data, &query, search_here(node, filter)).await;
+    if results.by_node.is_empty() {
+        return Err(match node.facts().history {
+            None => "the history is off; see [data] history_bytes_max".to_owned(),
+            Some(_) => "no node has searched its history in time; retry".to_owned(),
+        });
+    }
+    let pages = results.by_node.into_iter().map(|(_, page)| page);
+    Ok(ClusterHistory {
+        page: HistoryPage::merge(pages.collect(), limit),
+        unanswered: results.unresponsive,
+    })
+}
+
+/// Answers another node's query with JSON.
+pub(super) async fn answer(node: &dyn AdminNode, query: HistoryQuery) -> Option<Vec<u8>> {
+    match query {
+        HistoryQuery::Search(filter) => {
+            let mut page = search_here(node, filter).await?;
+            loop {
+                let json = serde_json::to_vec(&page).ok()?;
+                if json.len() <= limits::HTTP_DIGEST_BYTES_MAX {
+                    return Some(json);
+                }
+                page.keep_newest(page.entries.len() / 2);
+            }
+        }
+        HistoryQuery::Note(json) => {
+            let note = serde_json::from_str(&json).ok()?;
+            node.facts().history?.append_note(note, false);
+            Some(Vec::new())
+        }
+        HistoryQuery::Version(service) => {
+            serde_json::to_vec(&notes::version_here(node, &service).await).ok()
+        }
+        HistoryQuery::Subscribers(filter) => {
+            let json = serde_json::to_vec(&subscribers::list_here(node, &filter).await?).ok()?;
+            (json.len() <= limits::HTTP_DIGEST_BYTES_MAX).then_some(json)
+        }
+    }
+}
+
+async fn search_here(node: &dyn AdminNode, filter: HistoryFilter) -> Option<HistoryPage> {
+    let store = node.facts().history?;
+    // A core hands over its history before it counts. The files are worth reading even if it cannot.
+    let _ = gather::counts(node).await;
+    store.search(filter, node.cluster().is_none()).await
+}
+
+/// Asks all nodes with a role at once. `local` computes this node's answer.
+async fn ask_all<T: DeserializeOwned>(
+    node: &dyn AdminNode,
+    has_role: fn(Roles) -> bool,
+    query: &HistoryQuery,
+    local: impl Future<Output = Option<T>>,
+) -> SurveyResults<T> {
+    let cluster = node.cluster();
+    let me = cluster.as_ref().map(|it| it.node);
+    let nodes = cluster.iter().flat_map(|it| &it.nodes);
+    let others = nodes
+        .clone()
+        .filter(|it| Some(it.id) != me && has_role(it.roles));
+    let ask = |id| node.query_peer(id, AdminPeerQuery::History(query.clone()));
+    let pending: Vec<_> = others.map(|it| (it.name.clone(), ask(it.id))).collect();
+    let own_name = nodes.clone().find(|it| Some(it.id) == me);
+    let own_name = own_name.map_or_else(Name::default, |it| it.name.clone());
+    let mut answers = vec![(own_name, local.await)];
+    for (name, answer) in pending {
+        let answer = answer.await.and_then(|it| serde_json::from_slice(&it).ok());
+        answers.push((name, answer));
+    }
+    let silent = answers.iter().filter(|(_, answer)| answer.is_none());
+    let unresponsive = silent.map(|(name, _)| name.clone()).collect();
+    let answered = answers.into_iter();
+    SurveyResults {
+        by_node: answered
+            .filter_map(|(name, it)| Some((name, it?)))
+            .collect(),
+        unresponsive,
+    }
+}
+
+/// The name of an entry's node, or its id if no node remembers the name.
+pub(super) fn node_name(entry: &HistoryEntry) -> Option<String> {
+    let id = || entry.node.map(|it| it.0.to_string());
+    entry.node_name.clone().or_else(id)
+}
+
+impl ClusterHistory {
+    fn to_json(&self) -> String {
+        let entries = self.page.entries.iter().map(|entry| EntryJson {
+            time: utc(entry.at_ms),
+            time_ms: entry.at_ms,
+            service: entry.service.data_id(),
+            group: entry.service.group(),
+            instance_id: entry.service.instance_id(),
+            address: &entry.address,
+            app: &entry.app,
+            client: entry.client,
+            node: node_name(entry),
+            version: entry.version,
+            change: entry.change.as_str(),
+            cause: entry.cause.as_str(),
+            by: entry.by.as_deref(),
+            detail: entry.detail.as_deref(),
+        });
+        let json = HistoryJson {
+            entries: entries.collect(),
+            truncated: self.page.is_truncated,
+            unanswered: &self.unanswered,
+        };
+        serde_json::to_string(&json).expect("strings, numbers and lists always serialize")
+    }
+}

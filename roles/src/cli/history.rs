@@ -1,0 +1,118 @@
+//! `rollcall history`: prints when instances joined and left lists, and why.
+
+use rollcall_core::model::names::DataInfoId;
+use serde::Deserialize;
+
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::HistoryArgs;
+use crate::cli::instance::{Routes, request};
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+use crate::cli::table::table;
+use crate::runtime::admin_client::AdminClient;
+
+#[derive(Deserialize)]
+struct ParsedHistory {
+    entries: Vec<ParsedEntry>,
+    truncated: bool,
+    unanswered: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ParsedEntry {
+    time: String,
+    service: String,
+    group: String,
+    instance_id: String,
+    address: String,
+    app: String,
+    node: Option<String>,
+    version: Option<i64>,
+    change: String,
+    cause: String,
+    by: Option<String>,
+    detail: Option<String>,
+}
+
+impl HistoryArgs {
+    /// Fetches the changes, and returns them oldest first.
+    pub fn run(&self, client: &AdminClient) -> Result<Output, StatusError> {
+        let json = self.fetch(client)?;
+        let history: ParsedHistory = client.parse(&json)?;
+        if !history.unanswered.is_empty() {
+            let nodes = history.unanswered.join(", ");
+            warn(&format!("changes may be missing: no history from {nodes}"));
+        }
+        if history.truncated {
+            warn("older changes are omitted; raise --limit, or narrow the search with --until");
+        }
+        if self.json {
+            return Ok(Output::json(&json));
+        }
+        if history.entries.is_empty() {
+            return Ok(Output::line("No changes found"));
+        }
+        let head = [
+            "TIME", "SERVICE", "CHANGE", "ADDRESS", "APP", "NODE", "VERSION", "CAUSE",
+        ];
+        Ok(table(head, history.entries.into_iter().map(row)))
+    }
+
+    fn fetch(&self, client: &AdminClient) -> Result<String, StatusError> {
+        let mut query = format!("limit={}", self.limit);
+        for (name, value) in [
+            ("group", &self.group),
+            ("instanceId", &self.instance_id),
+            ("address", &self.address),
+            ("app", &self.app),
+            ("since", &self.since),
+            ("until", &self.until),
+        ] {
+            query.extend(value.iter().map(|it| format!("&{name}={}", escaped(it))));
+        }
+        let Some(service) = self.service.as_deref().map(escaped) else {
+            return client.request("GET", &format!("/api/history?{query}"), "");
+        };
+        let routes = Routes {
+            admin: ("GET", format!("/api/history?service={service}&{query}")),
+            v1: ("GET", format!("/v1/history/{service}?{query}")),
+        };
+        // Only the admin API has all groups and all fields, so every caller tries it first.
+        let response = client.send("GET", &routes.admin.1, "")?;
+        let lacks_credentials = response.status == 401 && client.token.is_none();
+        if lacks_credentials || matches!(response.status, 403 | 404 | 501) {
+            return request(client, &routes, "");
+        }
+        response.accept(client, &routes.admin.1)
+    }
+}
+
+fn row(entry: ParsedEntry) -> [String; 8] {
+    let id = DataInfoId::new(&entry.service, &entry.instance_id, &entry.group);
+    let is_default = id == DataInfoId::new(&entry.service, "", "");
+    let mut cause = entry.cause;
+    cause.extend(entry.by.map(|by| format!(": {by}")));
+    cause.extend(entry.detail.map(|detail| format!(" ({detail})")));
+    let cells = [
+        entry.time,
+        if is_default {
+            entry.service
+        } else {
+            id.to_string()
+        },
+        entry.change,
+        entry.address,
+        entry.app,
+        entry.node.unwrap_or_default(),
+        entry.version.map(|it| it.to_string()).unwrap_or_default(),
+        cause,
+    ];
+    cells.map(|cell| {
+        if cell.is_empty() {
+            "-".to_owned()
+        } else {
+            cell
+        }
+    })
+}

@@ -1,0 +1,197 @@
+//! A node's history files. One thread writes them, and each search reads them on a thread of its
+//! own, so no disk can delay a core or the control executor.
+
+mod files;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+
+use rollcall_core::history::{
+    Block, BlockPool, HistoryFilter, HistoryPage, Lane, Note, Search, entries_in,
+};
+use rollcall_core::limits;
+use rollcall_core::model::names::NodeId;
+use rollcall_io::executor::rt;
+
+use writer::{HistoryWriter, Job};
+
+/// The notes that may wait for the writer, besides all blocks.
+const NOTES_QUEUED_MAX: usize = 1_024;
+/// The names of nodes that are remembered, including those that have left.
+const NAMES_MAX: usize = 4_096;
+
+/// Where and how a node keeps its history.
+pub(crate) struct HistoryOptions {
+    /// The node's data directory.
+    pub(crate) data_dir: PathBuf,
+    pub(crate) bytes_max: u64,
+    /// Whether each change is also logged.
+    pub(crate) is_logged: bool,
+    /// The id and the name that the node has outside a cluster.
+    pub(crate) standalone: (NodeId, String),
+}
+
+/// A handle to the history of this node.
+#[derive(Clone, Debug)]
+pub struct HistoryStore {
+    shared: Arc<SharedHistory>,
+    jobs: mpsc::SyncSender<Job>,
+}
+
+#[derive(Debug)]
+struct SharedHistory {
+    directory: PathBuf,
+    pool: Arc<BlockPool>,
+    standalone: NodeId,
+    names: Mutex<BTreeMap<NodeId, String>>,
+    /// The searches that run or wait.
+    searches: AtomicUsize,
+    /// Held by the one search that runs.
+    search_lock: Mutex<()>,
+}
+
+/// A place among the searches that run or wait.
+struct SearchPermit(HistoryStore);
+
+impl HistoryStore {
+    /// Starts the writer thread.
+    pub(crate) fn start(options: HistoryOptions, pool: Arc<BlockPool>) -> io::Result<Self> {
+        let (jobs, queue) = mpsc::sync_channel(pool.blocks_max() + NOTES_QUEUED_MAX);
+        let shared = Arc::new(SharedHistory {
+            directory: options.data_dir.join("history"),
+            pool,
+            standalone: options.standalone.0,
+            names: Mutex::new([options.standalone.clone()].into()),
+            searches: AtomicUsize::new(0),
+            search_lock: Mutex::new(()),
+        });
+        let of_writer = Arc::clone(&shared);
+        let thread = std::thread::Builder::new().name("history".to_owned());
+        thread.spawn(move || HistoryWriter::new(of_writer, &options).run(&queue))?;
+        Ok(Self { shared, jobs })
+    }
+
+    pub(crate) fn pool(&self) -> &Arc<BlockPool> {
+        &self.shared.pool
+    }
+
+    /// Queues the records of a core. It never waits.
+    pub(crate) fn append(&self, block: Block) {
+        if let Err(mpsc::TrySendError::Full(Job::Block(block))) =
+            self.jobs.try_send(Job::Block(block))
+        {
+            let changes = entries_in(block.records()).count();
+            self.shared.pool.count_dropped(changes as u64);
+        }
+    }
+
+    /// Queues a note. `is_own` is false for the copy of another node's.
+    pub(crate) fn append_note(&self, note: Note, is_own: bool) {
+        if self.jobs.try_send(Job::Note { note, is_own }).is_err() {
+            self.shared.pool.count_dropped(1);
+        }
+    }
+
+    /// Queues the current labels of the cluster's nodes.
+    pub(crate) fn set_labels(&self, labels: Arc<BTreeMap<NodeId, String>>) {
+        // Without them, entries show the ids of new nodes.
+        let _ = self.jobs.try_send(Job::Labels(labels));
+    }
+
+    /// Waits a limited time until all that is queued is written.
+    pub(crate) fn wait_until_written(&self) {
+        let (done, written) = mpsc::sync_channel(1);
+        if self.jobs.try_send(Job::Confirm(done)).is_ok() {
+            // A stalled disk must hold up neither a search nor a shutdown.
+            let _ = written.recv_timeout(limits::HISTORY_STOP_TIMEOUT);
+        }
+    }
+
+    /// Searches the files, after what is queued is written. Returns `None` if too many searches
+    /// wait, or after a timeout.
+    pub(crate) async fn search(
+        &self,
+        filter: HistoryFilter,
+        is_standalone: bool,
+    ) -> Option<HistoryPage> {
+        let one_more = |count: usize| (count < limits::HISTORY_QUERIES_MAX).then_some(count + 1);
+        let searches = &self.shared.searches;
+        searches.fetch_update(Relaxed, Relaxed, one_more).ok()?;
+        let permit = SearchPermit(self.clone());
+        let search = rt::on_thread(move || permit.search(filter, is_standalone));
+        rt::timeout(limits::HISTORY_QUERY_TIMEOUT, search).await?
+    }
+}
+
+impl SearchPermit {
+    fn search(self, filter: HistoryFilter, is_standalone: bool) -> HistoryPage {
+        self.0.wait_until_written();
+        let shared = &self.0.shared;
+        let _alone = shared.search_lock.lock();
+        let mut page = shared.search(filter);
+        let names = shared.names();
+        for entry in &mut page.entries {
+            entry.node = entry.node.or(is_standalone.then_some(shared.standalone));
+            entry.node_name = entry.node.and_then(|node| names.get(&node).cloned());
+        }
+        page
+    }
+}
+
+impl Drop for SearchPermit {
+    fn drop(&mut self) {
+        self.0.shared.searches.fetch_sub(1, Relaxed);
+    }
+}
+
+impl SharedHistory {
+    fn names(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the names from labels of the form `name (address)`.
+    fn set_labels(&self, labels: &BTreeMap<NodeId, String>) {
+        let mut names = self.names();
+        if names.len() > NAMES_MAX {
+            names.retain(|node, _| *node == self.standalone);
+        }
+        for (&node, label) in labels {
+            let name = label.split(' ').next().unwrap_or_default();
+            names.insert(node, name.to_owned());
+        }
+    }
+
+    fn search(&self, filter: HistoryFilter) -> HistoryPage {
+        let mut search = Search::new(filter);
+        for lane in files::LANES {
+            for file in files::list(&self.directory, lane).iter().rev() {
+                file.read_since(search.since_ms(), |payload| match lane {
+                    Lane::Regular | Lane::Busy => search.add_block(payload),
+                    Lane::Notes => search.add_note(payload),
+                });
+            }
+        }
+        let mut page = search.finish();
+        let Some(times) = page.unattributed_ms() else {
+            return page;
+        };
+        let mut commands = Vec::new();
+        for file in files::list(&self.directory, Lane::Notes).iter().rev() {
+            file.read_since(*times.start(), |payload| {
+                if let Ok(Note::Command(command)) = serde_json::from_slice(payload)
+                    && command.started_ms <= *times.end()
+                    && command.finished_ms >= *times.start()
+                    && commands.len() < limits::HISTORY_ROWS_MAX
+                {
+                    commands.push(command);
+                }
+            });
+        }
+        page.attribute(&commands);
+        page
+    }
+}

@@ -1,0 +1,31 @@
+//! The history of one service for a client that may subscribe to it.
+
+use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
+use rollcall_core::history::HistoryFilter;
+
+use crate::runtime::messages::{ControlRequest, ControlResponse};
+
+use super::Gateway;
+use super::control::no_response;
+
+impl Gateway {
+    /// The entries of the grant's service that the filter selects, as the JSON of the API.
+    pub(crate) async fn history_of(
+        &self,
+        grant: &Grant,
+        filter: HistoryFilter,
+    ) -> Result<String, Refusal> {
+        // Entries do not show which protocol registered them.
+        if self.visibility.is_isolated {
+            let message = "the protocols are isolated, so only the admin API serves the history";
+            return Err(Refusal::new(RefusalKind::Denied, message));
+        }
+        let request = ControlRequest::History(Box::new(filter.with_service(grant.service())));
+        match self.control.read(grant.caller().peer.ip(), request).await? {
+            ControlResponse::History(json) => {
+                json.map_err(|why| Refusal::new(RefusalKind::Unavailable, why))
+            }
+            _ => Err(no_response()),
+        }
+    }
+}
